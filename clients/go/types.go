@@ -175,6 +175,8 @@ type Bucket struct {
 	Waiting uint64 `json:"waiting"`
 	// The period of the calendar that is the window, in place of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
+	// How many callers and items do not run because this bucket has no room.
+	HeldBack *uint64 `json:"held_back,omitzero"`
 }
 
 // CalendarPeriod is a period of the calendar.
@@ -241,6 +243,43 @@ type CancelStatus string
 const (
 	CancelStatusRemoved  CancelStatus = "removed"
 	CancelStatusStopping CancelStatus = "stopping"
+)
+
+// Cause something that keeps work from running, with how much waits because of it.
+type Cause struct {
+	// Without a worker: the workers that wait for other items of the queue.
+	ConsumersWaiting *uint64 `json:"consumers_waiting,omitzero"`
+	// Some of those who use the limit.
+	Holders []LimitHolder `json:"holders,omitzero"`
+	// Without a worker: the items of the queue that workers are busy with.
+	InFlight *uint64 `json:"in_flight,omitzero"`
+	// What it is.
+	Kind CauseKind `json:"kind"`
+	// The limit that has no room.
+	Limit *Bucket `json:"limit,omitzero"`
+	// The lock that somebody has, with its first holders and waiters.
+	Lock *LockInfo `json:"lock,omitzero"`
+	// The channels that are paused. Absent if the whole queue is.
+	Query *Search `json:"query,omitzero"`
+	// The queues of these items, the one with the most first. At most 5.
+	Queues []QueueOfCause `json:"queues"`
+	// The taints that no free worker tolerates.
+	Taints []Taint `json:"taints,omitzero"`
+	// Items and callers that wait because of it.
+	Waiting uint64 `json:"waiting"`
+}
+
+// CauseKind says what keeps work from running.
+type CauseKind string
+
+// The values of CauseKind.
+const (
+	CauseKindLimit       CauseKind = "limit"
+	CauseKindLock        CauseKind = "lock"
+	CauseKindPause       CauseKind = "pause"
+	CauseKindTaints      CauseKind = "taints"
+	CauseKindEarlierItem CauseKind = "earlier_item"
+	CauseKindNoWorker    CauseKind = "no_worker"
 )
 
 // Change something that somebody has changed.
@@ -1718,7 +1757,8 @@ type Overview struct {
 	Minutes []ActivityMinute `json:"minutes"`
 	// The channels whose next items have waited longest, the longest first. At most 5. Paused channels are left out.
 	OldestWaiting []WaitingChannel `json:"oldest_waiting"`
-	// The limits of which the largest part is used. At most 5. Limits that refuse nothing are left out.
+	// The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
+	// refuse nothing are left out.
 	FullestLimits []Bucket `json:"fullest_limits"`
 	// How many isolated queues are missing here, because their nodes do not answer. Absent if there are none.
 	MissingQueues uint64 `json:"missing_queues,omitzero"`
@@ -1726,6 +1766,8 @@ type Overview struct {
 	Age Millis `json:"age_ms"`
 	// Whether you may see only a part of the space. Absent if you may see all.
 	IsRestricted bool `json:"is_restricted,omitzero"`
+	// What keeps work from running, the largest causes first. At most 10.
+	Causes []Cause `json:"causes,omitzero"`
 }
 
 // ParseQueryReply is the query, or what is wrong with its text.
@@ -1953,6 +1995,14 @@ type QueueInfo struct {
 	DeadLetters uint64 `json:"dead_letters"`
 	// How many consumers wait for an item.
 	ConsumersWaiting uint64 `json:"consumers_waiting"`
+}
+
+// QueueOfCause items of a queue that wait.
+type QueueOfCause struct {
+	// The name of the queue.
+	Queue string `json:"queue"`
+	// How many of its items wait for this reason.
+	Waiting uint64 `json:"waiting"`
 }
 
 // QueueState says whether a queue works.

@@ -301,8 +301,8 @@ export class Buckets extends Part {
   /**
    * Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come
    * first. A query can also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`,
-   * `_willow_fullness` (in percent) and `_willow_waiting`. Buckets that count nothing, and for which nobody waits,
-   * are left out.
+   * `_willow_fullness` (in percent), `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that
+   * count nothing, and for which nobody waits, are left out.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.Bucket> {
     return new Results<t.Bucket>(this.core, query, "POST /v1/limiter/buckets/query", [], options);

@@ -150,6 +150,8 @@ export interface Bucket {
   each?: CalendarPeriod;
   /** How much of the limit is used, in percent. Absent if it is unlimited. */
   fullness?: number;
+  /** How many callers and items do not run because this bucket has no room. */
+  held_back?: number;
   /** The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out. */
   key_values: KeyValues;
   /** The limit. `used` can be larger if the limit was lowered. */
@@ -227,6 +229,33 @@ export interface CancelRequest {
 
 /** What became of a cancelled item. */
 export type CancelStatus = "removed" | "stopping";
+
+/** Something that keeps work from running, with how much waits because of it. */
+export interface Cause {
+  /** Without a worker: the workers that wait for other items of the queue. */
+  consumers_waiting?: number;
+  /** Some of those who use the limit. */
+  holders?: LimitHolder[];
+  /** Without a worker: the items of the queue that workers are busy with. */
+  in_flight?: number;
+  /** What it is. */
+  kind: CauseKind;
+  /** The limit that has no room. */
+  limit?: Bucket;
+  /** The lock that somebody has, with its first holders and waiters. */
+  lock?: LockInfo;
+  /** The channels that are paused. Absent if the whole queue is. */
+  query?: Query;
+  /** The queues of these items, the one with the most first. At most 5. */
+  queues: QueueOfCause[];
+  /** The taints that no free worker tolerates. */
+  taints?: Taint[];
+  /** Items and callers that wait because of it. */
+  waiting: number;
+}
+
+/** What keeps work from running. */
+export type CauseKind = "limit" | "lock" | "pause" | "taints" | "earlier_item" | "no_worker";
 
 /** Something that somebody has changed. */
 export interface Change {
@@ -2008,7 +2037,12 @@ export interface Override {
 export interface Overview {
   /** How old this answer is, in ms. Callers share it for some seconds. */
   age_ms: number;
-  /** The limits of which the largest part is used. At most 5. Limits that refuse nothing are left out. */
+  /** What keeps work from running, the largest causes first. At most 10. */
+  causes?: Cause[];
+  /**
+   * The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
+   * refuse nothing are left out.
+   */
   fullest_limits: Bucket[];
   /** Whether you may see only a part of the space. Absent if you may see all. */
   is_restricted?: boolean;
@@ -2292,6 +2326,14 @@ export interface QueueActionRequest {
    * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
    */
   request_id?: string;
+}
+
+/** Items of a queue that wait. */
+export interface QueueOfCause {
+  /** The name of the queue. */
+  queue: string;
+  /** How many of its items wait for this reason. */
+  waiting: number;
 }
 
 /** Whether a queue works. */

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
+    cause::Cause,
     history::Minute,
     keys::{Id, IdSchema, KeyValues, KeyValuesSchema},
     limiter::Bucket,
@@ -24,8 +25,10 @@ use crate::{
     }],
     "fullest_limits": [{
         "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "mode": "enforce",
-        "key_values": {"repo": "willow", "branch": "main"}, "used": 1, "limit": 1, "fullness": 100, "waiting": 0
+        "key_values": {"repo": "willow", "branch": "main"}, "used": 1, "limit": 1, "fullness": 100, "waiting": 0,
+        "held_back": 0
     }],
+    "causes": [{"kind": "no_worker", "waiting": 40, "queues": [{"queue": "builds", "waiting": 40}], "in_flight": 8, "consumers_waiting": 0}],
     "age_ms": 800
 }))]
 pub struct Overview {
@@ -41,8 +44,12 @@ pub struct Overview {
     pub minutes: Vec<Minute>,
     /// The channels whose next items have waited longest, the longest first. At most 5. Paused channels are left out.
     pub oldest_waiting: Vec<WaitingChannel>,
-    /// The limits of which the largest part is used. At most 5. Limits that refuse nothing are left out.
+    /// The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that refuse nothing
+    /// are left out.
     pub fullest_limits: Vec<Bucket>,
+    /// What keeps work from running, the largest causes first. At most 10.
+    #[serde(default)]
+    pub causes: Vec<Cause>,
     /// How many isolated queues are missing here, because their nodes do not answer. Absent if there are none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing_queues: u64,

@@ -12,8 +12,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use utoipa::{PartialSchema, ToSchema};
 use willow_api::{
-    access, changes, channel, cluster, facets, history, item, limiter, lock, overview, page, problem, query_text,
-    queue, request, schedule, space,
+    access, cause, changes, channel, cluster, facets, history, item, limiter, lock, overview, page, problem,
+    query_text, queue, request, schedule, space,
 };
 
 /// The example of a type's schema.
@@ -146,6 +146,7 @@ fn replies() {
         lock::ListedSession,
         queue::WaitingConsumer,
         overview::Overview,
+        cause::Cause,
         history::HistoryEntry,
         history::HistoryCounts,
         history::Activity,

@@ -61,9 +61,20 @@ pub(crate) const RULES: Columns = &[
 pub(crate) const OVERRIDES: Columns = &["name", "key_values", "limit", "guarantee", "each|per_ms", "state", "revision"];
 pub(crate) const SHARES: Columns = &["name", "key_values", "guarantee", "used", "borrowed", "state"];
 pub(crate) const COUNTERS: Columns = &["space", "id", "key_values", "amount", "held"];
-pub(crate) const BUCKETS: Columns =
-    &["fullness", "used", "limit", "each|per_ms", "waiting", "key_values", "rule_name", "override_name", "mode"];
-pub(crate) const FULLEST: Columns = &["fullness", "used", "limit", "each|per_ms", "waiting", "key_values", "rule_name"];
+pub(crate) const BUCKETS: Columns = &[
+    "fullness",
+    "used",
+    "limit",
+    "each|per_ms",
+    "waiting",
+    "held_back",
+    "key_values",
+    "rule_name",
+    "override_name",
+    "mode",
+];
+pub(crate) const FULLEST: Columns =
+    &["fullness", "used", "limit", "each|per_ms", "held_back", "key_values", "rule_name"];
 pub(crate) const HOLDS: Columns = &["key_values", "amount", "owner", "expires_in_ms", "ttl_ms"];
 pub(crate) const SESSIONS: Columns = &["owner", "locks", "waiting", "expires_in_ms"];
 pub(crate) const CONSUMERS: Columns = &["consumer", "query", "max_items", "waits_ms", "ends_in_ms"];

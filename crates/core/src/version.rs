@@ -38,7 +38,9 @@ impl LogVersion {
     ///
     /// Version 6 has several rules for the same keys, windows of a week or a month, and shares of a limit. Producers can say where
     /// their items come from, so that none is added twice. Room under a limit goes to the most urgent work, and not to the oldest.
-    pub const NEWEST: Self = Self(6);
+    ///
+    /// In version 7, the history of a queue keeps the last progress of each attempt.
+    pub const NEWEST: Self = Self(7);
 
     /// How commands, rows and answers are written in this version.
     #[must_use]

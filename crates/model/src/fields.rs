@@ -130,6 +130,7 @@ pub const BUCKETS: Fields = Fields {
         ("limit", Takes::NumberOr("unlimited")),
         ("fullness", Takes::Number),
         ("waiting", Takes::Number),
+        ("held_back", Takes::Number),
     ],
 };
 

@@ -15,19 +15,20 @@ use std::{
 use parking_lot::Mutex;
 use willow_api::{
     Consistency, ErrorCode, Problem,
+    cause::{Cause, CauseKind},
     overview::{LockTotals, Overview, QueueTotals, WaitingChannel},
 };
 use willow_core::{
     SpaceNumber,
     access::{Permission, Right},
-    limiter::QueryBuckets,
+    limiter::{NamedBucket, QueryBuckets},
     queue::{self, GetOverview},
 };
 use willow_query::{Filter, Query};
 
 use crate::{
     app::App,
-    convert::{history::minute, limiter::bucket},
+    convert::{self, history::minute, limiter::bucket},
     reply::Failure,
     space::InSpace,
 };
@@ -44,9 +45,12 @@ const MOVED_QUEUE: Duration = Duration::from_secs(1);
 /// Answers that are kept at the same time, each with some KB. If there would be more, all are made anew.
 const ANSWERS: usize = 200;
 
-/// The fullest limits. Those that refuse nothing are left out.
+/// Users of a limit that an overview names.
+const HOLDERS: usize = 3;
+
+/// The limits that hold back most, and then the fullest. Those that refuse nothing are left out.
 static FULLEST: LazyLock<Query> = LazyLock::new(|| {
-    let query = r#"@used >= 1 and @mode = "enforce" order by @fullness desc missing exclude limit 5"#;
+    let query = r#"@used >= 1 and @mode = "enforce" order by @held_back desc, @fullness desc missing exclude limit 5"#;
     query.parse().expect("the query is well-formed")
 });
 
@@ -110,6 +114,7 @@ async fn read([queues, locks, limits]: &[InSpace; 3], consistency: Consistency) 
             Ok(Err(_)) | Err(_) => missing_queues += 1,
         }
     }
+    let causes = causes(std::mem::take(&mut sum.causes), queues, locks, limits, consistency).await?;
     let fullest = QueryBuckets { query: FULLEST.clone(), of_rules: Filter::all() };
     let fullest = if limits.sees_nothing() { Vec::new() } else { limits.read(fullest, consistency).await?.items };
     Ok(Overview {
@@ -118,10 +123,37 @@ async fn read([queues, locks, limits]: &[InSpace; 3], consistency: Consistency) 
         minutes: sum.minutes.iter().map(minute).collect(),
         oldest_waiting: sum.oldest_waiting.into_iter().map(waiting_channel).collect(),
         fullest_limits: fullest.into_iter().map(bucket).collect(),
+        causes,
         missing_queues,
         age_ms: 0,
         is_restricted: [queues, locks, limits].into_iter().any(InSpace::is_restricted),
     })
+}
+
+/// What keeps work from running, as far as the caller may see it, and who has it.
+async fn causes(
+    mut found: Vec<queue::Cause>,
+    queues: &InSpace,
+    locks: &InSpace,
+    limits: &InSpace,
+    consistency: Consistency,
+) -> Result<Vec<Cause>, Failure> {
+    let rule_of = |cause: &queue::Cause| match &cause.kind {
+        queue::CauseKind::Limit(bucket) => Some(bucket.rule),
+        _ => None,
+    };
+    limits.hide_rules(&mut found, rule_of).await?;
+    let mut causes: Vec<_> = found.into_iter().map(convert::cause::cause).collect();
+    causes.retain(|cause| cause.kind != CauseKind::Lock || !locks.is_restricted());
+    for cause in &mut causes {
+        let Some(limit) = cause.limit.as_ref().filter(|limit| limit.per_ms.is_none() && limit.each.is_none()) else {
+            continue;
+        };
+        let bucket = NamedBucket { rule: limit.rule, override_: limit.override_, values: limit.key_values.clone() };
+        let holders = queues.holders(bucket, consistency).await?;
+        cause.holders = holders.into_iter().take(HOLDERS).map(convert::limiter::holder).collect();
+    }
+    Ok(causes)
 }
 
 fn totals(totals: &queue::OverviewTotals) -> QueueTotals {

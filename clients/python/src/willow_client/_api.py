@@ -422,8 +422,8 @@ class Buckets(Part[R]):
     def find(self, query: str | t.Query = "") -> Results[R, t.Bucket]:
         """Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come
         first. A query can also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`,
-        `_willow_fullness` (in percent) and `_willow_waiting`. Buckets that count nothing, and for which nobody waits,
-        are left out.
+        `_willow_fullness` (in percent), `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that
+        count nothing, and for which nobody waits, are left out.
         """
         return Results(self, query, "POST /v1/limiter/buckets/query")
 

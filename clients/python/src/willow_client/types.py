@@ -193,6 +193,9 @@ class Bucket(TypedDict):
     fullness: NotRequired[int]
     """How much of the limit is used, in percent. Absent if it is unlimited."""
 
+    held_back: NotRequired[int]
+    """How many callers and items do not run because this bucket has no room."""
+
     key_values: KeyValues
     """The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out."""
 
@@ -290,6 +293,44 @@ class CancelRequest(TypedDict):
 
 CancelStatus: TypeAlias = Literal["removed", "stopping"]
 """What became of a cancelled item."""
+
+
+class Cause(TypedDict):
+    """Something that keeps work from running, with how much waits because of it."""
+
+    consumers_waiting: NotRequired[int]
+    """Without a worker: the workers that wait for other items of the queue."""
+
+    holders: NotRequired[list[LimitHolder]]
+    """Some of those who use the limit."""
+
+    in_flight: NotRequired[int]
+    """Without a worker: the items of the queue that workers are busy with."""
+
+    kind: CauseKind
+    """What it is."""
+
+    limit: NotRequired[Bucket]
+    """The limit that has no room."""
+
+    lock: NotRequired[LockInfo]
+    """The lock that somebody has, with its first holders and waiters."""
+
+    query: NotRequired[Query]
+    """The channels that are paused. Absent if the whole queue is."""
+
+    queues: list[QueueOfCause]
+    """The queues of these items, the one with the most first. At most 5."""
+
+    taints: NotRequired[list[Taint]]
+    """The taints that no free worker tolerates."""
+
+    waiting: int
+    """Items and callers that wait because of it."""
+
+
+CauseKind: TypeAlias = Literal["limit", "lock", "pause", "taints", "earlier_item", "no_worker"]
+"""What keeps work from running."""
 
 
 class Change(TypedDict):
@@ -2475,8 +2516,13 @@ class Overview(TypedDict):
     age_ms: int
     """How old this answer is, in ms. Callers share it for some seconds."""
 
+    causes: NotRequired[list[Cause]]
+    """What keeps work from running, the largest causes first. At most 10."""
+
     fullest_limits: list[Bucket]
-    """The limits of which the largest part is used. At most 5. Limits that refuse nothing are left out."""
+    """The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
+    refuse nothing are left out.
+    """
 
     is_restricted: NotRequired[bool]
     """Whether you may see only a part of the space. Absent if you may see all."""
@@ -2814,6 +2860,16 @@ class QueueActionRequest(TypedDict):
 
     request_id: NotRequired[str]
     """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+
+
+class QueueOfCause(TypedDict):
+    """Items of a queue that wait."""
+
+    queue: str
+    """The name of the queue."""
+
+    waiting: int
+    """How many of its items wait for this reason."""
 
 
 QueueState: TypeAlias = Literal["active", "paused", "draining", "deleting"]

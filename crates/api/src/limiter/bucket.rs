@@ -10,7 +10,8 @@ use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "mode": "enforce",
-    "key_values": {"repo": "willow", "branch": "main"}, "used": 3, "limit": 4, "fullness": 75, "waiting": 2
+    "key_values": {"repo": "willow", "branch": "main"}, "used": 3, "limit": 4, "fullness": 75, "waiting": 2,
+    "held_back": 40
 }))]
 pub struct Bucket {
     /// The id of the rule.
@@ -49,4 +50,7 @@ pub struct Bucket {
     pub fullness: Option<u64>,
     /// How many callers and channels wait for room in this bucket.
     pub waiting: u64,
+    /// How many callers and items do not run because this bucket has no room.
+    #[serde(default)]
+    pub held_back: u64,
 }

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod bucket;
 mod bulk;
+mod causes;
 pub(crate) mod certs;
 pub(crate) mod changes;
 pub(crate) mod channel;

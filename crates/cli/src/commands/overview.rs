@@ -6,6 +6,7 @@ use willow_api::{
 };
 use willow_client::Client;
 
+use super::causes::{self, CAUSES};
 use crate::{
     failure::Failure,
     output::{FULLEST, Format, OLDEST, Output, table_of},
@@ -18,7 +19,12 @@ pub(crate) async fn run(client: &Client, output: &Output) -> Result<(), Failure>
 
 /// The overview for people. Parts without content are left out.
 fn page(overview: &Overview) -> String {
-    let mut parts = vec![totals(overview)];
+    let mut parts = Vec::new();
+    if !overview.causes.is_empty() {
+        let causes: Vec<_> = overview.causes.iter().map(causes::row).collect();
+        parts.push(format!("What is in the way\n{}", indented(&table_of(&causes, CAUSES))));
+    }
+    parts.push(totals(overview));
     if !overview.oldest_waiting.is_empty() {
         parts.push(format!("Waiting longest\n{}", indented(&table_of(&overview.oldest_waiting, OLDEST))));
     }
@@ -84,11 +90,31 @@ mod tests {
             "oldest_waiting": [{"queue": "builds", "channel": "0190163d-8694-739b-aea5-966c26f8ad96",
                 "key_values": {"os": "linux"}, "waits_ms": 61000}],
             "fullest_limits": [{"rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-per-branch",
-                "mode": "enforce", "key_values": {"branch": "main"}, "used": 3, "limit": 4, "fullness": 75, "waiting": 2}]
+                "mode": "enforce", "key_values": {"branch": "main"}, "used": 3, "limit": 4, "fullness": 75, "waiting": 2}],
+            "causes": [
+                {"kind": "limit", "waiting": 30, "queues": [{"queue": "builds", "waiting": 29}],
+                 "limit": {"rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-per-branch", "mode": "enforce",
+                           "key_values": {"branch": "main"}, "used": 1, "limit": 1, "waiting": 1},
+                 "holders": [{"kind": "item", "key_values": {"branch": "main"}, "amount": 1, "consumer": "ci-3",
+                              "held_for_ms": 95000}]},
+                {"kind": "no_worker", "waiting": 11, "queues": [{"queue": "builds", "waiting": 6}, {"queue": "tests", "waiting": 5}],
+                 "in_flight": 8, "consumers_waiting": 0},
+                {"kind": "lock", "waiting": 1, "queues": [],
+                 "lock": {"id": "0190163d-8694-739b-aea5-966c26f8ad91", "key_values": {"deploy": "web"}, "revision": 17,
+                          "holders": [{"owner": "deployer-7", "mode": "exclusive", "token": 17, "depth": 1,
+                                       "held_for_ms": 1200, "expires_in_ms": 28800}],
+                          "holding": 1, "waiters": [], "waiting": 1}}
+            ]
         }))
         .unwrap();
         overview.minutes = vec![minute(0, 0), minute(1, 0), minute(40, 2), minute(80, 0)];
         expect![[r#"
+            What is in the way
+              waiting  because                                  queues             who_has_it
+              30       one-per-branch branch=main is full, 1/1  builds 29          ci-3 for 1m 35s
+              11       all workers are busy, with 8 items       builds 6, tests 5  -
+              1        the lock deploy=web                      -                  deployer-7 for 1.2s
+
             Queues     2
             Items      8 in flight, 40 waiting, 1 delayed, 3 dead letters
             Consumers  0 waiting
@@ -101,8 +127,8 @@ mod tests {
               1m 1s  builds  os=linux
 
             Fullest limits
-              fullness         used  limit  waiting  key_values   rule_name
-              ████████░░  75%  3     4      2        branch=main  one-per-branch"#]]
+              fullness         used  limit  held_back  key_values   rule_name
+              ████████░░  75%  3     4      0          branch=main  one-per-branch"#]]
         .assert_eq(&page(&overview));
         let empty = Overview { queues: Some(QueueTotals::default()), ..Overview::default() };
         expect![[r#"

@@ -214,6 +214,13 @@ impl Buckets {
         })
     }
 
+    /// The next bucket that has a line, of whichever rule.
+    pub(super) fn with_line_after(&self, after: Option<&BucketKey>) -> Option<(&BucketKey, Slot<Bucket>)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let (key, slot) = self.with_line.range((from, Bound::Unbounded)).next()?;
+        Some((key, *slot))
+    }
+
     /// The next bucket of the same rule that has a line.
     pub(super) fn next_with_line(&self, after: &BucketKey) -> Option<(&BucketKey, Slot<Bucket>)> {
         let (key, slot) = self.with_line.range((Bound::Excluded(after), Bound::Unbounded)).next()?;

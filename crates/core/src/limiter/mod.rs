@@ -21,6 +21,7 @@
 //! has no room there, or a job will serve it. If a watched bucket gets room, the queue is told.
 
 mod admission;
+mod awaited;
 mod bucket;
 mod calendar;
 mod change;
@@ -64,6 +65,7 @@ mod waiting_items;
 mod watch;
 mod window;
 
+pub(crate) use awaited::{AwaitedPosition, BucketOfLimit};
 pub use calendar::{CalendarPeriod, Zone};
 pub use check_hold::CheckHold;
 pub use command::{Command, Outcome};

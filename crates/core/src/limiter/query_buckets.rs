@@ -17,6 +17,7 @@ use super::{
 use crate::{
     Space, limits,
     page::{Listing, PageRead, Shown},
+    queue::Queues,
     read::{Answer, Answered, Lookup},
     scanned_rows::{ScannedRow, ScannedRows},
     table::Slot,
@@ -54,6 +55,9 @@ pub struct BucketView {
     pub fullness: Option<u64>,
     /// Callers and channels that wait for room here.
     pub waiting: u64,
+    /// Items and callers that wait because there is no room.
+    #[serde(rename = "+7 held_back")]
+    pub held_back: u64,
 }
 
 impl Shown for BucketView {
@@ -63,8 +67,9 @@ impl Shown for BucketView {
 }
 
 /// A bucket, or one that would exist if it had a counter.
-struct BucketRow<'a> {
+pub(super) struct BucketRow<'a> {
     limiter: &'a Limiter,
+    queues: &'a Queues,
     limit: LimitRef,
     terms: Terms,
     values: Cow<'a, [u8]>,
@@ -77,7 +82,7 @@ impl Answer for QueryBuckets {
     type Progress = PageRead<BucketView>;
 
     fn answer(&self, page: &mut PageRead<BucketView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let limiter = &space.limiter;
+        let (limiter, queues) = (&space.limiter, &space.queues);
         let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
         let query = if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(fullest_first(&self.query)) };
         let is_shown = |row: &BucketRow<'_>| {
@@ -87,7 +92,7 @@ impl Answer for QueryBuckets {
         let buckets = ScannedRows {
             scope: b"buckets",
             end: 2 * limiter.buckets.end().max(limiter.starts.end().index()),
-            rows: |number, now_ms| limiter.bucket_rows(number, now_ms).filter(is_shown),
+            rows: |number, now_ms| limiter.bucket_rows(number, queues, now_ms).filter(is_shown),
             cost: |number| limiter.cost_of_bucket(number),
         };
         buckets.read(&query, page, lookup)
@@ -102,11 +107,16 @@ fn fullest_first(query: &Query) -> Query {
 impl Limiter {
     /// Even numbers are slots of buckets. Odd numbers are slots of what has begun under limits with a window, because this still
     /// counts when the bucket is gone.
-    fn bucket_rows(&self, number: usize, now_ms: u64) -> impl Iterator<Item = BucketRow<'_>> {
+    fn bucket_rows<'a>(
+        &'a self,
+        number: usize,
+        queues: &'a Queues,
+        now_ms: u64,
+    ) -> impl Iterator<Item = BucketRow<'a>> {
         let (bucket, begun) = if number.is_multiple_of(2) {
-            (self.bucket_row(Slot::at(number / 2), now_ms), Vec::new())
+            (self.bucket_row(Slot::at(number / 2), queues, now_ms), Vec::new())
         } else {
-            (None, self.rows_without_bucket(Slot::at(number / 2), now_ms))
+            (None, self.rows_without_bucket(Slot::at(number / 2), queues, now_ms))
         };
         bucket.into_iter().chain(begun).filter(|row| row.used > 0 || row.waiting > 0)
     }
@@ -114,7 +124,8 @@ impl Limiter {
     fn cost_of_bucket(&self, number: usize) -> usize {
         let window = if self.rule_set.windows.is_empty() { 0 } else { limits::STARTS_COST };
         if number.is_multiple_of(2) {
-            return if self.buckets.at(Slot::at(number / 2)).is_some() { 2 + window } else { 1 };
+            let Some(bucket) = self.buckets.at(Slot::at(number / 2)) else { return 1 };
+            return 2 + window + bucket.line.as_deref().map_or(0, |line| self.callers_in(line).1) / 8;
         }
         match self.starts.get(Slot::at(number / 2)) {
             None => 1,
@@ -124,10 +135,11 @@ impl Limiter {
         }
     }
 
-    fn bucket_row(&self, slot: Slot<Bucket>, now_ms: u64) -> Option<BucketRow<'_>> {
+    fn bucket_row<'a>(&'a self, slot: Slot<Bucket>, queues: &'a Queues, now_ms: u64) -> Option<BucketRow<'a>> {
         let bucket = self.buckets.at(slot).filter(|bucket| self.rule_set.is_in_force(bucket.limit))?;
         Some(BucketRow {
             limiter: self,
+            queues,
             limit: bucket.limit,
             terms: self.rule_set.terms(bucket.limit),
             values: Cow::Borrowed(&bucket.values),
@@ -136,8 +148,33 @@ impl Limiter {
         })
     }
 
+    /// A bucket with these values, whether it exists or not.
+    pub(super) fn bucket_row_of<'a>(
+        &'a self,
+        limit: LimitRef,
+        values: &'a [u8],
+        queues: &'a Queues,
+        now_ms: u64,
+    ) -> BucketRow<'a> {
+        let slot = self.buckets.find(limit, values);
+        slot.and_then(|slot| self.bucket_row(slot, queues, now_ms)).unwrap_or_else(|| BucketRow {
+            limiter: self,
+            queues,
+            limit,
+            terms: self.rule_set.terms(limit),
+            values: Cow::Borrowed(values),
+            used: clamp(self.begun(limit, values, now_ms).unwrap_or(0)),
+            waiting: 0,
+        })
+    }
+
     /// The limits that count what has begun, as far as they have no bucket.
-    fn rows_without_bucket(&self, slot: Slot<BucketStarts>, now_ms: u64) -> Vec<BucketRow<'_>> {
+    fn rows_without_bucket<'a>(
+        &'a self,
+        slot: Slot<BucketStarts>,
+        queues: &'a Queues,
+        now_ms: u64,
+    ) -> Vec<BucketRow<'a>> {
         let Some(row) = self.starts.get(slot) else { return Vec::new() };
         let window = self.rule_set.window(row.rule, now_ms).filter(|(since, _)| *since == row.since);
         let (Some((_, window)), Some(key_values)) = (window, &row.key_values) else { return Vec::new() };
@@ -160,7 +197,7 @@ impl Limiter {
             let is_shown =
                 is_counted_here && self.rule_set.is_in_force(limit) && self.buckets.find(limit, &values).is_none();
             let (terms, values) = (self.rule_set.terms(limit), Cow::Owned(values));
-            is_shown.then_some(BucketRow { limiter: self, limit, terms, values, used, waiting: 0 })
+            is_shown.then_some(BucketRow { limiter: self, queues, limit, terms, values, used, waiting: 0 })
         };
         limits.into_iter().filter_map(row_of).collect()
     }
@@ -177,6 +214,15 @@ impl BucketRow<'_> {
     fn fullness(&self) -> Option<u64> {
         let most = self.terms.limit.most()?;
         if most == 0 { Some(100) } else { Some(clamp(u128::from(self.used) * 100 / u128::from(most))) }
+    }
+
+    /// Items and callers that wait because there is no room.
+    fn held_back(&self) -> u64 {
+        let slot = self.limiter.buckets.find(self.limit, &self.values);
+        let line = slot.and_then(|slot| self.limiter.buckets.get(slot).line.as_deref());
+        let callers = line.map_or(0, |line| self.limiter.callers_in(line).0);
+        let id = self.limiter.derive_bucket_id(self.limit, &self.values);
+        callers + self.queues.blocked_by(id).map(|(_, items)| items).sum::<u64>()
     }
 }
 
@@ -210,6 +256,7 @@ impl ScannedRow for BucketRow<'_> {
             Some("limit") => self.terms.limit.most().map_or(ValueRef::String("unlimited"), ValueRef::U64),
             Some("fullness") => ValueRef::U64(self.fullness()?),
             Some("waiting") => ValueRef::U64(self.waiting),
+            Some("held_back") => ValueRef::U64(self.held_back()),
             Some(_) => return None,
         })
     }
@@ -232,6 +279,7 @@ impl ScannedRow for BucketRow<'_> {
             limit: self.terms.limit,
             fullness: self.fullness(),
             waiting: self.waiting,
+            held_back: self.held_back(),
         }
     }
 }

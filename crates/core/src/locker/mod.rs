@@ -50,6 +50,8 @@ pub use view::{
     WaiterView,
 };
 
+use std::collections::BTreeSet;
+
 use willow_model::{
     Id, Kind,
     bugs::{self, Bug},
@@ -73,6 +75,8 @@ pub struct Locker {
     waiters: Table<Waiter>,
     /// Derived: locks by their key values.
     index: LockIndex,
+    /// Derived: the locks that somebody waits for.
+    awaited: BTreeSet<Slot<Lock>>,
     /// Empty between applies.
     changes: NewChanges,
 }
@@ -215,7 +219,7 @@ impl Locker {
             newest: None,
             holders: holders::Holders::default(),
             unserved: false,
-            line: std::collections::BTreeSet::new(),
+            line: BTreeSet::new(),
             wanted: 0,
         });
         self.index.0.insert(slot.doc(), id, key_values, &[]);

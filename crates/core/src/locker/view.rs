@@ -165,6 +165,17 @@ impl Answer for ValidateLock {
 }
 
 impl Locker {
+    /// The next lock that somebody waits for, from this one on, with the number of waiters.
+    pub(crate) fn next_awaited(&self, from: Slot<Lock>) -> Option<(Slot<Lock>, u64)> {
+        let slot = *self.awaited.range(from..).next()?;
+        Some((slot, self.lock(slot).line.len() as u64))
+    }
+
+    /// What people see of a lock. `None` if there is none in this slot any more.
+    pub(crate) fn describe(&self, slot: Slot<Lock>, now_ms: u64) -> Option<View> {
+        self.locks.get(slot).map(|_| self.view(slot, now_ms))
+    }
+
     fn view(&self, slot: Slot<Lock>, now_ms: u64) -> View {
         let lock = self.lock(slot);
         let waiters = lock.line.iter().take(WAITERS_SHOWN).zip(1..).filter_map(|(place, position)| {

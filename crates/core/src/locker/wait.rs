@@ -4,7 +4,7 @@ use willow_model::Id;
 
 use super::{
     Acquired, Error, HOLDERS_IN_REFUSAL, Locker, Outcome, Session,
-    rows::{Waiter, Want},
+    rows::{Lock, Place, Waiter, Want},
     serve::Changes,
 };
 use crate::{Context, Refusal, WaiterId, limits, table::Slot, timer::Timer};
@@ -35,6 +35,7 @@ impl Locker {
         let places: Vec<_> = waiter.wants.iter().map(|want| (want.lock, waiter.place(slot, want))).collect();
         for (lock, place) in places {
             self.lock_mut(lock).line.insert(place);
+            self.awaited.insert(lock);
         }
     }
 
@@ -43,9 +44,17 @@ impl Locker {
         let waiter = self.waiter(slot);
         let places: Vec<_> = waiter.wants.iter().map(|want| (want.lock, waiter.place(slot, want))).collect();
         for (lock, place) in &places {
-            self.lock_mut(*lock).line.remove(place);
+            self.leave_line(*lock, place);
         }
         Changes::of(places.into_iter().map(|(lock, _)| lock))
+    }
+
+    fn leave_line(&mut self, slot: Slot<Lock>, place: &Place) {
+        let line = &mut self.lock_mut(slot).line;
+        line.remove(place);
+        if line.is_empty() {
+            self.awaited.remove(&slot);
+        }
     }
 
     /// Sets a waiter aside whose caller has gone away. Does nothing if it is not a waiter of the Locker.
@@ -89,10 +98,8 @@ impl Locker {
             }
         }
         for want in &waiter.wants {
-            let place = waiter.place(slot, want);
-            let lock = self.lock_mut(want.lock);
-            lock.line.remove(&place);
-            lock.wanted -= 1;
+            self.leave_line(want.lock, &waiter.place(slot, want));
+            self.lock_mut(want.lock).wanted -= 1;
         }
         waiter
     }

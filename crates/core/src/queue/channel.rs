@@ -25,6 +25,7 @@ use willow_model::{
 use super::{
     Queues, Taint,
     consumer_groups::metadata_key,
+    pool::PoolKey,
     positions::is_before_priorities,
     rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, QueueRow},
 };
@@ -92,6 +93,20 @@ impl Queues {
             if is_news {
                 self.offer_soon(slot);
             }
+        } else {
+            self.count_pooled_items(slot);
+        }
+    }
+
+    /// Tells the pool of a channel how many items wait in it now.
+    fn count_pooled_items(&mut self, slot: Slot<Channel>) {
+        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
+        let items = if channel.state.pool_entry.is_some() { channel.state.waiting.len() as u32 } else { 0 };
+        let before = std::mem::replace(&mut channel.state.pooled_items, items);
+        if before != items {
+            let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
+            let queue = channel.queue;
+            self.state_mut(queue).pools.count_items(pool, before, items);
         }
     }
 
@@ -150,6 +165,7 @@ impl Queues {
         {
             self.watch(queue, blocked_by, limiter);
         }
+        self.count_pooled_items(slot);
         self.enter_fair_orders(slot);
     }
 
@@ -160,6 +176,8 @@ impl Queues {
         let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
         let (queue, blocked_by) = (channel.queue, channel.blocked_by);
         let Some(entry) = channel.state.pool_entry.take() else { return };
+        self.count_pooled_items(slot);
+        let channel = self.channels.get(slot).expect("the caller's channel is stored");
         let pools = &mut self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored").pools;
         if let Some(emptied) = pools.remove(slot, &entry, channel.taints(), blocked_by, &mut self.match_caches) {
             self.forget_empty_set(queue, emptied, limiter);

@@ -62,7 +62,7 @@ pub struct HistoryEntry {
     #[serde(rename = "+5 revision")]
     pub revision: Revision,
     /// What the consumer has said last about how far the work is, such as a link to its log.
-    #[serde(rename = "+6 progress")]
+    #[serde(rename = "+7 progress")]
     pub progress: Option<Box<str>>,
 }
 
@@ -203,7 +203,7 @@ impl Queues {
             ended_ms: cx.now_ms,
             output,
             revision: if cx.version >= LogVersion(5) { item.revision } else { Revision(0) },
-            progress: progress.filter(|_| cx.version >= LogVersion(6)),
+            progress: progress.filter(|_| cx.version >= LogVersion(7)),
         };
         let worked_ms = entry.worked_ms;
         self.count(queue, cx, |minute| match result {

@@ -8,6 +8,7 @@ use willow_model::{Id, KeyValues};
 use super::{
     Counts, Minute, PauseKind, QueueState, Queues,
     activity::last_hour,
+    causes::{self, Cause, CauseSearch},
     pool::{ChannelOrder, PoolKey},
     rows::{BlockedBy, Channel, QueueRow},
 };
@@ -51,6 +52,9 @@ pub struct Overview {
     pub locks: u64,
     /// Acquires that wait.
     pub waiting_acquires: u64,
+    /// What is in the way of the work that waits, the largest causes first. At most [`super::CAUSES`].
+    #[serde(rename = "+7 causes")]
+    pub causes: Vec<Cause>,
 }
 
 /// The sums of all queues.
@@ -87,6 +91,7 @@ pub struct SumOfQueues {
     next: usize,
     /// Set if the next queue is counted, and its pools are still to be read from here on.
     pool: Option<PoolKey>,
+    causes: CauseSearch,
     overview: Overview,
 }
 
@@ -113,6 +118,9 @@ impl Answer for GetOverview {
                 if sum.pool.is_none() {
                     rows = rows.saturating_sub(QUEUE_ROWS);
                     queues.add_to(&mut sum.overview, slot);
+                    if queue.moved_to.is_none() {
+                        rows = rows.saturating_sub(sum.causes.look_at_queue(space, slot, now_ms));
+                    }
                     sum.pool = Some(PoolKey::default());
                 }
                 let is_skipped = queue.moved_to.is_some() || queue.paused_whole(PauseKind::Dequeue);
@@ -123,6 +131,12 @@ impl Answer for GetOverview {
             }
             sum.next += 1;
         }
+        let is_seen = |queue: &QueueRow| self.queues.as_ref().is_none_or(|ids| ids.contains(&queue.id));
+        let is_seen: Option<&dyn Fn(&QueueRow) -> bool> = self.queues.is_some().then_some(&is_seen);
+        if !sum.causes.look_at_limits_and_locks(space, is_seen, &mut rows) {
+            return Ok(Step::Continue);
+        }
+        sum.overview.causes = sum.causes.finish(space, now_ms);
         let (locks, waiting_acquires) = (space.locker.len() as u64, space.locker.waiting() as u64);
         Ok(Step::Done(Overview { locks, waiting_acquires, ..std::mem::take(&mut sum.overview) }))
     }
@@ -230,5 +244,6 @@ impl Overview {
         self.oldest_waiting.extend(other.oldest_waiting.iter().cloned());
         self.oldest_waiting.sort_by_key(|channel| std::cmp::Reverse(channel.waits_ms));
         self.oldest_waiting.truncate(OLDEST_CHANNELS);
+        causes::join(&mut self.causes, &other.causes);
     }
 }

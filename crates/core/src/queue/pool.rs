@@ -19,6 +19,7 @@ use std::{
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
+use willow_model::Revision;
 use willow_query::Index;
 
 use super::{
@@ -70,6 +71,8 @@ pub(super) struct PoolKey {
 #[derive(Debug, Default)]
 pub(super) struct Pool {
     pub(super) channels: RoaringBitmap,
+    /// Waiting items of these channels.
+    pub(super) items: u64,
     /// The channels in each [`ChannelOrder`].
     sorted: [BTreeSet<Rank>; 3],
     /// What is remembered of searches here, if there is something.
@@ -94,6 +97,11 @@ impl ChannelSet {
         self.untainted.channels.len() + self.tainted.channels.len()
     }
 
+    /// Waiting items of its channels.
+    pub(super) fn items(&self) -> u64 {
+        self.untainted.items + self.tainted.items
+    }
+
     /// Its channels in this order.
     pub(super) fn in_order(&self, order: ChannelOrder) -> impl Iterator<Item = Slot<Channel>> + '_ {
         let pools = [&self.untainted, &self.tainted];
@@ -115,6 +123,8 @@ impl ChannelSet {
 pub(super) struct Pools {
     ready: ChannelSet,
     blocked: BTreeMap<BlockedBy, ChannelSet>,
+    /// Waiting items of all channels here.
+    items: u64,
     /// Blocked sets that are searched like `ready`. This and the next field follow from the rows of open sets.
     open: BTreeSet<BlockedBy>,
     /// Open sets that are not searched: their channels become ready, in steps.
@@ -166,6 +176,28 @@ impl Pools {
         }
         self.blocked.remove(&blocked_by);
         Some(blocked_by)
+    }
+
+    /// A channel of a pool has another number of waiting items now.
+    pub(super) fn count_items(&mut self, key: PoolKey, before: u32, now: u32) {
+        let (before, now) = (u64::from(before), u64::from(now));
+        self.items = self.items + now - before;
+        let pool = self.pool_mut(key);
+        pool.items = pool.items + now - before;
+    }
+
+    /// Waiting items of all channels that could be delivered, if nothing blocked them.
+    pub(super) const fn items(&self) -> u64 {
+        self.items
+    }
+
+    /// The channels that each pause blocks.
+    pub(super) fn paused(&self) -> impl Iterator<Item = (Revision, &ChannelSet)> {
+        let sets = self.blocked.range(BlockedBy::Pause(Revision(0))..);
+        sets.filter_map(|(blocked_by, set)| match blocked_by {
+            BlockedBy::Pause(pause) => Some((*pause, set)),
+            BlockedBy::Limit { .. } => None,
+        })
     }
 
     pub(super) fn pool_mut(&mut self, key: PoolKey) -> &mut Pool {

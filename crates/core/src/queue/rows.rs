@@ -202,6 +202,8 @@ pub(super) struct ChannelState {
     pub(super) updatable: Option<Slot<Item>>,
     /// How it stands in its pool; `None` if it is in none.
     pub(super) pool_entry: Option<PoolEntry>,
+    /// Its waiting items, as its pool counts them.
+    pub(super) pooled_items: u32,
     /// The key values of the counter for its items in flight; kept while there are some.
     pub(super) counter: Option<KeyValues>,
 }

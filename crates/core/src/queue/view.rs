@@ -124,10 +124,10 @@ pub struct ItemView {
     #[serde(rename = "+6 ignores_failures")]
     pub ignores_failures: bool,
     /// How long it has waited since it was due, in ms. If a consumer has it, this is how long it had waited before.
-    #[serde(rename = "+6 waited_ms")]
+    #[serde(rename = "+7 waited_ms")]
     pub waited_ms: Option<u64>,
     /// How long its consumer has had it, in ms.
-    #[serde(rename = "+6 worked_ms")]
+    #[serde(rename = "+7 worked_ms")]
     pub worked_ms: Option<u64>,
 }
 

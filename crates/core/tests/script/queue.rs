@@ -38,7 +38,7 @@
 //! history [QUERY]                         also with `order by`, `limit` and `count`
 //! tally KEY,… [in QUERY]                  counts the entries of the history by these keys
 //! activity                                the minutes in which something happened
-//! consumers QUERY | overview
+//! consumers QUERY | overview | causes       `causes` is a part of the overview: what is in the way
 //! queue | channels | items | dead | counters | schedules | taints
 //! ```
 //! With `--by NUMBER`, a command comes from the identity with this number.
@@ -342,6 +342,10 @@ impl Vocabulary {
             "overview" => {
                 let overview = machine.read(&GetOverview { queues: None }).map_err(failed)?;
                 return Ok(Some(queue_text::overview(&overview)));
+            }
+            "causes" => {
+                let overview = machine.read(&GetOverview { queues: None }).map_err(failed)?;
+                return Ok(Some(overview.causes.iter().map(queue_text::cause).collect()));
             }
             "taints" => {
                 let taints = machine.read(&GetQueryTaints { queue: q(), within: all.filter }).map_err(failed)?;

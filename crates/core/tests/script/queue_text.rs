@@ -2,11 +2,11 @@
 
 use willow_core::{
     Listing,
-    limiter::Blocking,
+    limiter::{Blocking, BucketView},
     queue::{
-        Activity, ChannelExplanation, ChannelView, Counts, HistoryCounts, HistoryEntry, HistoryGroup, HistoryView,
-        Holder, HolderKind, ItemResult, ItemView, ItemsAhead, LastDue, Minute, Overview, OverviewTotals, PauseKind,
-        QueryTaints, QueueView, Reason, ScheduleView, Taint, WaitingChannel, WaitingConsumer,
+        Activity, Cause, CauseKind, ChannelExplanation, ChannelView, Counts, HistoryCounts, HistoryEntry, HistoryGroup,
+        HistoryView, Holder, HolderKind, ItemResult, ItemView, ItemsAhead, LastDue, Minute, Overview, OverviewTotals,
+        PauseKind, QueryTaints, QueueView, Reason, ScheduleView, Taint, WaitingChannel, WaitingConsumer,
     },
 };
 use willow_model::Value;
@@ -215,4 +215,23 @@ pub(super) fn overview(overview: &Overview) -> Vec<String> {
     );
     let channel = |of: &WaitingChannel| format!("{} {{{}}} waits {}", of.queue, of.key_values, of.waits_ms);
     std::iter::once(first).chain(overview.oldest_waiting.iter().map(channel)).collect()
+}
+
+pub(super) fn cause(cause: &Cause) -> String {
+    let what = match &cause.kind {
+        CauseKind::Limit(BucketView { rule_name, key_values, used, limit, .. }) => {
+            format!("limit {rule_name} {{{key_values}}} {used}/{}", limit.most().unwrap_or_default())
+        }
+        CauseKind::Lock(lock) => format!("lock {{{}}}", lock.key_values),
+        CauseKind::Pause(query) => format!("pause of ({})", query.clone().unwrap_or_default()),
+        CauseKind::Taints(taints) => {
+            format!("taints {}", taints.iter().map(|taint| &*taint.key).collect::<Vec<_>>().join(","))
+        }
+        CauseKind::EarlierItem => "an earlier item".to_owned(),
+        CauseKind::NoWorker { in_flight, consumers_waiting } => {
+            format!("no worker; {in_flight} in flight, {consumers_waiting} wait")
+        }
+    };
+    let queues: Vec<_> = cause.queues.iter().map(|(queue, items)| format!("{items} of {queue}")).collect();
+    format!("{}: {what} [{}]", cause.waiting, queues.join(", "))
 }

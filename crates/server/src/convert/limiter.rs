@@ -130,6 +130,7 @@ pub(crate) fn bucket(view: core::BucketView) -> Bucket {
         each: view.limit.calendar(),
         fullness: view.fullness,
         waiting: view.waiting,
+        held_back: view.held_back,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Converts the types of the API to those of the log, and back.
 
 pub(crate) mod access;
+pub(crate) mod cause;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod facets;

@@ -213,7 +213,7 @@ pub(crate) fn taint(taint: Taint) -> core::Taint {
     core::Taint { key: taint.key.into(), value: taint.value.into(), effect: taint.effect }
 }
 
-fn taint_out(taint: core::Taint) -> Taint {
+pub(crate) fn taint_out(taint: core::Taint) -> Taint {
     let core::Taint { key, value, effect } = taint;
     Taint { key: key.into(), value: value.into(), effect }
 }

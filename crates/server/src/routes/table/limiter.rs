@@ -209,8 +209,8 @@ endpoints! { "limiter"
     /// Query buckets
     ///
     /// Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come first. A query can
-    /// also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`, `_willow_fullness` (in percent) and
-    /// `_willow_waiting`. Buckets that count nothing, and for which nobody waits, are left out.
+    /// also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`, `_willow_fullness` (in percent),
+    /// `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that count nothing, and for which nobody waits, are left out.
     post "/v1/limiter/buckets/query" counters::query_buckets {
         allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],
