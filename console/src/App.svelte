@@ -24,10 +24,12 @@
   import Login from './screens/Login.svelte'
   import Overview from './screens/Overview.svelte'
   import Queue from './screens/Queue.svelte'
+  import Queues from './screens/Queues.svelte'
   import Rule from './screens/Rule.svelte'
 
   const SCREENS: Record<string, [name: string, screen: Component, ofOne?: Component]> = {
     '': ['Overview', Overview],
+    queues: ['Queues', Queues],
     failures: ['Failures', Failures],
     limits: ['Limits', Limits, Rule],
     locks: ['Locks', Locks, Lock],
@@ -42,7 +44,7 @@
     const [, list, ofOne] = SCREENS[first] ?? SCREENS['']!
     return (name && ofOne) || list
   })
-  const section = $derived(route.path[0] === 'queues' ? '' : (route.path[0] ?? ''))
+  const section = $derived(route.path[0] ?? '')
   const name = $derived([title.name || route.path[1] || SCREENS[section]?.[0], 'Willow'].filter(Boolean).join(' · '))
 
   const spaces = live(() => async (signal) => (await read<{ spaces: Space[] }>('/spaces', undefined, signal)).spaces, 30_000)
@@ -120,4 +122,5 @@
     nav a { padding: .25rem .55rem; }
     main { padding-top: 1.25rem; }
   }
+  @media (max-width: 40rem) { nav a { font-size: .9rem; padding-inline: .4rem; } }
 </style>

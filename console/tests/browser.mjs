@@ -1,4 +1,6 @@
 // A real browser for the tests of the console.
+import { readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { chromium } from 'playwright-core'
 
 // A busy machine may take long. Nothing waits for longer than it must.
@@ -14,4 +16,23 @@ export async function openPage(browser, url, hash = '', options = {}) {
   page.on('pageerror', (error) => page.faults.push(error.message))
   await page.goto(`${url}/${hash}`)
   return page
+}
+
+const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8')
+
+/** What is wrong with a page: for people with disabilities, in its scripts, and in its width. */
+export async function faultsOf(page) {
+  await page.evaluate(axe)
+  const { violations } = await page.evaluate(() => window.axe.run())
+  const isTooWide = await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)
+  return [...violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`), ...page.faults, ...(isTooWide ? ['it scrolls sideways'] : [])]
+}
+
+/** Presses a button that opens a form, and fills its fields by their labels. Returns the form. */
+export async function fillIn(page, button, fields = {}) {
+  await (typeof button === 'string' ? page.getByRole('button', { name: button }) : button).click()
+  const form = page.getByRole('dialog')
+  await form.waitFor()
+  for (const [label, value] of Object.entries(fields)) await form.getByLabel(label, { exact: true }).fill(value)
+  return form
 }

@@ -1,12 +1,8 @@
 // Opens the console of a real server in a real browser.
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { after, before, test } from 'node:test'
-import { launch, openPage, PATIENCE } from './browser.mjs'
+import { faultsOf, launch, openPage, PATIENCE } from './browser.mjs'
 import { call, start } from './servers.mjs'
-
-const axe = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8')
 
 let server, browser
 
@@ -23,13 +19,14 @@ after(async () => {
 })
 
 const SCREENS = {
-  '': 'builds',
+  '': 'This is in their way',
   '#/queues/builds': 'Lanes by',
   '#/queues/checks': 'Click a bar',
-  '#/queues/builds/items': 'why not running?',
-  '#/queues/builds/channels': 'Oldest waits for',
+  '#/queues/builds/items': 'the oldest first',
+  '#/queues/builds/channels': 'A channel is',
   '#/queues/builds/given-up': 'No item was given up.',
   '#/queues/builds/schedules': 'Nothing is added by itself',
+  '#/queues': 'Free workers',
   '#/failures': 'Failures',
   '#/access': 'This server is open',
   '#/queues/checks/history': 'runner-',
@@ -39,22 +36,18 @@ const SCREENS = {
   '#/cluster': 'ready',
 }
 
-for (const colorScheme of ['light', 'dark']) {
-  for (const width of [1280, 400]) {
-    test(`every screen, ${colorScheme}, ${width} pixels wide`, async () => {
-      for (const [hash, text] of Object.entries(SCREENS)) {
-        const page = await open(hash, { colorScheme, viewport: { width, height: 800 } })
-        await page.getByText(text).first().waitFor()
-        await page.evaluate(axe)
-        const { violations } = await page.evaluate(() => window.axe.run())
-        const found = violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`)
-        assert.deepEqual([...found, ...page.faults], [], hash)
-        const isTooWide = await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)
-        assert.equal(isTooWide, false, `${hash} scrolls sideways`)
-        await page.close()
+for (const width of [1280, 400]) {
+  test(`every screen, light and dark, ${width} pixels wide`, async () => {
+    for (const [hash, text] of Object.entries(SCREENS)) {
+      const page = await open(hash, { viewport: { width, height: 800 } })
+      await page.getByText(text).filter({ visible: true }).first().waitFor()
+      for (const colorScheme of ['light', 'dark']) {
+        await page.emulateMedia({ colorScheme })
+        assert.deepEqual(await faultsOf(page), [], `${hash}, ${colorScheme}`)
       }
-    })
-  }
+      await page.close()
+    }
+  })
 }
 
 test('an item says why it does not run, and who has the place', async () => {
@@ -77,7 +70,7 @@ test('a queue is paused and resumed with the keyboard alone', async () => {
     }
     await page.keyboard.press('Enter')
   }
-  await reach('builds', 'td')
+  await reach('builds', 'td.name')
   await page.getByRole('heading', { name: 'builds' }).waitFor()
   for (const [verb, state] of [['Pause', 'paused'], ['Resume', 'active']]) {
     await reach(`${verb} …`)
@@ -85,7 +78,7 @@ test('a queue is paused and resumed with the keyboard alone', async () => {
     await page.getByText(`willow queue ${verb.toLowerCase()} builds`).waitFor()
     await page.getByRole('dialog').getByRole('button', { name: verb }).focus()
     await page.keyboard.press('Enter')
-    await page.locator('.pill', { hasText: state }).first().waitFor()
+    await page.locator('h1 + .pill', { hasText: state }).first().waitFor()
   }
   await page.close()
 })
@@ -131,7 +124,7 @@ test('a check can have a queue and a rule that does not exist yet', async () => 
 
 test('an action is never for more than the list shows', async () => {
   const page = await open('#/queues/builds/items?q=limit 1')
-  await page.getByText('why not running?').first().waitFor()
+  await page.getByText('waits for').first().waitFor()
   await page.getByRole('button', { name: 'Cancel these' }).click()
   await page.getByText('Remove “limit” from the query.').waitFor()
   assert.equal(await page.getByRole('button', { name: 'Cancel items' }).isDisabled(), true)
@@ -142,7 +135,7 @@ test('an action is never for more than the list shows', async () => {
 
 test('a login that ends is asked for again', async () => {
   const page = await open()
-  await page.getByText('builds').first().waitFor()
+  await page.getByRole('cell', { name: 'builds' }).waitFor()
   const problem = { status: 401, contentType: 'application/problem+json', body: '{"code":"UNAUTHENTICATED","detail":"the token has expired"}' }
   await page.route('**/v1/**', (route) =>
     route.request().headers().authorization === 'Bearer secret' ? route.continue() : route.fulfill(problem),
@@ -150,13 +143,13 @@ test('a login that ends is asked for again', async () => {
   await page.getByText('the token has expired').waitFor()
   await page.getByLabel('Your token').fill('secret')
   await page.getByRole('button', { name: 'Sign in' }).click()
-  await page.getByText('builds').first().waitFor()
+  await page.getByRole('cell', { name: 'builds' }).waitFor()
   await page.close()
 })
 
 test('the page outlives its server', async () => {
   const page = await open()
-  await page.getByText('builds').first().waitFor()
+  await page.getByRole('cell', { name: 'builds' }).waitFor()
   await server.stop()
   await page.getByText('You see the data of').waitFor()
   server = await start('dev', '--listen', new URL(server.url).host)
@@ -168,22 +161,22 @@ test('a new rule holds work back at once', async () => {
   const page = await open('#/limits?q=team = "blue"')
   await page.getByText('No rule applies to these key values.').waitFor()
   await page.getByRole('button', { name: 'New rule' }).click()
-  await page.getByLabel('Name').fill('no-team')
+  await page.getByLabel('Name', { exact: true }).fill('no-team')
   await page.getByLabel('For each', { exact: true }).fill('team=any')
   await page.getByRole('button', { name: 'Create' }).click()
   await page.getByText('Write team=* for any value').waitFor()
   await page.getByLabel('For each', { exact: true }).fill('team=*')
-  await page.getByLabel('How many at once').fill('none')
+  await page.getByLabel('Limit', { exact: true }).fill('none')
   await page.getByRole('button', { name: 'Create' }).click()
   await page.getByText('The limit is a whole number').waitFor()
-  await page.getByLabel('How many at once').fill('0')
+  await page.getByLabel('Limit', { exact: true }).fill('0')
   await page.getByText("willow rule create no-team 'team=*' --limit 0").waitFor()
   await page.getByRole('button', { name: 'Create' }).click()
   await page.getByText('The rule no-team is in force.').waitFor()
   await page.getByText('No.', { exact: true }).waitFor()
   // A value is what was typed.
   await page.getByRole('button', { name: 'New rule' }).click()
-  await page.getByLabel('Name').fill('typed')
+  await page.getByLabel('Name', { exact: true }).fill('typed')
   await page.getByLabel('For each', { exact: true }).fill('version=1.10 id=9007199254740993 title="two words" size=2.0')
   await page.getByRole('button', { name: 'Create' }).click()
   await page.getByText('The rule typed is in force.').waitFor()
@@ -232,7 +225,7 @@ test('those who may only read see no buttons that change something', async () =>
   page.setDefaultTimeout(PATIENCE)
   await page.route('**/v1/access/can', (route) => route.fulfill({ contentType: 'application/json', body: '{"allowed":false,"identity":"ann","grants":[]}' }))
   await page.goto(`${server.url}/#/queues/builds/items`)
-  await page.getByText('why not running?').first().waitFor()
+  await page.getByText('waits for').first().waitFor()
   const buttons = await page.locator('main').getByRole('button').allTextContents()
   assert.deepEqual(buttons, ['Search'])
   await page.close()

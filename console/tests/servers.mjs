@@ -1,10 +1,11 @@
 // Real servers for the tests of the console.
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 
 const program = process.env.WILLOW ?? '../target/debug/willow'
 
@@ -24,9 +25,23 @@ export async function start(...args) {
   return { url, pid: server.pid, stop }
 }
 
-export async function call(url, path, body) {
+/** A server without sample data. Its data are deleted when it stops. */
+export async function startEmpty() {
+  const folder = mkdtempSync(join(tmpdir(), 'willow-console-'))
+  const server = await start('server', '--data-dir', folder, '--listen', '127.0.0.1:0')
+  await until('the server takes calls', () => call(server.url, '/v1/overview'))
+  return { ...server, stop: () => server.stop('SIGKILL').then(() => rmSync(folder, { recursive: true })) }
+}
+
+/** Runs a command that the page shows, in a shell. Returns what it prints. */
+export async function runShown(url, command) {
+  const script = `willow() { "$PROGRAM" "$@"; }; ${command}`
+  return (await promisify(execFile)('bash', ['-c', script], { env: { ...process.env, PROGRAM: program, WILLOW_SERVER: url } })).stdout
+}
+
+export async function call(url, path, body, method = 'POST') {
   const headers = { 'content-type': 'application/json' }
-  const response = await fetch(url + path, body === undefined ? {} : { method: 'POST', headers, body: JSON.stringify(body) })
+  const response = await fetch(url + path, body === undefined ? {} : { method, headers, body: JSON.stringify(body) })
   const answer = await response.json()
   if (!response.ok) throw new Error(answer.detail)
   return answer

@@ -122,7 +122,7 @@ test('all times are in the chosen zone, also after a reload', async () => {
 
 test('a list that is held still does not change', async () => {
   const page = await open('#/queues/builds/items')
-  await page.getByText('why not running?').first().waitFor()
+  await page.getByText('waits for').first().waitFor()
   await page.getByRole('button', { name: 'Hold still' }).click()
   await call(server.url, '/v1/queues/builds/items', { key_values: { os: 'plan9' } })
   await page.waitForTimeout(4000)

@@ -1,23 +1,50 @@
 /** What can be done with identities. */
 import { ask, type After } from '../lib/ask.svelte'
 import { change, type Identity } from '../lib/api'
-import { word } from '../lib/text'
+import { login } from '../lib/login.svelte'
+import { command } from '../lib/shell'
 
-/** Nobody can read the token again, so it is shown until the user closes the message. */
-const shown = (name: string, token?: string) => `${name} can call the server with this token. It is shown only now: ${token}`
+const ROLES: [string, string][] = [
+  ['reader', 'reader: sees everything'],
+  ['producer', 'producer: adds items'],
+  ['worker', 'worker: takes items, locks and places under limits'],
+  ['operator', 'operator: also changes queues and limits'],
+  ['admin', 'admin: may do everything'],
+]
+
+async function create(name: string, role: string): Promise<string> {
+  return (await change<{ token: string }>('POST', '/access/identities', { name, grants: [{ allow: [role] }] })).token
+}
+
+/** Makes the first identity. It is an admin, and this tab goes on with its token. */
+export function turnOnAccess(after: After) {
+  ask({
+    title: 'Turn access control on',
+    text: 'This makes the first identity, an admin. From then on, the server refuses every call without a token, also those of workers that run now. You stay signed in here, and can make their tokens next.',
+    verb: 'Turn it on',
+    isDangerous: true,
+    fields: [
+      { label: 'Name of the admin', example: 'ann@example.com' },
+      { label: 'All programs without a token may be refused from now on.', kind: 'box' },
+    ],
+    command: (name) => command('access create', [name], { allow: 'admin' }),
+    run: async (name) => {
+      const token = await create(name, 'admin')
+      login.begin(token)
+      return { text: `You are signed in as ${name}, until you close this tab. This token is the only key to the server.`, token }
+    },
+    after,
+  })
+}
 
 export function createIdentity(after: After) {
   ask({
     title: 'A new identity',
-    text: 'A person or a program that may call the server. With the first one, access control begins, so it must be an admin.',
+    text: 'A person or a program that may call the server.',
     verb: 'Create',
-    fields: [{ label: 'Name' }, { label: 'Role: admin, operator, reader, worker or producer', value: 'reader' }],
-    command: (name, role) => `willow access create ${word(name || '…')} --allow ${word(role || '…')}`,
-    isKept: true,
-    run: async (name = '', role = '') => {
-      const { token } = await change<{ token?: string }>('POST', '/access/identities', { name, grants: [{ allow: [role] }] })
-      return shown(name, token)
-    },
+    fields: [{ label: 'Name', example: 'payments-worker' }, { label: 'Role', choices: ROLES }],
+    command: (name, role) => command('access create', [name], { allow: role }),
+    run: async (name, role) => ({ text: `${name} can call the server with this token.`, token: await create(name, role) }),
     after,
   })
 }
@@ -27,11 +54,10 @@ export function newToken({ name }: Identity, after: After) {
     title: `A new token for ${name}`,
     text: 'The old one is valid for another hour.',
     verb: 'Make a token',
-    command: () => `willow access token ${word(name)}`,
-    isKept: true,
+    command: () => command('access token', [name]),
     run: async () => {
-      const { token } = await change<{ token?: string }>('POST', `/access/identities/${encodeURIComponent(name)}/tokens`, {})
-      return shown(name, token)
+      const { token } = await change<{ token: string }>('POST', `/access/identities/${encodeURIComponent(name)}/tokens`, {})
+      return { text: `${name} can call the server with this token.`, token }
     },
     after,
   })
@@ -43,7 +69,7 @@ export function deleteIdentity({ name }: Identity, after: After) {
     text: 'It loses its rights at once, and its locks and items with them.',
     verb: 'Delete',
     isDangerous: true,
-    command: () => `willow access delete ${word(name)}`,
+    command: () => command('access delete', [name]),
     run: async () => {
       await change('DELETE', `/access/identities/${encodeURIComponent(name)}`)
       return `${name} is deleted.`

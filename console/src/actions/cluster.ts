@@ -1,7 +1,7 @@
 /** What can be done with nodes, groups and spaces. */
 import { ask, type After } from '../lib/ask.svelte'
 import { change, download, type Cluster, type Space } from '../lib/api'
-import { word } from '../lib/text'
+import { command } from '../lib/shell'
 
 type Node = Cluster['nodes'][number]
 type Group = NonNullable<Cluster['groups']>[number]
@@ -18,7 +18,7 @@ export function handOver(group: Group, after: After) {
     text: 'Its callers notice a pause of some milliseconds.',
     verb: 'Hand over',
     fields: [{ label: `The node that leads from now on: ${others.join(' or ')}`, value: String(others[0] ?? '') }],
-    command: (node) => `willow cluster transfer-leader ${word(node || '…')} --group ${group.id}`,
+    command: (node) => command('cluster transfer-leader', [node], { group: String(group.id) }),
     run: async (node = '') => {
       await change('POST', `/cluster/groups/${group.id}/transfer-leader`, { node: number(node) })
       return `Node ${node} leads the group ${group.name}.`
@@ -49,7 +49,7 @@ export function isolateSpace(space: Space, after: After) {
     text: 'Its load then does not slow down other spaces. It can be used while it moves.',
     verb: 'Move it',
     fields: [{ label: 'Numbers of nodes. Leave it empty, and Willow chooses three', isOptional: true }],
-    command: (nodes) => `willow space isolate ${word(space.name)}${nodesOf(nodes).length ? ` --nodes ${nodesOf(nodes).join(',')}` : ''}`,
+    command: (nodes) => command('space isolate', [space.name], { nodes: nodesOf(nodes).join(',') || undefined }),
     run: async (nodes) => {
       const chosen = nodesOf(nodes).map(number)
       await change('POST', `/spaces/${encodeURIComponent(space.name)}/isolate`, chosen.length ? { nodes: chosen } : {})

@@ -1,7 +1,10 @@
 /** What can be done with the items of a queue. */
-import { ask, type After } from '../lib/ask.svelte'
+import { ask, type After, type Field } from '../lib/ask.svelte'
 import { change, parseQuery, type Item } from '../lib/api'
-import { many, pathOf, word } from '../lib/text'
+import { dataOf, ifGiven, integer, msOf } from '../lib/inputs'
+import { keyValues, pairsText, split } from '../lib/pairs'
+import { command } from '../lib/shell'
+import { duration, many, pathOf } from '../lib/text'
 
 const items = (number: number) => many(number, 'item')
 
@@ -37,7 +40,7 @@ function bulk(queue: string, text: string, after: After, action: Bulk) {
   ask({
     ...action,
     preview: async () => `This is about ${items((await send(true)).items)}.`,
-    command: () => `willow ${action.command} ${word(queue)} --query ${word(text.trim())}`,
+    command: () => command(action.command, [queue], { query: text.trim() }),
     run: async () => {
       const { items: number, continuing, more } = await send(false)
       return `${action.done}: ${items(number)}.${continuing || more ? ' The rest follows.' : ''}`
@@ -72,7 +75,7 @@ export const runItemsNow = (queue: string, text: string, after: After) =>
 
 export const redrive = (queue: string, text: string, after: After) =>
   bulk(queue, text, after, {
-    title: 'Retry failed items',
+    title: 'Retry items that were given up',
     text: `They wait in the queue again, as if they were new: ${which(text)}.`,
     verb: 'Retry',
     path: 'dead-letters/redrive',
@@ -82,7 +85,7 @@ export const redrive = (queue: string, text: string, after: After) =>
 
 export const purgeFailures = (queue: string, text: string, after: After) =>
   bulk(queue, text, after, {
-    title: 'Delete failed items',
+    title: 'Delete items that were given up',
     text: `Deletes ${which(text)}, with their data.`,
     verb: 'Delete',
     path: 'dead-letters/purge',
@@ -96,7 +99,7 @@ export function redriveItem(queue: string, item: Item, after: After) {
     title: 'Retry this item',
     text: 'It waits in the queue again, as if it was new.',
     verb: 'Retry',
-    command: () => `willow dead-letter redrive ${word(queue)} --query 'ids [${item.id}]'`,
+    command: () => command('dead-letter redrive', [queue], { query: `ids [${item.id}]` }),
     run: async () => {
       await change('POST', `${pathOf(queue)}/dead-letters/redrive`, { query: { ids: [item.id] } })
       return 'The item waits again.'
@@ -112,7 +115,7 @@ export function cancelItem(queue: string, item: Item, after: After) {
     text: isRunning ? 'Its worker is told to stop at its next sign of life.' : 'It is removed before anybody works on it.',
     verb: 'Cancel the item',
     isDangerous: true,
-    command: () => `willow item cancel ${word(queue)} ${item.id}`,
+    command: () => command('item cancel', [queue, item.id]),
     run: async () => {
       await change('DELETE', `${pathOf(queue)}/items/${item.id}`)
       return isRunning ? 'The worker is told to stop.' : 'The item is cancelled.'
@@ -126,10 +129,46 @@ export function bringForward(queue: string, item: Item, to: 'now' | 'front', aft
     title: to === 'now' ? 'Run this item now' : 'Move this item to the front',
     text: to === 'now' ? 'It does not wait until it is due.' : 'It comes before all other items of the queue.',
     verb: to === 'now' ? 'Run now' : 'Move to the front',
-    command: () => `willow item ${to === 'now' ? 'run-now' : 'front'} ${word(queue)} ${item.id}`,
+    command: () => command(to === 'now' ? 'item run-now' : 'item front', [queue, item.id]),
     run: async () => {
       await change('POST', `${pathOf(queue)}/reschedule`, { item: item.id, to })
       return to === 'now' ? 'The item is due now.' : 'The item is at the front.'
+    },
+    after,
+  })
+}
+
+/** What every new item has. */
+export const itemFields = (example: string): Field[] => [
+  { label: 'Key values', example, help: 'They say what the work is. Workers and limits select by them.' },
+  { label: 'Data for the worker, as JSON', example: '{"commit": "4be2a1"}', kind: 'lines', isOptional: true },
+]
+
+export function addItem(queue: string, after: After) {
+  const request = (pairs = '', data = '', delay = '', priority = '') => ({
+    key_values: keyValues(pairs),
+    data: ifGiven(data, dataOf),
+    delay_ms: ifGiven(delay, msOf),
+    priority: ifGiven(priority, integer),
+  })
+  ask({
+    title: `A new item for ${queue}`,
+    text: 'A worker gets it as soon as the limits allow.',
+    verb: 'Add the item',
+    fields: [
+      ...itemFields('repo=shop branch=main'),
+      { label: 'Not before', example: '10m', help: 'A time from now', isSeldom: true },
+      { label: 'Priority', help: 'A larger one goes first', isSeldom: true },
+    ],
+    effect: (...inputs) => {
+      const { key_values, delay_ms } = request(...inputs)
+      return inputs[0] ? `Adds ${pairsText(key_values)}, due ${delay_ms ? `in ${duration(delay_ms)}` : 'now'}.` : ''
+    },
+    command: (pairs, data, delay, priority) =>
+      command('item enqueue', [queue, ...(pairs ? split(pairs) : [''])], { data: data || undefined, delay: delay || undefined, priority: priority || undefined }),
+    run: async (...inputs) => {
+      await change('POST', `${pathOf(queue)}/items`, request(...inputs))
+      return `The item is in ${queue}.`
     },
     after,
   })

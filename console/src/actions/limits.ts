@@ -1,23 +1,46 @@
 /** What can be done with rules. */
-import { ask, type After } from '../lib/ask.svelte'
-import { change, type KeyValues, type Override, type Rule } from '../lib/api'
-import { pattern, plain, word } from '../lib/text'
+import { ask, askAfter, type After, type Field, type Question } from '../lib/ask.svelte'
+import { change, read, type Bucket, type KeyValues, type Override, type Rule } from '../lib/api'
+import { limitOf, msOf, wholeNumber } from '../lib/inputs'
+import { inWords, isAny, pairWords, pattern, split, WAITING } from '../lib/pairs'
+import { command } from '../lib/shell'
+import { count, inWindow, plain } from '../lib/text'
 
-export function changeLimit(rule: Rule, after: After) {
-  ask({
-    title: `Change the limit of ${rule.name}`,
+type Limit = Rule['limit']
+type Counted = Pick<Rule, 'key_values' | 'each' | 'per_ms'>
+
+/** A limit of a rule in words, such as `2 at once` or `100 in 1 min`. */
+export function allowed(limit: Limit, rule: Counted): string {
+  if (limit === 'unlimited') return 'any number'
+  return Number(limit) ? `${count(Number(limit))} ${inWindow(rule) || (WAITING in rule.key_values ? 'waiting' : 'at once')}` : 'nothing'
+}
+
+const LIMIT: Field = { label: 'Limit', help: 'A number, or “unlimited”' }
+const pathOf = (rule: Rule) => `/limiter/rules/${rule.id}`
+const instead = (rule: Rule, pairs: KeyValues, limit: string, before: Limit) =>
+  `Allows ${allowed(limitOf(limit), rule)} for ${inWords(pairs)}, instead of ${before === 'unlimited' ? 'any number' : Number(before) ? count(Number(before)) : 'nothing'}.`
+
+/** Changes the limit of a rule, or of one of its overrides. */
+function changing(rule: Rule, override: Override | undefined, value: Limit, after: After): Question & Required<Pick<Question, 'effect' | 'run'>> {
+  const { name, key_values, limit: before, revision } = override ?? rule
+  return {
+    title: `Change the limit of ${override ? `the override ${name}` : name}`,
     text: 'This takes effect at once. What runs beyond a lower limit is not stopped.',
     verb: 'Change',
-    fields: [{ label: 'A number, or “unlimited”', value: String(rule.limit) }],
-    command: (limit) => `willow rule update ${word(rule.name)} --limit ${word(limit || '…')}`,
-    run: async (text = '') => {
-      const { id, mode, revision } = rule
-      await change('PUT', `/limiter/rules/${id}`, { mode, limit: limitOf(text) }, { revision })
-      return `${rule.name} now allows ${text}.`
+    fields: [{ ...LIMIT, value: String(value) }],
+    effect: (limit) => instead(rule, key_values, limit, before),
+    command: (limit) => command(override ? 'override update' : 'rule update', override ? [rule.name, name] : [name], { limit: limit || '…' }),
+    run: async (text) => {
+      const limit = limitOf(text)
+      if (override) await change('PUT', `${pathOf(rule)}/overrides/${override.id}`, { limit }, { revision })
+      else await change('PUT', pathOf(rule), { mode: rule.mode, limit }, { revision })
+      return `${name} now allows ${allowed(limit, rule)}.`
     },
     after,
-  })
+  }
 }
+
+export const changeLimit = (rule: Rule, after: After, override?: Override) => ask(changing(rule, override, (override ?? rule).limit, after))
 
 export function deleteRule(rule: Rule, after: After) {
   ask({
@@ -25,93 +48,139 @@ export function deleteRule(rule: Rule, after: After) {
     text: 'What it held back may run at once. Its overrides are deleted, too.',
     verb: 'Delete',
     isDangerous: true,
-    command: () => `willow rule delete ${word(rule.name)}`,
+    command: () => command('rule delete', [rule.name]),
     run: async () => {
-      await change('DELETE', `/limiter/rules/${rule.id}`)
+      await change('DELETE', pathOf(rule))
       return `${rule.name} is deleted.`
     },
     after,
   })
 }
 
-function limitOf(text: string): number | 'unlimited' {
-  if (text === 'unlimited') return text
-  return wholeNumber(text, 'The limit is a whole number, or “unlimited”.')
+const WINDOWS: Field['choices'] = [
+  ['', 'what runs at once'],
+  ['1s', 'what begins within a second'],
+  ['1m', 'what begins within a minute'],
+  ['1h', 'what begins within an hour'],
+  ['1d', 'what begins within a day'],
+]
+
+export function createRule(after: After) {
+  const request = (name = '', pairs = '', limit = '', per = '') => ({ name, key_values: pattern(pairs), limit: limitOf(limit), ...(per && { per_ms: msOf(per) }) })
+  ask({
+    title: 'A new rule',
+    text: 'It takes effect at once, in all queues and for all programs that ask.',
+    verb: 'Create',
+    fields: [
+      { label: 'Name', example: 'one-build-per-branch' },
+      { label: 'For each', example: 'repo=* branch=*', help: 'With a star, each value has a limit of its own.' },
+      { ...LIMIT, value: '1' },
+      { label: 'It counts', choices: WINDOWS, isOptional: true },
+    ],
+    effect: (...inputs) => {
+      const rule = request(...inputs)
+      return inputs[1] ? `Allows ${allowed(rule.limit, rule)} for ${inWords(rule.key_values)}.` : ''
+    },
+    command: (name, pairs, limit, per) => command('rule create', [name, ...(pairs ? split(pairs) : [''])], { limit: limit || '…', per: per || undefined }),
+    run: async (...inputs) => {
+      await change('POST', '/limiter/rules', request(...inputs))
+      return `The rule ${inputs[0]} is in force.`
+    },
+    after,
+  })
 }
 
-function wholeNumber(text: string, reason = 'This must be a whole number.'): number {
-  if (!/^\d+$/.test(text)) throw new Error(reason)
-  return Number(text)
-}
-
-/** The key values of a rule. `branch=release-*` would be a rule for this text, and limit nothing. */
-function forEach(text: string): KeyValues {
-  const pairs = pattern(text)
-  for (const [key, value] of Object.entries(pairs)) {
-    const isMeantAsAny = typeof value === 'string' && (value === 'any' || value.includes('*'))
-    if (isMeantAsAny && !text.includes(`${key}="`)) {
-      throw new Error(`Write ${key}=* for any value, or ${key}="${value}" for just this text.`)
-    }
+/** An override and a share have all keys of their rule. The user names only what differs. */
+function partOf(rule: Rule, text: string): KeyValues {
+  const pairs = { ...rule.key_values, ...pattern(text) }
+  if (pairWords(pairs).join() === pairWords(rule.key_values).join()) {
+    throw new Error('This would be for everybody. Name a value, or change the limit of the rule itself.')
   }
   return pairs
 }
 
-export function createRule(after: After) {
-  ask({
-    title: 'A new rule',
-    text: 'Each combination of the values that a star stands for has a limit of its own. The rule takes effect at once.',
-    verb: 'Create',
-    fields: [
-      { label: 'Name', example: 'one-build-per-branch' },
-      { label: 'For each', example: 'repo=* branch=*' },
-      { label: 'How many at once', value: '1' },
-    ],
-    command: (name = '', pairs = '', limit = '') =>
-      `willow rule create ${[name, ...pairs.split(/\s+/)].map(word).join(' ')} --limit ${word(limit)}`,
-    run: async (name = '', pairs = '', limit = '') => {
-      await change('POST', '/limiter/rules', { name, key_values: forEach(pairs), limit: limitOf(limit) })
-      return `The rule ${name} is in force.`
-    },
-    after,
-  })
+/** The same for the command, which is also shown while the text is not finished. */
+function partWords(rule: Rule, text: string): string[] {
+  try {
+    return pairWords(partOf(rule, text))
+  } catch {
+    return ['']
+  }
+}
+
+function partField({ key_values }: Rule, otherwise: string): Field {
+  const key = Object.keys(key_values).findLast((key) => isAny(key_values[key]))
+  return { label: 'For', example: key ? `${key}=…` : otherwise, help: 'Only the key values that set it apart. The others are those of the rule.' }
+}
+
+/** A name for a part of a rule, from the values that set it apart. */
+function nameOf(rule: Rule, pairs: KeyValues): string {
+  const own = Object.entries(pairs).filter(([key, value]) => !(key in rule.key_values) || (isAny(rule.key_values[key]) && !isAny(value)))
+  return own.map(([key, value]) => (isAny(value) ? key : plain(value))).join('-').slice(0, 40)
+}
+
+async function addOverride(rule: Rule, name: string, key_values: KeyValues, limit: string): Promise<string> {
+  const { overlaps } = await change<Override>('POST', `${pathOf(rule)}/overrides`, { name, key_values, limit: limitOf(limit) })
+  return `The override ${name} is in force.${overlaps.length ? ` Where ${overlaps.join(', ')} also applies, the lower limit counts.` : ''}`
 }
 
 export function createOverride(rule: Rule, after: After) {
-  const keys = Object.keys(rule.key_values)
   ask({
-    title: `An exception from ${rule.name}`,
-    text: 'It gives some of the rule’s buckets another limit, at once.',
+    title: `A new override of ${rule.name}`,
+    text: `The rule allows ${allowed(rule.limit, rule)} for ${inWords(rule.key_values)}. An override gives some of these another limit, at once.`,
     verb: 'Create',
-    fields: [
-      { label: 'Name' },
-      { label: 'For', value: keys.map((key) => `${key}=*`).join(' ') },
-      { label: 'A number, or “unlimited”', value: 'unlimited' },
-    ],
-    command: (name = '', pairs = '', limit = '') =>
-      `willow override create ${[rule.name, name || '…', ...pairs.split(/\s+/)].map(word).join(' ')} --limit ${word(limit)}`,
-    run: async (name = '', pairs = '', limit = '') => {
-      await change('POST', `/limiter/rules/${rule.id}/overrides`, { name, key_values: forEach(pairs), limit: limitOf(limit) })
-      return `The override ${name} is in force.`
-    },
+    fields: [{ label: 'Name' }, partField(rule, 'branch=main'), LIMIT],
+    effect: (_name, pairs, limit) => instead(rule, partOf(rule, pairs), limit, rule.limit),
+    command: (name, pairs, limit) => command('override create', [rule.name, name, ...partWords(rule, pairs)], { limit: limit || '…' }),
+    run: (name, pairs, limit) => addOverride(rule, name, partOf(rule, pairs), limit),
     after,
   })
 }
 
+/** Raises a limit that is full: where it comes from, or only for its key values. */
+async function raising(full: Bucket, after: After): Promise<Question> {
+  const rule = await read<Rule>(`/limiter/rules/${full.rule}`)
+  const found = full.override ? await read<Override>(`${pathOf(rule)}/overrides/${full.override}`) : undefined
+  // A share has no limit of its own.
+  const override = found?.guarantee === undefined ? found : undefined
+  const more = Number((override ?? rule).limit) + 1
+  const all = { ...changing(rule, override, more, after), title: `Allow more under ${override ? `the override ${override.name}` : rule.name}`, verb: 'Allow' }
+  // Long values are not in the answer.
+  const isWhole = Object.keys(rule.key_values).every((key) => key in full.key_values)
+  if (found || !isWhole || !Object.values(rule.key_values).some(isAny)) return all
+  const pairs = Object.fromEntries(Object.keys(rule.key_values).map((key) => [key, full.key_values[key]!]))
+  return {
+    ...all,
+    text: 'This takes effect at once.',
+    fields: [
+      { ...LIMIT, value: String(more) },
+      { label: 'For', choices: [['one', `only ${inWords(pairs)}`], ['all', `all: ${inWords(rule.key_values)}`]] },
+      { label: 'Name of the new override', value: nameOf(rule, pairs), isAsked: (_limit, who) => who === 'one' },
+    ],
+    effect: (limit, who) => (who === 'one' ? instead(rule, pairs, limit, rule.limit) : all.effect(limit)),
+    command: (limit, who, name) => (who === 'one' ? command('override create', [rule.name, name, ...pairWords(pairs)], { limit: limit || '…' }) : all.command(limit)),
+    run: (limit, who, name) => (who === 'one' ? addOverride(rule, name, pairs, limit) : all.run(limit)),
+  }
+}
+
+export const allowMore = (full: Bucket, after: After) => askAfter(raising(full, after))
+
 export function createShare(rule: Rule, after: After) {
+  const request = (pairs = '', guarantee = '') => {
+    const key_values = partOf(rule, pairs)
+    return { name: nameOf(rule, key_values), key_values, limit: 'unlimited', guarantee: wholeNumber(guarantee) }
+  }
   ask({
     title: `A share of ${rule.name}`,
     text: 'So much of the limit is guaranteed. Others use it while it is idle, and are asked to give it back when it is needed.',
     verb: 'Create',
-    fields: [{ label: 'For', example: 'team=search' }, { label: 'How much is guaranteed' }],
-    command: (pairs = '', guarantee = '') =>
-      `willow share create ${[rule.name, ...pairs.split(/\s+/)].map(word).join(' ')} --guarantee ${word(guarantee || '…')}`,
-    run: async (pairs = '', guarantee = '') => {
-      const keyValues = pattern(pairs)
-      const values = Object.values(keyValues).map(plain).filter((value) => value !== '*')
-      const name = (values.length ? values : Object.keys(keyValues)).join('-')
-      const share = { name, key_values: keyValues, limit: 'unlimited', guarantee: wholeNumber(guarantee) }
-      await change('POST', `/limiter/rules/${rule.id}/overrides`, share)
-      return `${guarantee} of ${rule.name} are guaranteed to ${name}.`
+    fields: [{ ...partField(rule, ''), example: 'team=search' }, { label: 'How much is guaranteed' }],
+    effect: (...inputs) => `Guarantees ${count(request(...inputs).guarantee)} to ${inWords(request(...inputs).key_values)}.`,
+    command: (pairs, guarantee) => command('share create', [rule.name, ...partWords(rule, pairs)], { guarantee: guarantee || '…' }),
+    run: async (...inputs) => {
+      const share = request(...inputs)
+      await change('POST', `${pathOf(rule)}/overrides`, share)
+      return `${share.guarantee} of ${rule.name} are guaranteed to ${share.name}.`
     },
     after,
   })
@@ -125,9 +194,9 @@ export function deleteOverride(rule: Rule, override: Override, after: After) {
     text: then,
     verb: 'Delete',
     isDangerous: true,
-    command: () => `willow ${noun} delete ${word(rule.name)} ${word(override.name)}`,
+    command: () => command(`${noun} delete`, [rule.name, override.name]),
     run: async () => {
-      await change('DELETE', `/limiter/rules/${rule.id}/overrides/${override.id}`)
+      await change('DELETE', `${pathOf(rule)}/overrides/${override.id}`)
       return `${override.name} is deleted.`
     },
     after,

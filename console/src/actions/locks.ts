@@ -1,17 +1,26 @@
 /** What can be done with locks. */
 import { ask, type After } from '../lib/ask.svelte'
-import { change, type Lock } from '../lib/api'
-import { word } from '../lib/text'
+import { change, read, type Lock } from '../lib/api'
+import { pairsText } from '../lib/pairs'
+import { command } from '../lib/shell'
+import { count } from '../lib/text'
+
+/** Who has a lock, such as `ci-7 and 2 more`. */
+export const holdersOf = ({ holders, holding }: Lock) => `${holders[0]?.owner ?? 'somebody'}${holding > 1 ? ` and ${count(holding - 1)} more` : ''}`
 
 export function forceRelease(lock: Lock, after: After) {
+  const next = lock.waiters[0]
   ask({
-    title: 'Take this lock away',
-    text: 'The next in line gets it. The old holder notices this only at its next sign of life, and may still be at work.',
+    title: `Take ${pairsText(lock.key_values)} away from ${holdersOf(lock)}`,
+    text: `Then ${next ? `${next.owner ?? 'the next in line'} gets it` : 'it is free'}. The old holder notices this only at its next sign of life, and may still be at work.`,
     verb: 'Take it away',
     isDangerous: true,
-    fields: [{ label: 'Why? This is written to the audit log' }],
-    command: (reason) => `willow lock force-release ${lock.id} --reason ${word(reason || '…')}`,
-    run: async (reason = '') => {
+    fields: [{ label: 'Why?', help: 'This is written to the audit log.' }],
+    command: (reason) => command('lock force-release', [lock.id], { reason: reason || '…' }),
+    run: async (reason) => {
+      // The lock may have gone to the next while the user wrote the reason.
+      const now = await read<Lock>(`/locks/${lock.id}`)
+      if (now.holders[0]?.token !== lock.holders[0]?.token) throw new Error(`Nothing was taken away, because ${holdersOf(now)} has got the lock meanwhile.`)
       await change('DELETE', `/locks/${lock.id}?${new URLSearchParams({ reason })}`)
       return 'The lock is released.'
     },

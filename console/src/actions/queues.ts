@@ -1,18 +1,20 @@
 /** What can be done with queues. */
-import { ask, type After } from '../lib/ask.svelte'
-import { change, parseQuery, type Query, type Queue, type Schedule, type Taint } from '../lib/api'
-import { keyValuesOf, pairsText, pathOf, queryOf, taintText, word } from '../lib/text'
+import { stringify } from 'lossless-json'
+import { ask, askAfter, type After, type Question } from '../lib/ask.svelte'
+import { change, parseQuery, read, type Query, type Queue, type Taint } from '../lib/api'
+import { command } from '../lib/shell'
+import { keyValuesOf, pathOf, queryOf, taintText } from '../lib/text'
 
-export function pauseQueue(queue: Queue, after: After) {
+export function pauseQueue(queue: Pick<Queue, 'name' | 'state'>, after: After) {
   const isPaused = queue.state !== 'active'
   const action = isPaused ? 'resume' : 'pause'
   ask({
     title: `${isPaused ? 'Resume' : 'Pause'} the queue ${queue.name}`,
     text: isPaused
-      ? 'Workers get its items again.'
+      ? 'Workers get its items again, and it accepts new ones.'
       : 'Workers get no more items until you resume it. Running work goes on, and new items are still accepted.',
     verb: isPaused ? 'Resume' : 'Pause',
-    command: () => `willow queue ${action} ${word(queue.name)}`,
+    command: () => command(`queue ${action}`, [queue.name]),
     run: async () => {
       await change('POST', `${pathOf(queue.name)}/${action}`, {})
       return isPaused ? `${queue.name} is active again.` : `${queue.name} is paused.`
@@ -26,7 +28,7 @@ export function drainQueue(queue: Queue, after: After) {
     title: `No new items for ${queue.name}`,
     text: 'New items are refused until you resume the queue. Workers still get those that wait.',
     verb: 'Refuse new items',
-    command: () => `willow queue drain ${word(queue.name)}`,
+    command: () => command('queue drain', [queue.name]),
     run: async () => {
       await change('POST', `${pathOf(queue.name)}/drain`, {})
       return `${queue.name} takes no new items.`
@@ -44,21 +46,20 @@ function taintsOf(text: string): Taint[] {
 }
 
 export function taintQueue(queue: string, text: string, after: After) {
-  const conditions = (query = '') => (query ? ` --query ${word(query)}` : '')
-  const taints = (text = '') => taintsOf(text).map((taint) => ` --with ${word(taintText(taint))}`).join('') || ' --none'
   ask({
     title: 'Keep workers away',
-    text: 'Only workers that tolerate the taint get these items, also those that are added later. Without a taint, the old one is removed.',
+    text: 'A taint is a mark on items. Only workers that say that they tolerate it get these items, also those that are added later.',
     verb: 'Set the taint',
     fields: [
-      { label: 'Which items? Leave it empty for the whole queue', value: text, isOptional: true },
-      { label: 'The taint, such as frozen or pool=large', value: 'frozen', isOptional: true },
+      { label: 'Which items?', value: text, example: 'os = "mac"', help: 'Leave it empty for the whole queue.', isOptional: true },
+      { label: 'The taint', example: 'frozen', help: 'A word, or a pair such as pool=large. It replaces the taints of the same query.' },
     ],
-    command: (query, taint) => `willow queue taint ${word(queue)}${conditions(query)}${taints(taint)}`,
+    effect: (query, taint) => taint && `Only workers that tolerate ${taint} get ${query ? `items with ${query}` : `any item of ${queue}`}.`,
+    command: (query, taint) => command('queue taint', [queue], { query: query || undefined, with: taint ? taintsOf(taint).map(taintText) : '…' }),
     run: async (query = '', taint = '') => {
       const request = { query: query ? await parseQuery(query) : undefined, taints: taintsOf(taint) }
       await change('PUT', `${pathOf(queue)}/taints`, request)
-      return taint ? `Only workers that tolerate ${taint} get these items.` : 'The taint is removed.'
+      return `Only workers that tolerate ${taint} get these items.`
     },
     after,
   })
@@ -71,7 +72,7 @@ export function deleteQueue(queue: Queue, after: After) {
     verb: 'Delete the queue',
     isDangerous: true,
     fields: [{ label: `Write ${queue.name} to confirm` }],
-    command: () => `willow queue delete ${word(queue.name)}`,
+    command: () => command('queue delete', [queue.name]),
     run: async (name) => {
       if (name !== queue.name) throw new Error(`This is not ${queue.name}.`)
       await change('DELETE', pathOf(queue.name))
@@ -81,65 +82,71 @@ export function deleteQueue(queue: Queue, after: After) {
   })
 }
 
-export function createQueue(after: After) {
-  ask({
-    title: 'A new queue',
-    text: 'Programs can add items to it at once.',
-    verb: 'Create',
-    fields: [{ label: 'Name' }],
-    command: (name) => `willow queue create ${word(name || '…')}`,
-    run: async (name = '') => {
-      await change('POST', '/queues', { name })
-      return `The queue ${name} is ready.`
-    },
-    after,
-  })
-}
-
-export function runSchedule(queue: string, { key_values }: Schedule, after: After) {
-  ask({
-    title: 'Add this item now',
-    text: 'The schedule stays as it is.',
-    verb: 'Add the item',
-    command: () => `willow schedule run ${word(queue)} ${pairsText(key_values)}`,
-    run: async () => {
-      await change('POST', `${pathOf(queue)}/schedules/run`, { key_values })
-      return 'The item waits in the queue.'
-    },
-    after,
-  })
-}
-
-export function deleteSchedule(queue: string, { key_values }: Schedule, after: After) {
-  ask({
-    title: 'Delete this schedule',
-    text: 'Its item is not added any more. One that waits already stays.',
-    verb: 'Delete',
-    isDangerous: true,
-    command: () => `willow schedule delete ${word(queue)} ${pairsText(key_values)}`,
-    run: async () => {
-      await change('POST', `${pathOf(queue)}/schedules/delete`, { key_values })
-      return 'The schedule is deleted.'
-    },
-    after,
-  })
-}
-
-/** Ends a taint or a pause that is for a part of the queue. */
-export function endForSome(queue: string, what: 'taint' | 'pause', query: Query | undefined, after: After) {
+/** A query as `--query` takes it. Empty for the whole queue. */
+function textOf(query: Query | undefined): string {
   const pairs = keyValuesOf((query ?? {}) as Record<string, unknown>)
-  const text = pairs ? queryOf(pairs) : JSON.stringify(query)
-  const isTaint = what === 'taint'
+  return pairs ? queryOf(pairs) : (stringify(query) ?? '')
+}
+
+/** Ends the pause of a part of the queue. */
+export function endPause(queue: string, query: Query, after: After) {
   ask({
-    title: isTaint ? 'Remove this taint' : 'End this pause',
-    text: `All workers get these items again: ${text || 'the whole queue'}.`,
-    verb: isTaint ? 'Remove it' : 'End it',
-    command: () => `willow queue ${isTaint ? 'taint' : 'resume'} ${word(queue)}${text ? ` --query ${word(text)}` : ''}${isTaint ? ' --none' : ''}`,
+    title: `End this pause of ${queue}`,
+    text: `These items are delivered and accepted again: ${textOf(query)}.`,
+    verb: 'End it',
+    command: () => command('queue resume', [queue], { query: textOf(query) }),
     run: async () => {
-      if (isTaint) await change('PUT', `${pathOf(queue)}/taints`, { query, taints: [] })
-      else await change('POST', `${pathOf(queue)}/resume`, { query })
-      return isTaint ? 'The taint is removed.' : 'The pause has ended.'
+      await change('POST', `${pathOf(queue)}/resume`, { query })
+      return 'The pause has ended.'
     },
     after,
+  })
+}
+
+type Tainted = NonNullable<Queue['query_taints']>[number]
+
+function removal(queue: string, all: Tainted[], after: After): Question {
+  const describe = ({ query, taints }: Tainted) => `${taints.map(taintText).join(', ')} from ${textOf(query) || 'the whole queue'}`
+  return {
+    title: `Remove a taint of ${queue}`,
+    text: 'Then workers get these items, even if they do not tolerate it.',
+    verb: 'Remove it',
+    fields: all.length > 1 ? [{ label: 'Which one', choices: all.map((one, index) => [String(index), describe(one)]) }] : [],
+    effect: (index = '0') => `Removes ${describe(all[Number(index)]!)}.`,
+    command: (index = '0') => command('queue taint', [queue], { query: textOf(all[Number(index)]!.query) || undefined, none: true }),
+    run: async (index = '0') => {
+      await change('PUT', `${pathOf(queue)}/taints`, { query: all[Number(index)]!.query, taints: [] })
+      return 'The taint is removed.'
+    },
+    after,
+  }
+}
+
+export const removeTaint = (queue: string, tainted: Tainted, after: After) => ask(removal(queue, [tainted], after))
+
+/** Finds out where these taints come from, and offers to remove them. */
+export function removeTaints(queue: string, taints: Taint[], after: After) {
+  const names = taints.map(taintText)
+  const question = ({ query_taints = [] }: Queue): Question => {
+    const found = query_taints.filter(({ taints }) => taints.some((taint) => names.includes(taintText(taint))))
+    if (found.length) return removal(queue, found, after)
+    return {
+      title: `Remove a taint of ${queue}`,
+      text: `Single channels have ${names.join(', ')} as their own. The tab Channels shows which. This removes the taints of one:`,
+      command: () => command('channel taint', [queue, 'KEY=VALUE'], { none: true }),
+    }
+  }
+  askAfter(read<Queue>(pathOf(queue)).then(question))
+}
+
+/** Shows how to start a worker. The page cannot do this. */
+export function startWorker(queue: string, taints: Taint[] = []) {
+  const tolerate = taints.map(taintText)
+  // The program comes after `--`, so a name that looks like an option cannot.
+  const name = queue.startsWith('-') ? 'ID_OF_THE_QUEUE' : queue
+  ask({
+    title: `Start a worker for ${queue}`,
+    text: 'Run this where the work shall be done. It starts your program for each item, with the data as its input. The clients for Python, TypeScript, Go and Rust have workers, too.',
+    command: () => `${command('item work', [name], { tolerate })} -- ./your-program`,
   })
 }

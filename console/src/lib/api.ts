@@ -8,6 +8,7 @@ type Schemas = components['schemas']
 export type AccessList = Schemas['AccessList']
 export type Activity = Schemas['Activity']
 export type Bucket = Schemas['Bucket']
+export type Cause = Schemas['Cause']
 export type Channel = Schemas['Channel']
 export type ChannelExplanation = Schemas['ChannelExplanation']
 export type Blocking = Schemas['Blocking']
@@ -66,7 +67,8 @@ interface Options {
   revision?: number
 }
 
-async function send(method: string, path: string, body?: unknown, { signal, revision }: Options = {}): Promise<Response> {
+async function send(method: string, path: string, body?: unknown, options: Options = {}): Promise<Response> {
+  const { signal, revision } = options
   const space = route.space && !OF_CLUSTER.test(path) ? `/spaces/${encodeURIComponent(route.space)}` : ''
   const headers: Record<string, string> = {}
   if (login.token) headers.authorization = `Bearer ${login.token}`
@@ -76,6 +78,8 @@ async function send(method: string, path: string, body?: unknown, { signal, revi
     // Relative to this page, because a proxy can serve both under a path of a site.
     const response = await fetch(`v1${space}${path}`, { method, headers, body: stringify(body) ?? null, signal: signal ?? null })
     connection.note(true)
+    // The user has got a token meanwhile, and the refusal says nothing about that one.
+    if (response.status === 401 && login.token && headers.authorization !== `Bearer ${login.token}`) return send(method, path, body, options)
     return response
   } catch (error) {
     if (signal?.aborted) throw error
@@ -89,8 +93,8 @@ async function answer<T>(response: Response): Promise<T> {
   const answer = text && response.headers.get('content-type')?.includes('json') ? parse(text, null, number) : {}
   if (response.ok) return answer as T
   const problem = answer as Partial<Schemas['Problem']>
-  // Advice that names calls is for programs.
-  const isForPrograms = problem.reason && problem.advice?.includes(' /v1/')
+  // Advice that names calls or headers is for programs.
+  const isForPrograms = problem.reason && / \/v1\/|Authorization/.test(problem.advice ?? '')
   const detail = (isForPrograms ? problem.reason : problem.detail) ?? `The server answers with status ${response.status}.`
   if (response.status === 401) login.end(detail)
   throw new Refusal(response.status, problem.code ?? '', detail)
@@ -107,7 +111,7 @@ export function read<T>(path: string, body?: unknown, signal?: AbortSignal): Pro
 }
 
 /** Changes something. */
-export function change<T>(method: 'POST' | 'PUT' | 'DELETE', path: string, body?: unknown, options?: Options): Promise<T> {
+export function change<T>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', path: string, body?: unknown, options?: Options): Promise<T> {
   return call(method, path, body, options)
 }
 

@@ -68,8 +68,13 @@ function restore(main: HTMLElement, { top, link }: Place): () => void {
   return end
 }
 
-/** Scrolls a row of links sideways to that of the current screen or tab, whose name is `_current`. */
-export function showCurrent(nav: HTMLElement, _current: string) {
-  const link = nav.querySelector<HTMLElement>('[aria-current]')
-  if (link) nav.scrollLeft = link.offsetLeft - nav.offsetLeft - (nav.clientWidth - link.offsetWidth) / 2
+/** Keeps a row of links scrolled sideways to that of the current screen or tab, whose name is `_current`. Returns how to end this. */
+export function showCurrent(nav: HTMLElement, _current: string): () => void {
+  const sizes = new ResizeObserver(() => {
+    const link = nav.querySelector<HTMLElement>('[aria-current]')
+    if (link) nav.scrollLeft = link.offsetLeft - nav.offsetLeft - (nav.clientWidth - link.offsetWidth) / 2
+  })
+  // Links grow when their counts come.
+  for (const element of [nav, ...nav.children]) sizes.observe(element)
+  return () => sizes.disconnect()
 }

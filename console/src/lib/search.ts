@@ -1,7 +1,8 @@
 /** Finds queues, items of all queues, locks, limits and pages by plain words, by key values, or by an id. */
 import { change, parseQuery, read, Refusal, type Facets, type KeyValues, type Lock, type Page, type Query, type Queue, type Rule, type Value } from './api'
 import { route } from './route.svelte'
-import { comparison, count, keyValuesOf, many, pairsText, pathOf, plain, queryOfPairs } from './text'
+import { pairsText, queryOfPairs } from './pairs'
+import { comparison, count, keyValuesOf, many, pathOf, plain } from './text'
 
 export interface Hit {
   kind: 'Pages' | 'Queues' | 'Items' | 'Locks' | 'Limits'

@@ -1,5 +1,4 @@
 import type { KeyValues, Taint, Value } from './api'
-import { unquoted } from './completion'
 
 const NUMBER = new Intl.NumberFormat('en')
 
@@ -13,10 +12,10 @@ export function inWindow({ each, per_ms }: { each?: string; per_ms?: number }): 
   return each ? `each ${each}` : per_ms ? `in ${duration(per_ms)}` : ''
 }
 
-/** A duration in its two largest units, such as `3 min 20 s`. */
+/** A duration in its two largest units, such as `3 min 20 s`. No line ends between a number and its unit. */
 export function duration(ms: number): string {
-  if (ms < 0) return '0 s'
-  if (ms < 1000) return `${Math.round(ms)} ms`
+  if (ms < 0) return '0\u00a0s'
+  if (ms < 1000) return `${Math.round(ms)}\u00a0ms`
   const units: [string, number][] = [
     ['d', 86_400_000],
     ['h', 3_600_000],
@@ -27,7 +26,7 @@ export function duration(ms: number): string {
   const [name, size] = units[first]!
   const next = units[first + 1]
   const rest = next ? Math.floor((ms % size) / next[1]) : 0
-  return `${Math.floor(ms / size)} ${name}${next && rest ? ` ${rest} ${next[0]}` : ''}`
+  return `${Math.floor(ms / size)}\u00a0${name}${next && rest ? ` ${rest}\u00a0${next[0]}` : ''}`
 }
 
 export function bytes(value: number): string {
@@ -37,7 +36,16 @@ export function bytes(value: number): string {
   return `${scaled < 10 && unit ? scaled.toFixed(1) : Math.round(scaled)} ${units[unit]}`
 }
 
-/** A value as people read it: without quotes, and `*` for any value. */
+/** Letters that cannot be seen, or that turn the text around. */
+export const UNSEEN = /[\p{Cc}\u061c\u200b\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff]/gu
+const ESCAPES: Record<string, string> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' }
+
+/** A text in which each letter can be seen, with the escapes of the query language. */
+export const visible = (text: string) => text.replace(UNSEEN, (letter) => ESCAPES[letter] ?? `\\u{${letter.codePointAt(0)!.toString(16)}}`)
+
+export const inQuotes = (text: string, quote = '"') => quote + visible(text.replaceAll('\\', '\\\\').replaceAll(quote, `\\${quote}`)) + quote
+
+/** A value without quotes, and `*` for any value. */
 export function plain(value: Value): string {
   if (typeof value !== 'object') return String(value)
   const [[type, inner] = ['', '']] = Object.entries(value)
@@ -48,12 +56,12 @@ const NEEDS_NO_QUOTES = /^[@A-Za-z_][\w.\-/]*$/
 const CLAUSES = /^(and|or|not|matching|ids|key_count|order|limit|page_token|pick|count|explain)$/
 
 /** A key in the query language. */
-export const keyText = (key: string) => (NEEDS_NO_QUOTES.test(key) && !CLAUSES.test(key) ? key : `\`${key.replaceAll('`', '\\`')}\``)
+export const keyText = (key: string) => (NEEDS_NO_QUOTES.test(key) && !CLAUSES.test(key) ? key : inQuotes(key, '`'))
 
 /** A value in the query language. */
 export function valueText(value: Value): string {
   const isText = typeof value === 'string' || (typeof value === 'object' && 'string' in value)
-  return isText ? JSON.stringify(plain(value)) : plain(value)
+  return isText ? inQuotes(plain(value)) : plain(value)
 }
 
 /** The comparison that finds a pair, in the query language. */
@@ -83,57 +91,11 @@ export function keyValuesOf(query: Record<string, unknown>): KeyValues | undefin
 /** The path of a queue in the API. */
 export const pathOf = (queue: string) => `/queues/${encodeURIComponent(queue)}`
 
-/** Key values as on the command line, such as `repo=shop cpu:u8=4`. */
-export const pairsText = (pairs: KeyValues) =>
-  Object.entries(pairs).map(([key, value]) => word(`${key}${typeOf(value)}=${typeof value === 'string' && needsQuotes(value) ? valueText(value) : plain(value)}`)).join(' ')
-
-/** The type that a value names, as on the command line. */
-function typeOf(value: Value): string {
-  const [type] = typeof value === 'object' ? Object.keys(value) : []
-  return type && type !== 'any' ? `:${type}` : ''
-}
-
-/** Whether a text would be taken for another type. */
-const needsQuotes = (text: string) => text === '*' || /^(true|false|-?\d+(\.\d+)?)$/.test(text)
-
 export const taintText = ({ key, value }: Taint) => (value ? `${key}=${value}` : key)
-
-/** Key values as on the command line, such as `repo=shop branch=*`. A star is any value. */
-export function pattern(text: string): KeyValues {
-  const pairs: KeyValues = {}
-  for (const part of text.trim().match(/(?:"(?:\\.|[^"\\])*"|\S)+/g) ?? ['']) {
-    const [, key, value] = /^([^=]+)=(.+)$/s.exec(part) ?? []
-    if (!key || value === undefined) throw new Error(`Write key=value, and not “${part}”. A star is any value: branch=*`)
-    pairs[key] = valueOf(value)
-  }
-  return pairs
-}
-
-/** A value as on the command line: a number only if it is written in exactly this way, so that 1.10 stays a version. */
-function valueOf(text: string): Value {
-  if (text === '*') return { any: true }
-  if (text === 'true' || text === 'false') return text === 'true'
-  if (/^".*"$/s.test(text)) return unquoted(text)
-  if (/^(0|-?[1-9]\d*)$/.test(text)) {
-    const [number, exact] = [Number(text), BigInt(text)]
-    if (Number.isSafeInteger(number)) return number
-    // Large numbers are written with all their digits, although their type says less.
-    return BigInt.asIntN(64, exact) === exact ? (exact as unknown as number) : text
-  }
-  const number = /^-?\d+\.\d+$/.test(text) ? Number(text) : Number.NaN
-  const size = Math.abs(number)
-  const hasExponent = size !== 0 && (size < 1e-4 || size >= 1e16)
-  const written = Number.isInteger(number) ? number.toFixed(1) : String(number)
-  if (hasExponent || written !== text) return text
-  // JSON does not tell 2.0 from 2.
-  return Number.isInteger(number) ? { f64: number } : number
-}
-
-/** A word for a command line, quoted if a shell would change it. */
-export const word = (text: string) => (/^[\w.,:=/@%+][\w.,:=/@%+-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
 
 const CLAUSE = /(?<![\w.\-/`])(?:matching\s*\{|ids\s*\[|key_count\s|order\s+by\s|limit\s+\d|pick\s|(?:count|explain)(?![\w.\-/]))/
 const QUOTED = /"(?:\\.|[^"\\])*"|`(?:\\.|[^`\\])*`/g
+const BRACKETS = /\([^()]*\)/
 
 /** A query that also has this condition. */
 export function narrowed(query: string, condition: string): string {
@@ -141,7 +103,12 @@ export function narrowed(query: string, condition: string): string {
   const bare = query.replace(QUOTED, (quoted) => '"'.padEnd(quoted.length, '_'))
   const end = CLAUSE.exec(bare)?.index ?? query.length
   const filter = query.slice(0, end).trim()
-  const all = / or /.test(bare.slice(0, end)) ? `(${filter}) and ${condition}` : filter ? `${filter} and ${condition}` : condition
+  let outer = bare.slice(0, end)
+  while (BRACKETS.test(outer)) outer = outer.replace(BRACKETS, (inner) => '_'.repeat(inner.length))
+  const hasOr = / or /.test(outer)
+  const parts = [...` and ${outer}`.matchAll(/ and (.*?)(?= and |$)/gs)].map(({ index, 1: part }) => query.slice(index, index + part!.length).trim())
+  if (!hasOr && parts.includes(condition)) return query
+  const all = hasOr ? `(${filter}) and ${condition}` : filter ? `${filter} and ${condition}` : condition
   return `${all} ${query.slice(end)}`.trim()
 }
 
@@ -165,9 +132,3 @@ export function ordered(query: string, key: string): string {
 
 /** The query that finds what has these key values. */
 export const queryOf = (pairs: KeyValues) => Object.entries(pairs).map(([key, value]) => comparison(key, value)).join(' and ')
-
-/** Pairs as on the command line, such as `repo=shop branch=main`, in the query language. */
-export function queryOfPairs(text: string): string | undefined {
-  if (!/^\s*[^\s="']+=[^\s="']+(\s+[^\s="']+=[^\s="']+)*\s*$/.test(text)) return undefined
-  return queryOf(pattern(text))
-}

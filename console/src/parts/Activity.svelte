@@ -5,7 +5,8 @@
   import { count, many } from '../lib/text'
   import Marks from './Marks.svelte'
 
-  let { minutes }: { minutes: Minute[] } = $props()
+  /** `open` shows the work between two times. */
+  let { minutes, open }: { minutes: Minute[]; open?: (from: number, to: number) => void } = $props()
   const MINUTE = 60_000
   /** The height of the highest bar. */
   const HIGH = 78
@@ -13,6 +14,7 @@
   const most = $derived(Math.max(0, ...minutes.map((minute) => minute.done + failed(minute) + minute.cancelled)))
   const sum = (part: (minute: Minute) => number) => minutes.reduce((sum, minute) => sum + part(minute), 0)
   const cancelled = $derived(sum((minute) => minute.cancelled))
+  const sums = $derived({ done: sum(({ done }) => done), failed: sum(failed), cancelled })
   const text = $derived(`In the last hour, ${many(sum(({ done }) => done), 'item')} done, ${cancelled ? `${count(cancelled)} cancelled, ` : ''}and ${many(sum(failed), 'failed attempt')}.`)
   /** The begin of a minute, in ms since 1970. */
   const beginOf = (index: number) => (Math.floor(Date.now() / MINUTE) - minutes.length + 1 + index) * MINUTE
@@ -34,7 +36,9 @@
   <svg viewBox="0 0 600 80" preserveAspectRatio="none" role="img" aria-label={text}>
     <Marks />
     {#each minutes as minute, index (index)}
-      <g>
+      <!-- With the keyboard, the tab Timeline shows the same. -->
+      <!-- svelte-ignore a11y_click_events_have_key_events, a11y_no_static_element_interactions -->
+      <g class:open onclick={() => open?.(beginOf(index), beginOf(index + 1))}>
         <title>{clock.time(beginOf(index), 'minute')}: {words(minute)}</title>
         <rect class="all" x={index * 10} y="0" width="10" height="80" />
         {#each bars(minute) as { kind, top, height } (kind)}<rect class={kind} x={index * 10 + 1} y={top} width="8" {height} />{/each}
@@ -46,7 +50,14 @@
     {#each [0, 15, 30, 45] as index (index)}<span>{clock.time(beginOf(index), 'minute')}</span>{/each}
     <span>now</span>
   </div>
-  <figcaption class="spread quiet"><span>{text}</span><span>At most {count(most)} a minute</span></figcaption>
+  <figcaption class="spread quiet">
+    <span class="row legend">
+      {#each Object.entries(sums) as [kind, number] (kind)}
+        {#if number}<span><svg viewBox="0 0 14 14" aria-hidden="true"><rect class={kind} width="14" height="14" rx="3" /></svg> {count(number)} {kind}</span>{/if}
+      {/each}
+    </span>
+    <span>At most {count(most)} a minute.{open ? ' Click a minute for its work.' : ''}</span>
+  </figcaption>
 </figure>
 {:else}
   <p class="quiet">Nothing has ended in the last hour.</p>
@@ -55,6 +66,9 @@
 <style>
   figure, p { margin: 0; }
   svg { width: 100%; height: 5rem; display: block; }
+  .legend { gap: .2rem 1.1rem; }
+  .legend svg { display: inline; width: .8rem; height: .8rem; vertical-align: -.1rem; }
+  .open { cursor: pointer; }
   .all { fill: transparent; }
   g:hover .all { fill: var(--accent-back); }
   .done { fill: var(--drawn-done); }
@@ -62,5 +76,5 @@
   .cancelled { fill: var(--quiet); opacity: .5; }
   line { stroke: var(--line); }
   .axis { font-size: .78rem; flex-wrap: nowrap; font-variant-numeric: tabular-nums; }
-  figcaption { font-size: .82rem; margin-top: .3rem; }
+  figcaption { font-size: .82rem; margin-top: .4rem; row-gap: .1rem; }
 </style>

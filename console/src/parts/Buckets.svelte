@@ -1,54 +1,79 @@
-<!-- How full limits are, the fullest first. -->
+<!-- How full limits are. Those that hold back most come first. -->
 <script lang="ts">
-  import { read, type Bucket, type Page } from '../lib/api'
+  import { read, type Bucket, type Cause, type Overview, type Page } from '../lib/api'
   import { live } from '../lib/live.svelte'
+  import { pairsText, QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
   import { count, inWindow, plain, queryOf } from '../lib/text'
   import LimitBar from './LimitBar.svelte'
   import Pairs from './Pairs.svelte'
   import Trouble from './Trouble.svelte'
 
-  /** The name of a rule, to show only its buckets. `given` replaces the read. */
-  let { rule, limit = 50, given }: { rule?: string; limit?: number; given?: Bucket[] } = $props()
+  interface Props {
+    /** The name of a rule, to show only its limits. */
+    rule?: string
+    most?: number
+    /** Replaces all reads. */
+    given?: Overview
+  }
+  let { rule, most = 50, given }: Props = $props()
+  const isGiven = $derived(given !== undefined)
   const buckets = live(() => {
-    const [query, isGiven] = [{ where: rule ? { _willow_rule: { eq: rule } } : undefined, limit }, given !== undefined]
-    return async (signal) => (isGiven ? undefined : (await read<Page<Bucket>>('/limiter/buckets/query', query, signal)).items)
+    const order_by = [{ key: '_willow_held_back', direction: 'desc' }, { key: '_willow_fullness', direction: 'desc' }]
+    const [query, isRead] = [{ where: rule ? { _willow_rule: { eq: rule } } : undefined, order_by, limit: most }, !isGiven]
+    return async (signal) => {
+      if (!isRead) return undefined
+      const [{ items }, { causes }] = await Promise.all([read<Page<Bucket>>('/limiter/buckets/query', query, signal), read<Overview>('/overview', undefined, signal)])
+      return tightest(items, causes)
+    }
   })
-  const QUEUE = '_willow_queue_name'
+
+  /** A limit counts only the work that it has refused to a worker. The causes also know work for which no worker has asked yet. */
+  function tightest(found: Bucket[], causes: Cause[] = []): Bucket[] {
+    const nameOf = ({ rule, override, key_values }: Bucket) => `${rule} ${override} ${pairsText(key_values)}`
+    const inTheWay = causes.flatMap(({ limit, waiting }) => (limit && (!rule || limit.rule_name === rule) ? [{ ...limit, held_back: waiting }] : []))
+    const others = found.filter((bucket) => !inTheWay.some((other) => nameOf(other) === nameOf(bucket)))
+    return [...inTheWay, ...others].sort((one, other) => (other.held_back ?? 0) - (one.held_back ?? 0)).slice(0, most)
+  }
   /** The check of these key values names those who use the limit. */
   function users({ key_values }: Bucket): string {
     const { [QUEUE]: queue, ...others } = key_values
     return route.to(['limits'], { q: queryOf(others), queue: queue === undefined ? undefined : plain(queue) })
   }
-  const shown = $derived(given ?? buckets.value)
+  const shown = $derived(given ? tightest(given.fullest_limits, given.causes) : buckets.value)
 </script>
 
 {#if !given}<Trouble of={buckets} />{/if}
 {#if shown?.length}
-  <ul>
-    {#each shown as bucket (`${bucket.rule}/${bucket.override}/${JSON.stringify(bucket.key_values)}`)}
+  <div><ul>
+    {#each shown as bucket, index (index)}
       <li>
         <span class="row">
           {#if !rule}<a href={route.to(['limits', bucket.rule])}>{bucket.rule_name}</a>{/if}
-          <Pairs pairs={bucket.key_values} />
+          <Pairs pairs={bucket.key_values} most={4} />
           {#if bucket.override_name}<span class="quiet">by its override {bucket.override_name}</span>{/if}
           {#if inWindow(bucket)}<span class="quiet">{inWindow(bucket)}</span>{/if}
-          {#if bucket.waiting}<span class="pill delayed">{count(bucket.waiting)} in line</span>{/if}
         </span>
-        <LimitBar used={bucket.used} limit={bucket.limit} users={users(bucket)} />
+        <LimitBar used={bucket.used} limit={bucket.limit} users={users(bucket)} isInTheWay={Boolean(bucket.held_back)} />
+        <span class="back bad">{bucket.held_back ? `holds back ${count(bucket.held_back)}` : ''}</span>
       </li>
     {/each}
-  </ul>
+  </ul></div>
 {:else if shown}
   <p class="quiet">Nothing is used under {rule ? 'this rule' : 'any limit'} now.</p>
 {/if}
 
 <style>
-  ul { container-type: inline-size; list-style: none; margin: 0; padding: 0; display: grid; gap: .6rem; }
-  li { display: grid; grid-template-columns: minmax(0, 1fr) 12rem 8rem; gap: 1rem; align-items: center; }
+  div { container-type: inline-size; }
+  ul { list-style: none; margin: 0; padding: 0; display: grid; grid-template-columns: minmax(0, 1fr) 12rem max-content max-content; gap: .6rem 1rem; }
+  li { display: grid; grid-column: 1 / -1; grid-template-columns: subgrid; align-items: center; }
+  .row { gap: .2rem .5rem; overflow-wrap: anywhere; }
+  .row :global(.pairs), .row .quiet { font-size: .87rem; }
+  .back { font-size: .87rem; font-weight: 600; text-align: right; font-variant-numeric: tabular-nums; }
   p { margin: 0; }
-  @container (max-width: 40rem) {
-    li { grid-template-columns: minmax(0, 1fr) 6rem; gap: .3rem 1rem; }
+  @container (max-width: 44rem) {
+    ul { grid-template-columns: minmax(0, 1fr) max-content max-content; }
+    li { row-gap: .1rem; }
     li .row { grid-column: 1 / -1; }
   }
 </style>

@@ -2,7 +2,8 @@
 <script lang="ts">
   import { read, type Changes } from '../lib/api'
   import { live } from '../lib/live.svelte'
-  import { duration } from '../lib/text'
+  import { visible } from '../lib/text'
+  import Time from './Time.svelte'
 
   /** Only the changes of one resource, or all in one queue. Without this, they are those of the whole space. */
   let { of, id, queue }: { of?: string; id?: string; queue?: string } = $props()
@@ -21,20 +22,23 @@
 
 {#if changes.value?.length}
   <section class="card">
-    <div class="spread"><h2>Changes</h2>{#if !changes.value.some(({ by }) => by)}<span class="quiet">With access control, this also says who it was.</span>{/if}</div>
+    <h2>Changes</h2>
     <ul>
       {#each changes.value as change (change.number)}
         <li>
-          <span class="quiet" title={change.at}>{duration(Date.now() - Date.parse(change.at))} ago</span>
-          <span>{done(change.what)}{#if !id}{' '}<b>{change.name}</b>{/if}{#if change.by}{' '}by {change.by}{/if}{#if change.summary}: {change.summary}{/if}
+          <span class="quiet"><Time at={Date.parse(change.at)} /></span>
+          <span>{done(change.what)}{#if !id}{' '}<b>{visible(change.name ?? '')}</b>{/if}{#if change.by}{' '}by {change.by}{/if}{#if change.summary}: {change.summary}{/if}
             {#if change.reason}<span class="quiet">“{change.reason}”</span>{/if}</span>
         </li>
       {/each}
     </ul>
+    {#if !changes.value.some(({ by }) => by)}<p class="quiet">With access control, this also says who it was.</p>{/if}
   </section>
 {/if}
 
 <style>
-  ul { list-style: none; margin: 0; padding: 0; display: grid; gap: .35rem; }
-  li { display: grid; grid-template-columns: 10rem minmax(0, 1fr); }
+  ul { list-style: none; margin: 0; padding: 0; display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: .35rem 1.5rem; }
+  li { display: grid; grid-column: 1 / -1; grid-template-columns: subgrid; overflow-wrap: anywhere; }
+  p { font-size: .82rem; margin: .6rem 0 0; }
+  @media (max-width: 40rem) { li > * { grid-column: 1 / -1; } li { row-gap: 0; } }
 </style>

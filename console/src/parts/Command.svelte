@@ -1,11 +1,15 @@
-<!-- A command that the user can copy. -->
+<!-- A command that the user can copy. It is for the space that is shown. -->
 <script lang="ts">
+  import { route } from '../lib/route.svelte'
+  import { word } from '../lib/shell'
   import Copy from './Copy.svelte'
 
-  let { text }: { text: string } = $props()
+  let { text, what = 'the command' }: { text: string; what?: string } = $props()
+  const OF_SPACE = /^willow (?!access |cluster |space )/gm
+  const whole = $derived(route.space ? text.replace(OF_SPACE, () => `willow --space ${word(route.space)} `) : text)
 </script>
 
-<div><pre>{text}</pre><Copy {text} what="the command" /></div>
+<div><pre>{whole}</pre><Copy text={whole} {what} /></div>
 
 <style>
   div { display: flex; gap: .75rem; align-items: start; justify-content: space-between; background: var(--page); border-radius: 8px; padding: .55rem .6rem .55rem .9rem; }

@@ -1,7 +1,7 @@
 <!-- What a query finds: the query, a table with a page of the results, and the way to the next page. -->
 <script lang="ts" generics="T">
   import type { Snippet } from 'svelte'
-  import { parseQuery, QueryMistake, read, type KeyValues, type Page } from '../lib/api'
+  import { parseQuery, QueryMistake, read, type KeyValues, type Page, type Query } from '../lib/api'
   import { commonPairs } from '../lib/common'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
@@ -22,6 +22,8 @@
     one: string
     more?: string
     nothing?: string
+    /** The order of the list, unless the query has one. */
+    order?: { by: Query['order_by']; inWords: string } | undefined
     id: (row: T) => string
     head: Snippet
     /** It need not show the pairs that all rows have in common. */
@@ -29,12 +31,12 @@
     /** Filters and actions. Their text is that of the address. They must wait while `isUnclear`. */
     tools?: Snippet<[text: string, isUnclear: boolean, again: () => void]>
   }
-  let { path, keysOf = path, example, fields = [], one, more = `${one}s`, nothing = 'There is nothing here.', id, head, row, tools }: Props = $props()
+  let { path, keysOf = path, example, fields = [], one, more = `${one}s`, nothing = 'There is nothing here.', order, id, head, row, tools }: Props = $props()
 
   const page = live(() => {
-    const [from, text, page_token] = [path, route.param('q'), route.param('page') || undefined]
+    const [from, order_by, text, page_token] = [path, order?.by, route.param('q'), route.param('page') || undefined]
     return async (signal) => {
-      const query = { count: true, limit: 50, ...(await parseQuery(text, signal)), page_token }
+      const query = { count: true, limit: 50, order_by, ...(await parseQuery(text, signal)), page_token }
       return read<Page<T>>(`${from}/query`, query, signal)
     }
   })
@@ -50,15 +52,16 @@
   {#if found && !found.items.length}
     <p class="quiet">{route.param('q') ? 'Nothing matches.' : nothing}</p>
   {:else if found}
-    {#if Object.keys(common).length}<p class="common"><span class="quiet">All of these have</span> <Pairs pairs={common} filter /></p>{/if}
+    {#if Object.keys(common).length}<p><span class="quiet">All of these have</span> <Pairs pairs={common} filter /></p>{/if}
     <Table label="What was found">
       <thead><tr>{@render head()}</tr></thead>
       <tbody>{#each found.items as item (id(item))}<tr>{@render row(item, common)}</tr>{/each}</tbody>
     </Table>
   {/if}
-  <Pages of={found} {one} {more} />
+  <Pages of={found} {one} {more} order={route.param('q').includes('order by') ? undefined : order?.inWords} />
 </section>
 
 <style>
-  .common { margin: 0; }
+  section { gap: .9rem; }
+  p { margin: 0; }
 </style>

@@ -4,6 +4,7 @@
   import { change } from '../lib/api'
   import { groupsOf } from '../lib/groups'
   import { live } from '../lib/live.svelte'
+  import { reasonText } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { comparison, count, narrowed, plain } from '../lib/text'
 
@@ -34,11 +35,11 @@
     {#each new Set([...(keys.value ?? []), ...(key === REASON ? [] : [key])]) as name (name)}<option>{name}</option>{/each}
   </select>
 </label>
-{#each (groups.value ?? []).slice(0, 5) as group (plain(group.value))}
-  <a class="pill" href={route.with({ q: narrowed(route.param('q'), condition(group.value)), page: undefined })}>{count(group.count)} × {plain(group.value)}</a>
+{#each (groups.value ?? []).slice(0, 5) as group, index (index)}
+  <a class="pill" href={route.with({ q: narrowed(route.param('q'), condition(group.value)), page: undefined })}>{count(group.count)} × {reasonText(plain(group.value))}</a>
 {/each}
 
 <style>
   select { padding: .1rem .4rem; }
-  a { text-decoration: none; max-width: 24rem; overflow: hidden; text-overflow: ellipsis; }
+  a { text-decoration: none; max-width: min(24rem, 100%); overflow: hidden; text-overflow: ellipsis; }
 </style>

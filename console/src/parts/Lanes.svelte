@@ -2,9 +2,9 @@
 <script lang="ts">
   import { ticks } from '../lib/axis'
   import { clock } from '../lib/clock.svelte'
-  import { box, layoutOf, TOP } from '../lib/drawing'
+  import { box, layoutOf } from '../lib/drawing'
   import { WORKER, type Bar, type Group } from '../lib/lanes'
-  import { RESULTS } from '../lib/results'
+  import { reasonText, RESULTS } from '../lib/results'
   import { count, duration } from '../lib/text'
   import Marks from './Marks.svelte'
   import Pairs from './Pairs.svelte'
@@ -134,8 +134,11 @@
       {/each}
 
       {#if since > begin && groups.length}
-        <rect class="unknown" x={layout.left} y={TOP - 4} width={clipped(since) - layout.left} height={layout.height - TOP - 2} />
-        <line class="since" x1={clipped(since)} x2={clipped(since)} y1={TOP - 4} y2={layout.height - 6} />
+        <!-- On a narrow screen, names stand between the lanes. -->
+        {#each layout.rows.flatMap(({ lanes }) => lanes) as { top }, index (index)}
+          <rect class="unknown" x={layout.left} y={top} width={clipped(since) - layout.left} height={layout.lane} />
+          <line class="since" x1={clipped(since)} x2={clipped(since)} y1={top} y2={top + layout.lane} />
+        {/each}
       {/if}
       {#if drag}<rect class="drag" x={Math.min(drag.from, drag.to)} y="18" width={Math.abs(drag.to - drag.from)} height={layout.height - 24} />{/if}
     </svg>
@@ -146,7 +149,7 @@
       <Pairs pairs={bar.key_values} />
       <p><span class="pill {bar.kind}">{bar.kind === 'running' ? 'running' : RESULTS[bar.kind]}</span> {clock.time(bar.from)} to {bar.kind === 'running' ? 'now' : clock.time(bar.to)}</p>
       <p>{bar.consumer ?? 'a worker'}, attempt {bar.attempt}: waited {duration(bar.waited_ms)}, {bar.kind === 'running' ? 'runs for' : 'ran'} {duration(bar.to - bar.from)}</p>
-      {#if bar.reason}<p class="bad">{bar.reason}</p>{/if}
+      {#if bar.reason}<p class="bad">{reasonText(bar.reason)}</p>{/if}
     </div>
   {/if}
 </figure>

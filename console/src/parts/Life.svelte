@@ -19,7 +19,7 @@
   const x = (at: number) => ((at - begin) / length) * (width - 2) + 1
   const sum = (kinds: string[]) => steps.filter(({ kind }) => kinds.includes(kind)).reduce((sum, { from, to }) => sum + to - from, 0)
   const worked = $derived(steps.filter(({ attempt }) => attempt).reduce((sum, { from, to }) => sum + to - from, 0))
-  const summary = $derived(`${duration(length)}, of which it waited ${duration(sum(['waited']))} and ran ${duration(worked)}`)
+  const summary = $derived(worked ? `${duration(length)}, of which it waited ${duration(sum(['waited']))} and ran ${duration(worked)}` : `${duration(length)}, without any work`)
 
   interface Drawn extends Step {
     left: number

@@ -2,8 +2,15 @@
 <script lang="ts">
   import { count } from '../lib/text'
 
-  /** `users` leads to those who use it. */
-  let { used, limit, users }: { used: number; limit: number | string; users?: string } = $props()
+  interface Props {
+    used: number
+    limit: number | string
+    /** Leads to those who use it. */
+    users?: string
+    /** Whether somebody waits for it. A full limit for which nobody waits is no trouble. */
+    isInTheWay?: boolean
+  }
+  let { used, limit, users, isInTheWay }: Props = $props()
   const most = $derived(limit === 'unlimited' ? undefined : Number(limit))
   const share = $derived(most ? Math.min(used / most, 1) : 1)
 </script>
@@ -14,13 +21,17 @@
 
 {#if most === undefined}<span></span>{@render text(`${count(used)}, no limit`)}
 {:else}
-  <span class="bar" class:full={used >= most}><span style:width="{share * 100}%"></span></span>
+  <span class="bar" class:full={isInTheWay ?? used >= most}><span style:width="{share * 100}%"></span></span>
   {@render text(most || used ? `${count(used)} of ${count(most)}` : 'nothing allowed')}
 {/if}
 
 <style>
-  .bar { display: block; align-self: center; height: .6rem; border-radius: 9px; background: var(--line); overflow: hidden; }
-  .bar > span { display: block; height: 100%; background: var(--accent); }
-  .full > span { background: var(--bad); }
+  .bar { display: block; align-self: center; height: .5rem; border-radius: 9px; background: var(--line); overflow: hidden; }
+  .bar > span { display: block; height: 100%; background: var(--drawn-done); }
+  .full > span { background: var(--drawn-bad); }
+  @media (forced-colors: active) {
+    .bar { border: 1px solid; }
+    .bar > span { forced-color-adjust: none; background: CanvasText; }
+  }
   .number { white-space: nowrap; font-variant-numeric: tabular-nums; text-align: right; }
 </style>

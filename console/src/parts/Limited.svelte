@@ -1,6 +1,7 @@
 <!-- Limits that are full, and who has them. -->
 <script lang="ts">
   import type { Blocking } from '../lib/api'
+  import { holderName } from '../lib/holders'
   import { route } from '../lib/route.svelte'
   import { count, duration, inWindow } from '../lib/text'
   import Pairs from './Pairs.svelte'
@@ -8,7 +9,7 @@
   let { by }: { by: Blocking[] } = $props()
 </script>
 
-{#each by as limit (limit.rule_name)}
+{#each by as limit, index (index)}
   <div class="limit">
     <p>
       The rule {#if limit.rule}<a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>{:else}{limit.rule_name}{/if} allows {limit.limit ? count(limit.limit) : 'nothing'}
@@ -21,9 +22,9 @@
           <li>
             {#if holder.item && holder.queue}
               <a href={route.to(['queues', holder.queue, 'item', holder.item])}>an item of {holder.queue}</a>
-            {:else}{holder.kind === 'counter' ? 'a program that counts here' : 'a program'}{/if}
+            {:else}{holderName(holder)}:{/if}
             <Pairs pairs={holder.key_values} />
-            {#if holder.consumer}at {holder.consumer}{/if}
+            {#if holder.item && holder.consumer}at {holder.consumer}{/if}
             {#if holder.held_for_ms !== undefined}for {duration(holder.held_for_ms)}{/if}
           </li>
         {/each}
@@ -34,6 +35,7 @@
 
 <style>
   .limit + .limit { margin-top: .6rem; }
+  .limit { overflow-wrap: anywhere; }
   p { margin: 0; }
   ul { margin: .4rem 0 0; padding-left: 1.2rem; display: grid; gap: .3rem; }
 </style>

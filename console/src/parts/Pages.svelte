@@ -4,13 +4,13 @@
   import { route } from '../lib/route.svelte'
   import { many } from '../lib/text'
 
-  let { of, one, more }: { of: Page<unknown> | undefined; one: string; more?: string } = $props()
+  let { of, one, more, order }: { of: Page<unknown> | undefined; one: string; more?: string; order?: string | undefined } = $props()
 </script>
 
-{#if of}
+{#if of && (of.items.length || of.restricted || route.param('page'))}
   <nav class="spread quiet" aria-label="Pages">
     <span>
-      {#if of.count}{of.count.exact ? '' : 'about '}{many(of.count.total, one, more)}{/if}
+      {#if of.count}<span>{of.count.exact ? '' : 'about '}{many(of.count.total, one, more)}</span>{order && of.items.length > 1 ? `, ${order}` : ''}{/if}
       {#if of.restricted}(there may be others that you may not see){/if}
     </span>
     <span class="row">

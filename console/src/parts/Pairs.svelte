@@ -1,33 +1,39 @@
-<!-- Key values. With `filter`, a click shows only what has this pair, too. -->
+<!-- Key values. With `filter`, a click shows only what has this pair, too. Pairs after `most` are only counted. -->
 <script lang="ts">
-  import type { KeyValues } from '../lib/api'
+  import type { KeyValues, Value } from '../lib/api'
+  import { pairsText, QUEUE, WAITING } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
-  import { comparison, narrowed, plain } from '../lib/text'
+  import { comparison, narrowed, plain, visible } from '../lib/text'
 
-  let { pairs, filter = false }: { pairs: KeyValues; filter?: boolean } = $props()
+  let { pairs, filter = false, most = Infinity }: { pairs: KeyValues; filter?: boolean; most?: number } = $props()
+  const all = $derived(Object.entries(pairs))
 </script>
 
+{#snippet pair(key: string, value: Value)}
+  {#if key === WAITING}<i>while it waits</i>
+  {:else}{#if key === QUEUE}<i>in queue</i>{:else}<span>{visible(key)}</span>{/if} <bdi>{visible(plain(value))}</bdi>{/if}
+{/snippet}
+
 <span class="pairs">
-  {#each Object.entries(pairs) as [key, value] (key)}
+  {#each all.slice(0, most) as [key, value] (key)}
     {#if filter}
       <a href={route.with({ q: narrowed(route.param('q'), comparison(key, value)), page: undefined })}
-        title="Show only {comparison(key, value)}"><span>{key}</span> {plain(value)}</a>
+        title="Show only {comparison(key, value)}">{@render pair(key, value)}</a>
     {:else}
-      <b><span>{key}</span> {plain(value)}</b>
+      <b>{@render pair(key, value)}</b>
     {/if}
   {:else}
-    <span class="quiet">everything</span>
+    <span class="quiet">{filter ? '–' : 'everything'}</span>
   {/each}
+  {#if all.length > most}<span class="quiet" title={pairsText(pairs)}>+{all.length - most}</span>{/if}
 </span>
 
 <style>
-  .pairs { display: inline-flex; flex-wrap: wrap; gap: .3rem; }
+  .pairs { display: inline-flex; flex-wrap: wrap; gap: .3rem; max-width: 100%; }
   a, b {
     border: 1px solid var(--line); border-radius: 6px; padding: 0 .45rem; color: inherit; text-decoration: none;
-    font-weight: 500; overflow-wrap: break-word; max-width: 24rem;
+    font-weight: 500; overflow-wrap: break-word; max-width: min(24em, 100%);
   }
-  /* A narrow table scrolls sideways instead. */
-  @media (max-width: 40rem) { :global(td) .pairs { min-width: 16rem; } }
   a:hover { border-color: var(--accent); }
-  a span, b span { color: var(--quiet); font-weight: 400; margin-right: .1rem; }
+  a span, b span, i { color: var(--quiet); font-weight: 400; margin-right: .1rem; }
 </style>

@@ -5,7 +5,8 @@
   import { conditionsBefore, placeAt, unquoted, type Place } from '../lib/completion'
   import { route } from '../lib/route.svelte'
   import { saved } from '../lib/saved.svelte'
-  import { count, keyText, queryOfPairs, valueText } from '../lib/text'
+  import { queryOfPairs } from '../lib/pairs'
+  import { count, keyText, valueText } from '../lib/text'
 
   interface Props {
     label: string

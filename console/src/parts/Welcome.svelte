@@ -12,21 +12,15 @@
 </script>
 
 {#if isShown}
-  <section class="card" aria-labelledby="welcome">
-    <div class="spread"><h2 id="welcome">What is this?</h2><button class="small" onclick={close}>Close</button></div>
-    <p>Programs ask Willow for <strong>locks</strong>, for room under <strong>limits</strong>, and for work from <strong>queues</strong>. This page
-      shows what they do right now. Everything is found by its key values, such as <code>repo = "shop"</code>.</p>
-    <ul>
-      <li>Open a queue below. Each waiting item says <em>why it does not run</em>.</li>
-      <li><a href={route.to(['limits'])}>Limits</a> answers whether something would pass, and who is in the way.</li>
-      <li><a href={route.to(['locks'])}>Locks</a> shows who has what, and who waits for it.</li>
-    </ul>
-  </section>
+  <aside aria-label="What Willow is">
+    <p><strong>Willow keeps programs out of each other’s way.</strong> A <a href={route.to(['locks'])}>lock</a> lets one deploy at a time,
+      a <a href={route.to(['limits'])}>limit</a> keeps a database or a GPU from overload, and a <a href={route.to(['queues'])}>queue</a> hands out work only when the limits allow.</p>
+    <button class="small" onclick={close}>Close</button>
+  </aside>
 {/if}
 
 <style>
-  section { background: var(--accent-back); border-color: transparent; }
-  h2, p, ul { margin: 0; }
-  p { margin: .5rem 0; }
-  ul { padding-left: 1.2rem; }
+  aside { display: flex; gap: 1rem; align-items: start; justify-content: space-between; background: var(--accent-back); border-radius: 12px; padding: .7rem 1.25rem; }
+  p { margin: 0; }
+  @media (max-width: 40rem) { aside { font-size: .87rem; padding: .7rem .9rem; gap: .5rem; } }
 </style>

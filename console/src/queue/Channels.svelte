@@ -11,15 +11,16 @@
   const fields = ['waiting', 'delayed', 'in_flight', 'oldest_waiting_ms', 'idle_ms']
 </script>
 
+<p class="lead">A channel is all items of the queue that have the same key values.</p>
 <Found path="{pathOf(queue)}/channels" example="@waiting > 100 order by @waiting desc" {fields} one="channel" id={(channel: Channel) => channel.id}>
   {#snippet head()}<th>Channel</th><th class="keys">Key values</th><th class="number"><Sort by="@in_flight">Running</Sort></th><th class="number"><Sort by="@waiting">Waiting</Sort></th><th class="number"><Sort by="@delayed">Delayed</Sort></th><th class="number"><Sort by="@oldest_waiting_ms">Oldest waits for</Sort></th>{/snippet}
   {#snippet row(channel: Channel)}
     <td><a href={route.to(['queues', queue, 'channel', channel.id])}><code>{channel.id.slice(0, 8)}</code></a></td>
     <td><Pairs pairs={channel.key_values} filter />
       {#each channel.taints as taint (taint.key)}{' '}<span class="pill warn">taint {taint.key}</span>{/each}</td>
-    <td class="number">{count(channel.counts.in_flight)}</td>
-    <td class="number">{count(channel.counts.waiting)}</td>
-    <td class="number">{count(channel.counts.delayed)}</td>
+    <td class="number" class:none={!channel.counts.in_flight}>{count(channel.counts.in_flight)}</td>
+    <td class="number" class:none={!channel.counts.waiting}>{count(channel.counts.waiting)}</td>
+    <td class="number" class:none={!channel.counts.delayed}>{count(channel.counts.delayed)}</td>
     <td class="number">{channel.oldest_waiting_ms === undefined ? '–' : duration(channel.oldest_waiting_ms)}</td>
   {/snippet}
 </Found>

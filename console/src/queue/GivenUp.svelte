@@ -3,7 +3,7 @@
   import { purgeFailures, redrive } from '../actions/items'
   import type { Item } from '../lib/api'
   import { otherPairs } from '../lib/common'
-  import { withoutColours } from '../lib/results'
+  import { reasonText } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { count, duration, pathOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
@@ -21,14 +21,14 @@
   {#snippet tools(text, isUnclear, again)}
     <Groups {path} />
     <span class="gap"></span>
-    <Act needs="queues.manage" {queue} disabled={isUnclear} onclick={() => redrive(queue, text, again)}>Retry {text ? 'these' : 'all'} …</Act>
-    <Act needs="queues.manage" {queue} class="danger" disabled={isUnclear} onclick={() => purgeFailures(queue, text, again)}>Delete {text ? 'these' : 'all'} …</Act>
+    <Act needs="queues.manage" {queue} class="help" disabled={isUnclear} onclick={() => redrive(queue, text, again)}>Retry {text ? 'these' : 'all'} …</Act>
+    <Act needs="queues.manage" {queue} class="help danger" disabled={isUnclear} onclick={() => purgeFailures(queue, text, again)}>Delete {text ? 'these' : 'all'} …</Act>
   {/snippet}
   {#snippet head()}<th>Item</th><th class="keys">Key values</th><th>Reason</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
   {#snippet row(item: Item, common)}
     <td><a href={route.to(['queues', queue, 'item', item.id])}><code>{item.id.slice(0, 8)}</code></a></td>
     <td><Pairs pairs={otherPairs(item.key_values, common)} filter /></td>
-    <td>{item.reason ? withoutColours(item.reason) : (item.death === 'expired' ? 'expired' : 'no attempts left')}</td>
+    <td class="long bare">{item.reason ? reasonText(item.reason) : (item.death === 'expired' ? 'expired' : 'no attempts left')}</td>
     <td class="number">{count(item.attempts)}</td>
     <td class="number">{duration(item.age_ms)}</td>
   {/snippet}

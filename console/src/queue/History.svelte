@@ -5,10 +5,11 @@
   import { otherPairs } from '../lib/common'
   import { nameOf } from '../lib/life'
   import { live } from '../lib/live.svelte'
-  import { RESULTS, withoutColours } from '../lib/results'
+  import { RESULTS, reasonText } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { steady } from '../lib/steady'
-  import { duration, pathOf, word } from '../lib/text'
+  import { command } from '../lib/shell'
+  import { duration, pathOf } from '../lib/text'
   import Activity from '../parts/Activity.svelte'
   import Command from '../parts/Command.svelte'
   import Found from '../parts/Found.svelte'
@@ -24,15 +25,17 @@
   const fields = ['result', 'reason', 'consumer', 'attempt', 'waited_ms', 'worked_ms']
   const short = (text: string) => (text.length > 80 ? `${text.slice(0, 80)}…` : text)
   const activity = live(() => async (signal) => (await read<Counts>(`${pathOf(queue)}/activity`, undefined, signal)).minutes, 15_000)
+  const open = (from: number, to: number) =>
+    (location.hash = route.to(['queues', queue], { from: new Date(from).toISOString(), to: new Date(to).toISOString() }))
 </script>
 
 {#if of && !of.history_bytes}
   <section class="card">
     <p>This queue keeps no history. To keep some:</p>
-    <Command text="willow queue update {word(queue)} --history-bytes 256KiB" />
+    <Command text={command('queue update', [queue], { 'history-bytes': '256KiB' })} />
   </section>
 {:else}
-  {#if activity.value}<section class="card"><Activity minutes={activity.value} /></section>{/if}
+  {#if activity.value}<section class="card"><Activity minutes={activity.value} {open} /></section>{/if}
   <Found {path} {keysOf} example={'@result = "failed" and repo = "shop"'} {fields} one="entry" more="entries" nothing="Nothing has ended yet."
     id={nameOf}>
     {#snippet tools()}
@@ -42,18 +45,13 @@
     {#snippet head()}<th>Item</th><th>Ended, {clock.offset()}</th><th>Result</th><th class="keys">Key values</th><th>Reason or result</th><th>Worker</th><th class="number">Waited</th><th class="number">Took</th>{/snippet}
     {#snippet row(entry: HistoryEntry, common)}
       <td><a href={route.to(['queues', queue, 'item', entry.item])}><code>{entry.item.slice(0, 8)}</code></a></td>
-      <td title="{duration(entry.ended_ago_ms)} ago"><Time at={steady(nameOf(entry), Date.now() - entry.ended_ago_ms)} isBare /></td>
+      <td class="bare" title="{duration(entry.ended_ago_ms)} ago"><Time at={steady(nameOf(entry), Date.now() - entry.ended_ago_ms)} isBare /></td>
       <td><span class="pill {entry.result}">{RESULTS[entry.result]}</span></td>
       <td><Pairs pairs={otherPairs(entry.key_values, common)} filter /></td>
-      <td class="reason">{entry.reason ? withoutColours(entry.reason) : entry.output === undefined ? '–' : short(stringify(entry.output) ?? '')}</td>
-      <td class="worker">{entry.consumer ?? '–'}</td>
+      <td class="long bare" class:none={!entry.reason && entry.output === undefined}>{entry.reason ? reasonText(entry.reason) : entry.output === undefined ? '–' : short(stringify(entry.output) ?? '')}</td>
+      <td class="short">{entry.consumer ?? '–'}</td>
       <td class="number">{duration(entry.waited_ms)}</td>
       <td class="number">{duration(entry.worked_ms)}</td>
     {/snippet}
   </Found>
 {/if}
-
-<style>
-  .worker { white-space: nowrap; }
-  .reason { overflow-wrap: anywhere; }
-</style>

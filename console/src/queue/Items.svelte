@@ -1,7 +1,7 @@
 <!-- The items of a queue. -->
 <script lang="ts">
   import { cancelItems, runItemsNow } from '../actions/items'
-  import type { Item } from '../lib/api'
+  import type { Item, Queue } from '../lib/api'
   import { otherPairs } from '../lib/common'
   import { route } from '../lib/route.svelte'
   import { count, duration, pathOf } from '../lib/text'
@@ -10,18 +10,29 @@
   import Only from '../parts/Only.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Sort from '../parts/Sort.svelte'
+  import Reason from './Reason.svelte'
 
-  let { queue }: { queue: string } = $props()
+  let { queue, of }: { queue: string; of: Queue | undefined } = $props()
+  /** To order by age, the server looks at each item. So larger queues are ordered only if the user asks for it. */
+  const MOST_ORDERED = 5000
+  const OLDEST_FIRST = { by: [{ key: '_willow_age_ms', direction: 'desc' as const }], inWords: 'the oldest first' }
+  // It stays as it is, because a page belongs to an order.
+  let isSmall = $state<boolean>()
+  $effect(() => {
+    if (of) isSmall ??= of.counts.waiting + of.counts.delayed + of.counts.in_flight <= MOST_ORDERED
+  })
   const fields = ['state', 'priority', 'attempts', 'reason', 'consumer', 'age_ms', 'due_in_ms', 'lease_expires_in_ms']
   const STATES = { in_flight: 'running', waiting: 'waiting', delayed: 'delayed' }
 </script>
 
-<Found path="{pathOf(queue)}/items" example={'os = "linux" and @attempts > 1'} {fields} one="item" id={(item: Item) => item.id}>
+{#if isSmall !== undefined}
+<Found path="{pathOf(queue)}/items" order={isSmall ? OLDEST_FIRST : undefined} nothing="No item is in this queue now."
+  example={'os = "linux" and @attempts > 1'} {fields} one="item" id={(item: Item) => item.id}>
   {#snippet tools(text, isUnclear, again)}
     <Only field="state" values={STATES} />
     <span class="gap"></span>
-    <Act needs="queues.manage" {queue} disabled={isUnclear} onclick={() => runItemsNow(queue, text, again)}>Run delayed ones now …</Act>
-    <Act needs="queues.manage" {queue} class="danger" disabled={isUnclear} onclick={() => cancelItems(queue, text, again)}>Cancel {text ? 'these' : 'all'} …</Act>
+    {#if of?.counts.delayed}<Act needs="queues.manage" {queue} class="help" disabled={isUnclear} onclick={() => runItemsNow(queue, text, again)}>Run delayed ones now …</Act>{/if}
+    <Act needs="queues.manage" {queue} class="help danger" disabled={isUnclear} onclick={() => cancelItems(queue, text, again)}>Cancel {text ? 'these' : 'all'} …</Act>
   {/snippet}
   {#snippet head()}<th>Item</th><th>State</th><th class="keys">Key values</th><th>What is next</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
   {#snippet row(item: Item, common)}
@@ -29,13 +40,14 @@
     <td><a href={address}><code>{item.id.slice(0, 8)}</code></a></td>
     <td><span class="pill {item.state}">{item.cancelled ? 'stopping' : item.state === 'in_flight' ? 'running' : item.state}</span></td>
     <td><Pairs pairs={otherPairs(item.key_values, common)} filter /></td>
-    <td>
+    <td class="bare long">
       {#if item.state === 'in_flight'}on {item.consumer ?? 'a worker'}{item.progress ? `: ${item.progress}` : ''}
       {:else if item.after?.length}<a href={address}>begins after others</a>
       {:else if item.state === 'delayed'}due in {duration(item.due_in_ms ?? 0)}
-      {:else}<a href={address}>why not running?</a>{/if}
+      {:else}<Reason {queue} channel={item.channel} href={address} />{/if}
     </td>
-    <td class="number">{count(item.attempts)}</td>
+    <td class="number" class:none={!item.attempts}>{count(item.attempts)}</td>
     <td class="number">{duration(item.age_ms)}</td>
   {/snippet}
 </Found>
+{/if}

@@ -1,13 +1,11 @@
 <!-- The items that a queue gets again and again. -->
 <script lang="ts">
-  import { deleteSchedule, runSchedule } from '../actions/queues'
+  import { createSchedule, cronInWords, deleteSchedule, runSchedule } from '../actions/schedules'
   import { read, type Page, type Schedule } from '../lib/api'
-  import { clock } from '../lib/clock.svelte'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
-  import { pathOf, word } from '../lib/text'
+  import { pathOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
-  import Command from '../parts/Command.svelte'
   import Pages from '../parts/Pages.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Table from '../parts/Table.svelte'
@@ -22,26 +20,30 @@
 </script>
 
 <section class="card stack">
+  <div class="spread">
+    <p class="lead">{schedules.value?.items.length === 0 ? 'Nothing is added by itself yet. ' : ''}A schedule adds an item again and again, such as every night.</p>
+    <Act needs="queues.manage" {queue} onclick={() => createSchedule(queue, schedules.value?.items ?? [], schedules.again)}>New schedule …</Act>
+  </div>
   <Trouble of={schedules} />
-  {#if schedules.value && !schedules.value.items.length}
-    <p class="quiet">Nothing is added by itself. This adds an item every night at two:</p>
-    <Command text="willow schedule set {word(queue)} kind=nightly --cron '0 2 * * *' --time-zone {clock.zone}" />
-  {:else if schedules.value}
+  {#if schedules.value?.items.length}
     <Table label="Schedules">
-      <thead><tr><th>Key values</th><th>When</th><th>Next, in {clock.offset()}</th><th>Last</th><th><span class="quiet">Change</span></th></tr></thead>
+      <thead><tr><th>Key values</th><th>When</th><th>Next</th><th>Last</th><th><span class="unseen">Actions</span></th></tr></thead>
       <tbody>
         {#each schedules.value.items as schedule (schedule.channel)}
           <tr>
             <td><Pairs pairs={schedule.key_values} /></td>
-            <td><code>{schedule.cron.join(', ')}</code> {schedule.time_zone}</td>
-            <td>{#if schedule.next_at}<Time at={Date.parse(schedule.next_at)} precision="minute" isBare />{:else}never again{/if}</td>
-            <td>
+            <td class="bare">
+              {#each schedule.cron as cron, index (index)}{#if cronInWords(cron)}<span title={cron}>{cronInWords(cron)}</span>{:else}<code>{cron}</code>{/if},{' '}{/each}
+              <span class="quiet">{schedule.time_zone}</span>
+            </td>
+            <td>{#if schedule.next_at}<Time at={Date.parse(schedule.next_at)} precision="minute" />{:else}never again{/if}</td>
+            <td class:none={!schedule.last}>
               {#if !schedule.last}–
-              {:else}<Time at={Date.parse(schedule.last.was_due_at)} precision="minute" isBare />{#if schedule.last.not_added}{' '}<span class="bad">not added: {schedule.last.not_added}</span>
+              {:else}<Time at={Date.parse(schedule.last.was_due_at)} precision="minute" />{#if schedule.last.not_added}{' '}<span class="bad">not added: {schedule.last.not_added}</span>
                 {:else if schedule.last.item}{' '}<a href={route.to(['queues', queue, 'item', schedule.last.item])}>its item</a>{/if}
               {/if}
             </td>
-            <td><div class="row actions">
+            <td><div class="actions">
               <Act needs="queues.manage" {queue} onclick={() => runSchedule(queue, schedule, schedules.again)}>Add now …</Act>
               <Act needs="queues.manage" {queue} class="danger" onclick={() => deleteSchedule(queue, schedule, schedules.again)}>Delete …</Act>
             </div></td>
@@ -52,7 +54,3 @@
     <Pages of={schedules.value} one="schedule" />
   {/if}
 </section>
-
-<style>
-  .actions { flex-wrap: nowrap; }
-</style>

@@ -7,14 +7,15 @@
   import { barsOf, groupsOf, keysOf, rulesBy, WORKER, type Bar } from '../lib/lanes'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
-  import { count, duration, many, pathOf, word } from '../lib/text'
+  import { command } from '../lib/shell'
+  import { count, duration, many, pathOf } from '../lib/text'
   import Command from '../parts/Command.svelte'
   import Lanes from '../parts/Lanes.svelte'
   import Trouble from '../parts/Trouble.svelte'
   import Work from './Work.svelte'
 
   let { queue, of }: { queue: string; of: Queue | undefined } = $props()
-  const SPANS = ['5m', '15m', '1h', '6h', '1d']
+  const SPANS = ['1m', '5m', '15m', '1h', '6h', '1d']
   /** A span that nobody has chosen has at least so much work, if there is some. */
   const ENOUGH = 40
   /** Items in flight that are drawn. */
@@ -131,7 +132,7 @@
     {/if}
     {#if of && !of.history_bytes}
       <p>This queue keeps no history, so only work that runs now is drawn. To keep some:</p>
-      <Command text="willow queue update {word(queue)} --history-bytes 256KiB" />
+      <Command text={command('queue update', [queue], { 'history-bytes': '256KiB' })} />
     {/if}
     <div class="spread foot quiet">
       <div class="row legend">
@@ -153,6 +154,7 @@
   .tools { margin-bottom: 1rem; }
   .pill { background: none; border: 1px solid var(--line); padding: .05rem .7rem; }
   .pill[aria-current='true'] { background: var(--accent-back); color: var(--accent); border-color: transparent; font-weight: 600; }
+  @media (max-width: 40rem) { .pill { padding-inline: .45rem; } .tools .row { gap: .3rem; } }
   select { padding: .05rem .4rem; font-size: .85rem; }
   .foot { font-size: .85rem; margin-top: .75rem; }
   .legend { gap: .3rem 1.1rem; }

@@ -1,6 +1,6 @@
 <!-- Who may call the server, and what they may do. -->
 <script lang="ts">
-  import { createIdentity, deleteIdentity, newToken } from '../actions/access'
+  import { createIdentity, deleteIdentity, newToken, turnOnAccess } from '../actions/access'
   import { read, type AccessList, type Grant, type Identity } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { duration } from '../lib/text'
@@ -22,25 +22,26 @@
 </script>
 
 <div class="stack">
-  <div class="spread"><h1>Access</h1><Act needs="access.manage" onclick={() => createIdentity(access.again)}>New identity …</Act></div>
+  <div class="spread"><h1>Access</h1>{#if access.value?.is_on}<Act needs="access.manage" onclick={() => createIdentity(access.again)}>New identity …</Act>{/if}</div>
   <Trouble of={access} />
   {#if access.value && !access.value.is_on}
     <section class="card">
       <h2>This server is open</h2>
       <p>Whoever reaches it may see and change everything. Access control begins with the first identity.</p>
+      <Act needs="access.manage" onclick={() => turnOnAccess(access.again)}>Turn access control on …</Act>
     </section>
   {:else if access.value}
     <section class="card">
       <Table label="Identities">
-        <thead><tr><th>Name</th><th>May</th><th>Token used</th><th>Changed</th><th><span class="quiet">Change</span></th></tr></thead>
+        <thead><tr><th>Name</th><th>May</th><th>Token used</th><th>Changed</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each access.value.identities as identity (identity.name)}
             <tr>
-              <td>{identity.name}</td>
+              <td class="name">{identity.name}</td>
               <td>{#each identity.grants as grant, index (index)}<div><b>{grant.allow.join(', ')}</b> <span class="quiet">{where(grant)}</span></div>{:else}nothing{/each}</td>
-              <td>{lastUse(identity)}</td>
+              <td class="short">{lastUse(identity)}</td>
               <td>{duration(identity.changed_ago_ms)} ago{identity.changed_by && ` by ${identity.changed_by}`}</td>
-              <td><div class="row actions">
+              <td><div class="actions">
                 <Act needs="access.manage" onclick={() => newToken(identity, access.again)}>New token …</Act>
                 <Act needs="access.manage" class="danger" onclick={() => deleteIdentity(identity, access.again)}>Delete …</Act>
               </div></td>
@@ -51,7 +52,3 @@
     </section>
   {/if}
 </div>
-
-<style>
-  .actions { flex-wrap: nowrap; }
-</style>

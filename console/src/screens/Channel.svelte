@@ -3,8 +3,10 @@
   import { read, type Channel, type ChannelExplanation } from '../lib/api'
   import { taintQueue } from '../actions/queues'
   import { live } from '../lib/live.svelte'
+  import { pairsText } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
   import { count, duration, pathOf, queryOf, taintText } from '../lib/text'
+  import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Trouble from '../parts/Trouble.svelte'
@@ -21,13 +23,14 @@
   })
   const channel = $derived(found.value?.channel)
   const query = $derived(queryOf(channel?.key_values ?? {}))
+  named(() => channel && `${pairsText(channel.key_values)} · ${queue}`)
 </script>
 
 <div class="stack">
   <p class="quiet"><a href={route.to(['queues', queue])}>{queue}</a> / <a href={route.to(['queues', queue, 'channels'])}>channels</a></p>
   <div class="spread">
     <h1>{#if channel}<Pairs pairs={channel.key_values} />{:else}Channel{/if}</h1>
-    {#if channel}<Act needs="queues.manage" {queue} onclick={() => taintQueue(queue, query, found.again)}>Taint …</Act>{/if}
+    {#if channel}<Act needs="queues.manage" {queue} onclick={() => taintQueue(queue, query, found.again)}>Keep workers away (taint) …</Act>{/if}
   </div>
   <Trouble of={found} />
   {#if found.error && channel}

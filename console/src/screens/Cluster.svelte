@@ -27,13 +27,13 @@
       <h2>Nodes</h2>
       <Table label="Nodes">
         <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Entries behind</th><th class="number">Log</th><th class="number">Free disk</th>
-          {#if isSeveral}<th><span class="quiet">Change</span></th>{/if}</tr></thead>
+          {#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.nodes as node (node.id)}
             <tr>
-              <td>{node.id}{#if node.id === cluster.value.answered_by}{' '}<span class="quiet">(this page)</span>{/if}</td>
+              <td class="named">{node.id}{#if node.id === cluster.value.answered_by}{' '}<span class="quiet">(this page)</span>{/if}</td>
               <td><span class="pill {node.health}">{node.health}</span> {node.reason ?? ''}</td>
-              <td>{node.client_url ?? '–'}</td>
+              <td class:none={!node.client_url}>{node.client_url ?? '–'}</td>
               <td class="number">{count(groups(node).filter(({ role }) => role === 'leader').length)} of {count(groups(node).length)}</td>
               <td class="number">{count(lag(node))}</td>
               <td class="number">{node.disk ? bytes(node.disk.log_bytes + node.disk.snapshot_bytes) : '–'}</td>
@@ -47,15 +47,15 @@
     <section class="card">
       <h2>Groups</h2>
       <Table label="Groups">
-        <thead><tr><th>Group</th><th>What it has</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="quiet">Change</span></th>{/if}</tr></thead>
+        <thead><tr><th>Group</th><th>What it has</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.groups ?? [] as group (group.id)}
             <tr>
-              <td>{group.id}</td>
+              <td class="named">{group.id}</td>
               <td>{group.name}</td>
               <td>{#if group.leader === undefined}<span class="pill failed">none</span>{:else}node {group.leader}{/if}</td>
               <td>{group.voters?.join(', ') ?? '–'}</td>
-              <td>{group.learners?.join(', ') || '–'}</td>
+              <td class:none={!group.learners?.length}>{group.learners?.join(', ') || '–'}</td>
               {#if isSeveral}<td><Act needs="cluster.manage" onclick={() => handOver(group, cluster.again)}>Hand over …</Act></td>{/if}
             </tr>
           {/each}
@@ -67,7 +67,7 @@
     <section class="card">
       <h2>Spaces</h2>
       <Table label="Spaces">
-        <thead><tr><th>Name</th><th>State</th><th>Group</th>{#if isSeveral}<th><span class="quiet">Change</span></th>{/if}</tr></thead>
+        <thead><tr><th>Name</th><th>State</th><th>Group</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each spaces.value as space (space.number)}
             <tr>

@@ -4,8 +4,9 @@
   import { read, type Page, type Queue } from '../lib/api'
   import { groupsOf, type Group } from '../lib/groups'
   import { live } from '../lib/live.svelte'
+  import { reasonText } from '../lib/results'
   import { route } from '../lib/route.svelte'
-  import { comparison, count, many, pathOf, plain } from '../lib/text'
+  import { comparison, count, pathOf, plain } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
@@ -41,29 +42,32 @@
 </script>
 
 {#snippet groups(queue: Queue, tab: string, all: Group[])}
-  {#each all.slice(0, 5) as group (plain(group.value))}
-    <div><a href={to(queue, tab, group.value)}>{plain(group.value)}</a> <span class="quiet">{count(group.count)}×</span></div>
+  {#each all.slice(0, 5) as group, index (index)}
+    <div class="group"><span class="quiet">{count(group.count)} ×</span> <a href={to(queue, tab, group.value)}>{reasonText(plain(group.value))}</a></div>
   {:else}<span class="quiet">–</span>{/each}
 {/snippet}
 
 <div class="stack">
-  <h1>Failures</h1>
+  <div>
+    <h1>Failures</h1>
+    <p class="quiet">An item whose attempt has <b>failed</b> is tried again. After its last attempt, it is <b>given up</b>, and stays until you retry or delete it.</p>
+  </div>
   <Trouble of={failures} />
   {#if failures.value?.length}
     <section class="card">
       <Table label="Failures by queue">
-        <thead><tr><th>Queue</th><th>What failed lately</th><th>Given up, with the last reason</th><th><span class="quiet">Do</span></th></tr></thead>
+        <thead><tr><th>Queue</th><th>Failed attempts in its history</th><th>Given up</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each failures.value as { queue, attempts, dead } (queue.id)}
             <tr>
-              <td><a href={route.to(['queues', queue.name, 'given-up'])}>{queue.name}</a></td>
-              <td>{@render groups(queue, 'history', attempts)}</td>
-              <td>{#if queue.dead_letters}<div>{many(queue.dead_letters, 'item')}</div>{/if}{@render groups(queue, 'given-up', dead)}</td>
-              <td>
+              <td class="name"><a href={route.to(['queues', queue.name, 'given-up'])}>{queue.name}</a></td>
+              <td class="long">{@render groups(queue, 'history', attempts)}</td>
+              <td class="long">{@render groups(queue, 'given-up', dead)}</td>
+              <td class="bare">
                 {#if queue.dead_letters}
-                  <div class="row actions">
-                    <Act needs="queues.manage" queue={queue.name} onclick={() => redrive(queue.name, '', failures.again)}>Retry all …</Act>
-                    <Act needs="queues.manage" queue={queue.name} class="danger" onclick={() => purgeFailures(queue.name, '', failures.again)}>Delete all …</Act>
+                  <div class="actions">
+                    <Act needs="queues.manage" queue={queue.name} onclick={() => redrive(queue.name, '', failures.again)}>Retry {count(queue.dead_letters)} …</Act>
+                    <Act needs="queues.manage" queue={queue.name} class="danger" onclick={() => purgeFailures(queue.name, '', failures.again)}>Delete {count(queue.dead_letters)} …</Act>
                   </div>
                 {/if}
               </td>
@@ -73,10 +77,12 @@
       </Table>
     </section>
   {:else if failures.value}
-    <p class="quiet">Nothing has failed lately.</p>
+    <p class="quiet">No queue has a failure in its history, and nothing was given up.</p>
   {/if}
 </div>
 
 <style>
-  .actions { flex-wrap: nowrap; }
+  p { margin: .35rem 0 0; }
+  .group { display: flex; gap: .5rem; }
+  .group span { min-width: 2.4rem; text-align: right; white-space: nowrap; }
 </style>

@@ -6,7 +6,9 @@
   import { live } from '../lib/live.svelte'
   import { RESULTS, STATES } from '../lib/results'
   import { route } from '../lib/route.svelte'
-  import { bytes, count, duration, many, pairsText, pathOf, word } from '../lib/text'
+  import { pairsText } from '../lib/pairs'
+  import { command } from '../lib/shell'
+  import { bytes, count, duration, many, pathOf } from '../lib/text'
   import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Attempts from '../parts/Attempts.svelte'
@@ -78,7 +80,7 @@
     <section class="card">
       <h2>Nothing is known about this item</h2>
       <p>It is not in the queue {queue}, and <a href={route.to(['queues', queue, 'history'])}>its history</a> does not go back so far, or keeps nothing. This lets it remember more:</p>
-      <Command text="willow queue update {word(queue)} --history-bytes 4MiB" />
+      <Command text={command('queue update', [queue], { 'history-bytes': '4MiB' })} />
     </section>
   {/if}
   {#if found.value?.explanation?.channel}

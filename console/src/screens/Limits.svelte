@@ -1,12 +1,14 @@
 <!-- The rules, how full they are, and whether something would pass them. -->
 <script lang="ts">
-  import { changeLimit, createRule, deleteRule } from '../actions/limits'
+  import { allowed, changeLimit, createRule, deleteRule } from '../actions/limits'
   import { parseQuery, read, type Explanation, type Page, type Queue, type Rule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
-  import { count, inWindow, keyValuesOf, pattern } from '../lib/text'
+  import { pattern } from '../lib/pairs'
+  import { count, keyValuesOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Buckets from '../parts/Buckets.svelte'
+  import Command from '../parts/Command.svelte'
   import LimitBar from '../parts/LimitBar.svelte'
   import Limited from '../parts/Limited.svelte'
   import Pages from '../parts/Pages.svelte'
@@ -35,7 +37,6 @@
   })
   const go = (params: Record<string, string>) => (location.hash = route.with(params))
   const matched = $derived((trial.value?.rules ?? []).filter(({ verdict }) => verdict === 'matched'))
-  const kind = (rule: Rule) => inWindow(rule) || ('_willow_queue_waiting' in rule.key_values ? 'may wait' : 'at once')
 </script>
 
 <div class="stack">
@@ -74,21 +75,21 @@
       {/if}
     {/if}
   </section>
-  <section class="card"><h2>The fullest</h2><Buckets limit={8} /></section>
+  <section class="card"><h2>The tightest limits</h2><Buckets most={8} /></section>
   <section class="card">
     <div class="spread"><h2>Rules</h2><Act needs="limits.manage" onclick={() => createRule(rules.again)}>New rule …</Act></div>
     <Trouble of={rules} />
     {#if rules.value?.items.length}
       <Table label="Rules">
-        <thead><tr><th>Name</th><th>For each</th><th class="number">Limit</th><th class="number">Overrides</th><th><span class="quiet">Change</span></th></tr></thead>
+        <thead><tr><th>Name</th><th>For each</th><th class="number">Allows</th><th class="number">Overrides</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each rules.value.items as rule (rule.id)}
             <tr>
-              <td><a href={route.to(['limits', rule.id])}>{rule.name}</a> {#if rule.mode === 'shadow'}<span class="pill" title="It denies nothing, and counts what it would deny">trial</span>{/if}</td>
+              <td class="name"><a href={route.to(['limits', rule.id])}>{rule.name}</a> {#if rule.mode === 'shadow'}<span class="pill" title="It denies nothing, and counts what it would deny">trial</span>{/if}</td>
               <td><Pairs pairs={rule.key_values} /></td>
-              <td class="number">{rule.limit === 'unlimited' ? 'unlimited' : count(Number(rule.limit))} {kind(rule)}</td>
-              <td class="number">{count(rule.overrides)}</td>
-              <td><div class="row actions"><Act needs="limits.manage" onclick={() => changeLimit(rule, rules.again)}>Change …</Act>
+              <td class="number">{allowed(rule.limit, rule)}</td>
+              <td class="number" class:none={!rule.overrides}>{count(rule.overrides)}</td>
+              <td><div class="actions"><Act needs="limits.manage" onclick={() => changeLimit(rule, rules.again)}>Change …</Act>
                 <Act needs="limits.manage" class="danger" onclick={() => deleteRule(rule, rules.again)}>Delete …</Act></div></td>
             </tr>
           {/each}
@@ -97,7 +98,7 @@
       <Pages of={rules.value} one="rule" />
     {:else if rules.value}
       <p>There is no rule yet. This one allows one build per branch:</p>
-      <pre>willow rule create one-build-per-branch 'repo=*' 'branch=*' --limit 1</pre>
+      <Command text="willow rule create one-build-per-branch 'repo=*' 'branch=*' --limit 1" />
     {/if}
   </section>
 </div>
@@ -105,7 +106,8 @@
 <style>
   ul { list-style: none; margin: 0; padding: 0; display: grid; gap: .5rem; }
   li { display: grid; grid-template-columns: minmax(0, 1fr) 12rem 8rem; gap: 1rem; align-items: center; }
-  .actions { flex-wrap: nowrap; }
+  label { max-width: 100%; }
+  label select { max-width: min(14rem, 100%); }
   label input, label select { padding: .15rem .5rem; }
   input[type='number'] { width: 5rem; }
   @media (max-width: 40rem) { li { grid-template-columns: minmax(0, 1fr); gap: 0; } }

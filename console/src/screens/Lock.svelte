@@ -3,8 +3,10 @@
   import { forceRelease } from '../actions/locks'
   import { read, Refusal, type Lock } from '../lib/api'
   import { live } from '../lib/live.svelte'
+  import { pairsText } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
-  import { count, duration } from '../lib/text'
+  import { count, duration, visible } from '../lib/text'
+  import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Table from '../parts/Table.svelte'
@@ -13,6 +15,7 @@
   const id = route.path[1]!
   const lock = live(() => (signal) => read<Lock>(`/locks/${encodeURIComponent(id)}`, undefined, signal))
   const isFree = $derived(lock.error instanceof Refusal && lock.error.status === 404)
+  named(() => lock.value && pairsText(lock.value.key_values))
 </script>
 
 <div class="stack">
@@ -32,20 +35,21 @@
           <thead><tr><th>Owner</th><th>Mode</th><th>Held for</th><th>Lost, unless renewed within</th><th class="number">Fencing token</th></tr></thead>
           <tbody>
             {#each lock.value.holders as holder (holder.token)}
-              <tr><td>{holder.owner ?? 'somebody'}</td><td>{holder.mode}</td><td>{duration(holder.held_for_ms)}</td>
+              <tr><td class="name">{visible(holder.owner ?? 'somebody')}</td><td>{holder.mode}</td><td>{duration(holder.held_for_ms)}</td>
                 <td>{duration(holder.expires_in_ms)}</td><td class="number">{holder.token}</td></tr>
             {/each}
           </tbody>
         </Table>
+        <p class="quiet note">The fencing token grows with each new holder. A database that remembers the largest one can refuse an old holder.</p>
       </section>
       <section class="card">
         <h2>In line</h2>
         {#if lock.value.waiters.length}
           <Table label="In line">
-            <thead><tr><th class="number">Place</th><th>Owner</th><th>Mode</th><th>Waits for</th></tr></thead>
+            <thead><tr><th>Owner</th><th>Mode</th><th>Waits for</th></tr></thead>
             <tbody>
               {#each lock.value.waiters as waiter (waiter.position)}
-                <tr><td class="number">{waiter.position}</td><td>{waiter.owner ?? 'somebody'}</td><td>{waiter.mode}</td><td>{duration(waiter.waiting_for_ms)}</td></tr>
+                <tr><td class="name"><span class="quiet">{waiter.position}.</span> {visible(waiter.owner ?? 'somebody')}</td><td>{waiter.mode}</td><td>{duration(waiter.waiting_for_ms)}</td></tr>
               {/each}
             </tbody>
           </Table>
@@ -55,3 +59,7 @@
     {/if}
   {/if}
 </div>
+
+<style>
+  .note { font-size: .87rem; margin-bottom: 0; }
+</style>

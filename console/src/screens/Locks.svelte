@@ -1,22 +1,37 @@
 <!-- The locks, and who has them. -->
 <script lang="ts">
-  import type { Lock } from '../lib/api'
+  import { holdersOf } from '../actions/locks'
+  import Causes from '../causes/Causes.svelte'
+  import { read, type Lock, type Overview } from '../lib/api'
+  import { otherPairs } from '../lib/common'
+  import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
-  import { count, duration } from '../lib/text'
+  import { count, duration, many, visible } from '../lib/text'
   import Found from '../parts/Found.svelte'
   import Pairs from '../parts/Pairs.svelte'
+
+  // Locks cannot be ordered by their lines, but the overview knows the longest.
+  const overview = live(() => (signal) => read<Overview>('/overview', undefined, signal))
+  const causes = $derived(overview.value?.causes?.filter(({ kind }) => kind === 'lock') ?? [])
+  const others = $derived(causes.reduce((others, { waiting }) => others - waiting, overview.value?.locks?.waiting ?? 0))
 </script>
 
 <div class="stack">
   <h1>Locks</h1>
+  {#if causes.length && !route.param('q') && !route.param('page')}
+    <section class="card" aria-label="Locks that programs wait for">
+      <Causes {causes} after={overview.again} />
+      {#if others > 0}<p class="quiet">{many(others, 'more program waits', 'more programs wait')} for other locks.</p>{/if}
+    </section>
+  {/if}
   <Found path="/locks" example={'env = "prod"'} one="lock" nothing="Nobody holds a lock." id={(lock: Lock) => lock.id}>
-    {#snippet head()}<th>Lock</th><th>Key values</th><th>Held by</th><th class="number">Held for</th><th class="number">Waiting</th>{/snippet}
-    {#snippet row(lock: Lock)}
+    {#snippet head()}<th>Lock</th><th class="keys">Key values</th><th>Held by</th><th class="number">Held for</th><th class="number">In line</th>{/snippet}
+    {#snippet row(lock: Lock, common)}
       <td><a href={route.to(['locks', lock.id])}><code>{lock.id.slice(0, 8)}</code></a></td>
-      <td><Pairs pairs={lock.key_values} filter /></td>
-      <td>{lock.holders[0]?.owner ?? 'somebody'}{lock.holding > 1 ? ` and ${count(lock.holding - 1)} more` : ''}</td>
+      <td><Pairs pairs={otherPairs(lock.key_values, common)} filter /></td>
+      <td>{visible(holdersOf(lock))}</td>
       <td class="number">{duration(lock.holders[0]?.held_for_ms ?? 0)}</td>
-      <td class="number">{count(lock.waiting)}</td>
+      <td class="number" class:none={!lock.waiting}>{count(lock.waiting)}</td>
     {/snippet}
   </Found>
 </div>

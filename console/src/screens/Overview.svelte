@@ -1,96 +1,126 @@
-<!-- What goes on: all queues with their counts, the last hour, who waits longest, and which limits are full. -->
+<!-- The start page: what is in the way of the work that waits, and then what goes on. -->
 <script lang="ts">
-  import { createQueue } from '../actions/queues'
+  import { createQueue } from '../actions/settings'
+  import Causes from '../causes/Causes.svelte'
   import { read, type Overview, type Page, type Queue } from '../lib/api'
+  import { restOf } from '../lib/flows'
   import { live } from '../lib/live.svelte'
+  import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
-  import { count, duration } from '../lib/text'
+  import { count, duration, many } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Activity from '../parts/Activity.svelte'
   import Buckets from '../parts/Buckets.svelte'
   import Changes from '../parts/Changes.svelte'
-  import Pages from '../parts/Pages.svelte'
   import Pairs from '../parts/Pairs.svelte'
-  import Table from '../parts/Table.svelte'
+  import QueueTable from '../parts/QueueTable.svelte'
   import Trouble from '../parts/Trouble.svelte'
   import Welcome from '../parts/Welcome.svelte'
 
+  /** Queues that are shown: those in which most waits. */
+  const QUEUES = 8
+
   const overview = live(() => (signal) => read<Overview>('/overview', undefined, signal))
   const queues = live(() => {
-    const page_token = route.param('page') || undefined
-    return (signal) =>
-      read<Page<Queue>>('/queues/query', { order_by: [{ key: '_willow_queue_name' }], count: true, page_token }, signal)
+    const order_by = [{ key: '_willow_waiting', direction: 'desc' }, { key: QUEUE }]
+    return (signal) => read<Page<Queue>>('/queues/query', { order_by, limit: QUEUES }, signal)
   })
-  const totals = $derived.by(() => {
-    const { queues: all, locks } = overview.value ?? {}
-    const of = all ? [['running', 'in_flight', all.in_flight], ['waiting', '', all.waiting], ['delayed', 'delayed', all.delayed], ['given up', 'dead', all.dead_letters]] as const : []
-    return [...of, ...(locks ? [['locks held', 'active', locks.held] as const] : [])]
+  const { queues: all, locks, causes = [], missing_queues, is_restricted } = $derived(overview.value ?? ({} as Partial<Overview>))
+  const explained = $derived(causes.reduce((sum, { waiting }) => sum + waiting, 0))
+  const waiting = $derived.by(() => {
+    const forLimits = causes.filter(({ kind }) => kind === 'limit').map(restOf).filter(({ kind }) => kind === 'callers')
+    return Math.max(explained, forLimits.reduce((sum, { total }) => sum + total, (all?.waiting ?? 0) + (locks?.waiting ?? 0)))
   })
+  const heading = $derived.by(() => {
+    if (!overview.value) return 'Overview'
+    if (!waiting) return 'Nothing waits.'
+    return `${count(waiting)} ${waiting === 1 ? 'waits' : 'wait'}.${causes.length ? ` This is in ${waiting === 1 ? 'its' : 'their'} way.` : ''}`
+  })
+  const hasLimits = $derived(Boolean(overview.value?.fullest_limits.length) || causes.some(({ limit }) => limit))
+  const by = (order: string) => route.to(['queues'], { order })
+  const totals = $derived<[number: number | undefined, name: string, href: string][]>([
+    [all?.in_flight, 'running', by('in_flight')],
+    [all?.delayed, 'delayed', by('delayed')],
+    [all?.dead_letters, 'given up', route.to(['failures'])],
+    [locks?.held, locks?.held === 1 ? 'lock held' : 'locks held', route.to(['locks'])],
+  ])
+  const again = () => [overview, queues].forEach(({ again }) => again())
 </script>
 
 <div class="stack">
-  <h1>Overview</h1>
   <Welcome />
-  <Trouble of={overview} />
-  {#if overview.value}
+  <div class="spread">
+    <h1>{heading}</h1>
     <ul class="totals">
-      {#each totals as [name, kind, number] (name)}
-        <li class="card"><b>{count(number)}</b> <span class="pill {kind}">{name}</span></li>
+      {#each totals as [number, name, href] (href)}
+        {#if number}<li><a {href}><b>{count(number)}</b> {name}</a></li>{/if}
       {/each}
     </ul>
-    <section class="card"><h2>The last hour</h2><Activity minutes={overview.value.minutes} /></section>
-    <div class="halves">
-      <section class="card">
-        <h2>Waits longest</h2>
+  </div>
+  <Trouble of={overview} />
+  {#if overview.value}
+    <section class="card" aria-label="What is in the way">
+      {#if causes.length}
+        <Causes {causes} after={again} />
+      {:else if !waiting}
+        <p class="free">
+          <svg viewBox="0 0 24 24" aria-hidden="true"><circle cx="12" cy="12" r="12" /><path d="m7 12.500 3.500 3.500 6.500-7.500" /></svg>
+          <span><b>Nothing is in the way.</b> <span class="quiet">If work has to wait, you see here for which limit, lock or worker, and what helps.</span></span>
+        </p>
+      {/if}
+      {#if waiting > explained}<p class="note">{causes.length ? many(waiting - explained, 'more waits for another cause.', 'more wait for other causes.') : 'The causes are not known here.'} Each item in <a href={by('waiting')}>its queue</a> says why it waits.</p>{/if}
+      {#if missing_queues}<p class="note bad">Left out, because the nodes do not answer: {many(missing_queues, 'queue')}.</p>{/if}
+      {#if is_restricted}<p class="note">This is only the part that you may see.</p>{/if}
+    </section>
+    {#if overview.value.oldest_waiting.length || hasLimits}
+      <div class="halves">
         {#if overview.value.oldest_waiting.length}
-          <ul class="oldest">
-            {#each overview.value.oldest_waiting as { queue, channel, key_values, waits_ms } (channel)}
-              <li><a href={route.to(['queues', queue, 'channel', channel])}>{queue}</a> <Pairs pairs={key_values} /> <span class="quiet time">{duration(waits_ms)}</span></li>
-            {/each}
-          </ul>
-        {:else}<p class="quiet">Nothing waits.</p>{/if}
-      </section>
-      <section class="card"><h2>The fullest limits</h2><Buckets given={overview.value.fullest_limits} /></section>
-    </div>
+          <section class="card">
+            <h2>Waits longest</h2>
+            <ul class="oldest">
+              {#each overview.value.oldest_waiting as { queue, channel, key_values, waits_ms } (channel)}
+                <li><span><a href={route.to(['queues', queue, 'channel', channel])}>{queue}</a> <Pairs pairs={key_values} most={3} /></span> <span class="quiet time">{duration(waits_ms)}</span></li>
+              {/each}
+            </ul>
+          </section>
+        {/if}
+        {#if hasLimits}<section class="card"><h2>The tightest limits</h2><Buckets given={overview.value} most={4} /></section>{/if}
+      </div>
+    {/if}
+    {#if all?.total}<section class="card"><h2>The last hour</h2><Activity minutes={overview.value.minutes} /></section>{/if}
   {/if}
   <section class="card">
-    <div class="spread"><h2>Queues</h2><Act needs="queues.manage" onclick={() => createQueue(queues.again)}>New queue …</Act></div>
+    <div class="spread"><h2>Queues</h2><Act needs="queues.manage" onclick={createQueue}>New queue …</Act></div>
     <Trouble of={queues} />
     {#if queues.value?.items.length}
-      <Table label="Queues">
-        <thead>
-          <tr><th>Name</th><th>State</th><th class="number">Running</th><th class="number">Waiting</th><th class="number">Delayed</th>
-            <th class="number">Given up</th><th class="number">Free workers</th></tr>
-        </thead>
-        <tbody>
-          {#each queues.value.items as queue (queue.id)}
-            <tr>
-              <td><a href={route.to(['queues', queue.name])}>{queue.name}</a></td>
-              <td><span class="pill {queue.state}">{queue.state}</span></td>
-              <td class="number">{count(queue.counts.in_flight)}</td>
-              <td class="number">{count(queue.counts.waiting)}</td>
-              <td class="number">{count(queue.counts.delayed)}</td>
-              <td class="number">{#if queue.dead_letters}<a href={route.to(['queues', queue.name, 'given-up'])}>{count(queue.dead_letters)}</a>{:else}0{/if}</td>
-              <td class="number">{count(queue.consumers_waiting)}</td>
-            </tr>
-          {/each}
-        </tbody>
-      </Table>
-      <Pages of={queues.value} one="queue" />
+      <QueueTable queues={queues.value.items} order="waiting" />
+      {#if queues.value.next_page_token}<p class="note"><a href={route.to(['queues'])}>All {all ? many(all.total, 'queue') : 'queues'}</a></p>{/if}
     {:else if queues.value}
-      <p>There is no queue yet. This makes one, and adds an item:</p>
-      <pre>willow queue create builds
-willow item enqueue builds repo=shop branch=main</pre>
+      <p class="quiet">There is no queue yet. Programs add work to a queue, and workers take it from there.</p>
     {/if}
   </section>
   <Changes />
 </div>
 
 <style>
-  .totals { display: grid; grid-template-columns: repeat(auto-fit, minmax(9.5rem, 1fr)); gap: .75rem; margin: 0; padding: 0; list-style: none; }
-  .totals b { display: block; font-size: 1.8rem; font-weight: 650; line-height: 1.3; font-variant-numeric: tabular-nums; }
+  ul { list-style: none; margin: 0; padding: 0; }
+  .totals { display: flex; flex-wrap: wrap; gap: .25rem 1.25rem; }
+  @media (max-width: 40rem) { h1 { font-size: 1.25rem; } .totals { font-size: .87rem; column-gap: .8rem; } }
+  .totals a { color: var(--quiet); text-decoration: underline 1px var(--line); text-underline-offset: 5px; }
+  .totals a:hover { text-decoration-color: var(--accent); }
+  .totals b { color: var(--text); font-weight: 650; font-variant-numeric: tabular-nums; }
+  .free { display: flex; gap: .9rem; align-items: center; margin: .5rem 0; }
+  .free b { display: block; }
+  .free svg { width: 2.4rem; flex: none; }
+  circle { fill: var(--accent-back); }
+  path { fill: none; stroke: var(--accent); stroke-width: 2; stroke-linecap: round; stroke-linejoin: round; }
+  .note { font-size: .87rem; margin: .75rem 0 0; }
+  .note:not(.bad) { color: var(--quiet); }
   .halves { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(26rem, 100%), 1fr)); gap: 1.25rem; }
-  .oldest { list-style: none; margin: 0; padding: 0; display: grid; gap: .6rem; }
-  .time { white-space: nowrap; }
-  pre { background: var(--page); border-radius: 8px; padding: .8rem 1rem; }
+  .oldest { display: grid; gap: .6rem; grid-template-columns: minmax(0, 1fr); }
+  .oldest li { display: flex; justify-content: space-between; gap: 1rem; overflow-wrap: anywhere; }
+  .oldest li > :first-child { display: flex; flex-wrap: wrap; gap: .2rem .3rem; align-items: baseline; min-width: 0; }
+  .oldest a { margin-right: .2rem; }
+  .oldest :global(.pairs) { display: contents; font-size: .87rem; }
+  .time { white-space: nowrap; font-variant-numeric: tabular-nums; }
 </style>

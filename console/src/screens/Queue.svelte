@@ -1,13 +1,15 @@
 <!-- One queue: its timeline, items, channels, failures, history and schedules. -->
 <script lang="ts">
   import type { Component } from 'svelte'
-  import { deleteQueue, drainQueue, endForSome, pauseQueue, taintQueue } from '../actions/queues'
+  import { addItem } from '../actions/items'
+  import { deleteQueue, drainQueue, endPause, pauseQueue, removeTaint, taintQueue } from '../actions/queues'
+  import { changeSettings } from '../actions/settings'
   import { read, type Queue } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { permissions } from '../lib/permissions.svelte'
   import { showCurrent } from '../lib/places'
   import { route } from '../lib/route.svelte'
-  import { count, pathOf, taintText } from '../lib/text'
+  import { count, pathOf, taintText, visible } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Changes from '../parts/Changes.svelte'
   import Menu from '../parts/Menu.svelte'
@@ -42,17 +44,19 @@
 <div class="stack">
   <div class="spread">
     <div class="row">
-      <h1>{name}</h1>
+      <h1>{visible(name)}</h1>
       {#if queue.value}<span class="pill {queue.value.state}">{queue.value.state}</span>{/if}
     </div>
     {#if queue.value}
       {@const of = queue.value}
       <div class="row">
+        <Act needs="items.add" queue={name} onclick={() => addItem(name, queue.again)}>Add an item …</Act>
         <Act needs="queues.manage" queue={name} onclick={() => pauseQueue(of, queue.again)}>{of.state === 'active' ? 'Pause …' : 'Resume …'}</Act>
         {#if permissions.has('queues.manage', name)}
           <Menu label="More actions">
+            <button onclick={() => changeSettings(of, queue.again)}>Settings …</button>
             {#if of.state === 'active'}<button onclick={() => drainQueue(of, queue.again)}>Accept no new items …</button>{/if}
-            <button onclick={() => taintQueue(name, '', queue.again)}>Taint …</button>
+            <button onclick={() => taintQueue(name, '', queue.again)}>Keep workers away (taint) …</button>
             <button class="danger" onclick={() => deleteQueue(of, () => (location.hash = route.to([])))}>Delete …</button>
           </Menu>
         {/if}
@@ -62,11 +66,12 @@
   <Trouble of={queue} />
   {#each (queue.value?.pauses ?? []).filter(({ query }) => query) as pause (pause)}
     <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'no new items'}</span> <Which query={pause.query} />
-      <Act needs="queues.manage" queue={name} class="small" onclick={() => endForSome(name, 'pause', pause.query!, queue.again)}>End it …</Act></p>
+      <Act needs="queues.manage" queue={name} class="small" onclick={() => endPause(name, pause.query!, queue.again)}>End it …</Act></p>
   {/each}
-  {#each queue.value?.query_taints ?? [] as { query, taints } (query)}
+  {#each queue.value?.query_taints ?? [] as tainted (tainted)}
+    {@const { query, taints } = tainted}
     <p>{#each taints as taint (taint)}<span class="pill warn">taint {taintText(taint)}</span>{' '}{/each}<Which {query} />
-      <Act needs="queues.manage" queue={name} class="small" onclick={() => endForSome(name, 'taint', query, queue.again)}>Remove …</Act></p>
+      <Act needs="queues.manage" queue={name} class="small" onclick={() => removeTaint(name, tainted, queue.again)}>Remove …</Act></p>
   {/each}
 
   {#if queue.value || !queue.error}
@@ -86,5 +91,6 @@
   nav { display: flex; gap: .25rem; scrollbar-width: none; border-bottom: 1px solid var(--line); overflow-x: auto; }
   nav a { padding: .4rem .9rem; color: var(--quiet); text-decoration: none; font-weight: 550; border-bottom: 2px solid transparent; white-space: nowrap; }
   nav a[aria-current] { color: var(--accent); border-color: var(--accent); }
+  @media (max-width: 40rem) { nav a { padding-inline: .6rem; } }
   nav span { font-weight: 400; font-size: .85rem; }
 </style>

@@ -1,10 +1,11 @@
-<!-- One rule: what is used under it, its shares and its exceptions. -->
+<!-- One rule: what is used under it, its shares and its overrides. -->
 <script lang="ts">
-  import { changeLimit, createOverride, createShare, deleteOverride, deleteRule } from '../actions/limits'
+  import { allowed, changeLimit, createOverride, createShare, deleteOverride, deleteRule } from '../actions/limits'
   import { read, type Override, type Page, type Rule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
-  import { count, inWindow } from '../lib/text'
+  import { count } from '../lib/text'
+  import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Buckets from '../parts/Buckets.svelte'
   import Changes from '../parts/Changes.svelte'
@@ -17,8 +18,8 @@
   const rule = live(() => (signal) => read<Rule>(path, undefined, signal))
   const overrides = live(() => (signal) => read<Page<Override>>(`${path}/overrides/query`, { limit: 100, count: true }, signal))
   const shares = $derived(overrides.value?.items.filter(({ guarantee }) => guarantee !== undefined) ?? [])
-  const exceptions = $derived(overrides.value?.items.filter(({ guarantee }) => guarantee === undefined) ?? [])
-  const limit = (value: Rule['limit']) => (value === 'unlimited' ? 'unlimited' : count(Number(value)))
+  const others = $derived(overrides.value?.items.filter(({ guarantee }) => guarantee === undefined) ?? [])
+  named(() => rule.value?.name)
 </script>
 
 <div class="stack">
@@ -36,49 +37,52 @@
   <Trouble of={rule} />
   {#if rule.value}
     <p>
-      {limit(rule.value.limit)} {inWindow(rule.value)} for each <Pairs pairs={rule.value.key_values} />
+      Allows <b>{allowed(rule.value.limit, rule.value)}</b> for each <Pairs pairs={rule.value.key_values} />
       {#if rule.value.mode === 'shadow'}<span class="pill">trial: would have denied {count(rule.value.shadow_denials)}</span>{/if}
     </p>
     <section class="card"><h2>What is used</h2><Buckets rule={rule.value.name} /></section>
     <section class="card">
-      <div class="spread"><h2>Shares: guaranteed, and lent while idle</h2><Act needs="limits.manage" onclick={() => createShare(rule.value!, overrides.again)}>New share …</Act></div>
-      {#if shares.length}
-        <Table label="Shares">
-          <thead><tr><th>Name</th><th>For</th><th class="number">Guaranteed</th><th class="number">Used</th><th class="number">Borrowed</th><th><span class="quiet">Change</span></th></tr></thead>
-          <tbody>
-            {#each shares as share (share.id)}
-              <tr>
-                <td>{share.name}</td>
-                <td><Pairs pairs={share.key_values} /></td>
-                <td class="number">{count(share.guarantee!)}</td>
-                <td class="number">{share.used === undefined ? '' : count(share.used)}</td>
-                <td class="number">{share.borrowed ? count(share.borrowed) : ''}</td>
-                <td><Act needs="limits.manage" class="danger" onclick={() => deleteOverride(rule.value!, share, overrides.again)}>Delete …</Act></td>
-              </tr>
-            {/each}
-          </tbody>
-        </Table>
-      {:else if overrides.value}<p class="quiet">Nothing is guaranteed to anybody.</p>{/if}
-    </section>
-    <section class="card">
       <div class="spread"><h2>Overrides: another limit for some</h2><Act needs="limits.manage" onclick={() => createOverride(rule.value!, overrides.again)}>New override …</Act></div>
       <Trouble of={overrides} />
-      {#if exceptions.length}
+      {#if others.length}
         <Table label="Overrides">
-          <thead><tr><th>Name</th><th>For</th><th class="number">Limit</th><th><span class="quiet">Change</span></th></tr></thead>
+          <thead><tr><th>Name</th><th>For</th><th class="number">Allows</th><th><span class="unseen">Actions</span></th></tr></thead>
           <tbody>
-            {#each exceptions as override (override.id)}
+            {#each others as override (override.id)}
               <tr>
-                <td>{override.name}</td>
+                <td class="name">{override.name}</td>
                 <td><Pairs pairs={override.key_values} /></td>
-                <td class="number">{limit(override.limit)}</td>
-                <td><Act needs="limits.manage" class="danger" onclick={() => deleteOverride(rule.value!, override, overrides.again)}>Delete …</Act></td>
+                <td class="number">{allowed(override.limit, rule.value)}</td>
+                <td><div class="actions">
+                  <Act needs="limits.manage" onclick={() => changeLimit(rule.value!, overrides.again, override)}>Change …</Act>
+                  <Act needs="limits.manage" class="danger" onclick={() => deleteOverride(rule.value!, override, overrides.again)}>Delete …</Act>
+                </div></td>
               </tr>
             {/each}
           </tbody>
         </Table>
       {:else if overrides.value}<p class="quiet">The limit is the same for everybody.</p>{/if}
       {#if overrides.value?.next_page_token}<p class="quiet">These are the first 100 shares and overrides of {count(overrides.value.count?.total ?? 0)}.</p>{/if}
+    </section>
+    <section class="card">
+      <div class="spread"><h2>Shares: guaranteed, and lent while idle</h2><Act needs="limits.manage" onclick={() => createShare(rule.value!, overrides.again)}>New share …</Act></div>
+      {#if shares.length}
+        <Table label="Shares">
+          <thead><tr><th>Name</th><th>For</th><th class="number">Guaranteed</th><th class="number">Used</th><th class="number">Borrowed</th><th><span class="unseen">Actions</span></th></tr></thead>
+          <tbody>
+            {#each shares as share (share.id)}
+              <tr>
+                <td class="name">{share.name}</td>
+                <td><Pairs pairs={share.key_values} /></td>
+                <td class="number">{count(share.guarantee!)}</td>
+                <td class="number">{share.used === undefined ? '' : count(share.used)}</td>
+                <td class="number">{share.borrowed ? count(share.borrowed) : ''}</td>
+                <td><div class="actions"><Act needs="limits.manage" class="danger" onclick={() => deleteOverride(rule.value!, share, overrides.again)}>Delete …</Act></div></td>
+              </tr>
+            {/each}
+          </tbody>
+        </Table>
+      {:else if overrides.value}<p class="quiet">Nothing is guaranteed to anybody.</p>{/if}
     </section>
     <Changes of="rule" id={rule.value.id} />
   {/if}

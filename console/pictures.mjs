@@ -1,0 +1,97 @@
+// Takes pictures of the console, with real servers.
+//
+//   npm run pictures -- FOLDER [PATTERN]   all screens, light and dark, in three widths; or those whose file names match
+//   npm run pictures -- --docs             the pictures of the documents
+import { join } from 'node:path'
+import { fillIn, launch, openPage } from './tests/browser.mjs'
+import { fillCompany } from './tests/scenes.mjs'
+import { call, start, startEmpty, until } from './tests/servers.mjs'
+
+const [folder, pattern = ''] = process.argv.slice(2)
+if (!folder) throw new Error('Name a folder, or --docs')
+const WIDTHS = [390, 768, 1440]
+/** Attempts that `willow dev` has ended before its pictures are taken. */
+const ENDED = 40
+
+const first = async (url, path, query = {}) => (await call(url, `/v1${path}/query`, query)).items[0]
+const blocked = async (url) => `#/queues/builds/item/${(await first(url, '/queues/builds/items', { where: { os: { eq: 'windows' }, branch: { eq: 'fix-typo' } } })).id}`
+const failed = async (url) => `#/queues/checks/item/${(await until('a check fails', () => first(url, '/queues/checks/history', { where: { _willow_result: { eq: 'failed' } } }))).item}`
+const form = (button, fields) => (page) => fillIn(page, page.getByRole('button', { name: button }).first(), fields)
+
+/** For each server: the name of a picture, its address, and what to do there. */
+const SCREENS = {
+  empty: [
+    ['empty', ''],
+    ['access', '#/access'],
+    ['first-identity', '#/access', form('Turn access control on')],
+    ['new-queue', '', async (page) => (await form('New queue', { Name: 'builds' })(page)).getByText('More settings').click()],
+  ],
+  company: [
+    ['crowded', ''],
+    ['allow-more', '', form('Allow more')],
+    ['queues', '#/queues'],
+    ['many-keys', '#/queues/builds/items'],
+    ['locks', '#/locks'],
+    ['lock', async (url) => `#/locks/${(await first(url, '/locks')).id}`],
+    ['new-schedule', '#/queues/exports/schedules', form('New schedule', { 'Key values': 'kind=nightly' })],
+    ['schedules', async (url) => (await call(url, '/v1/queues/mails/schedules', { cron: ['0 2 * * *'], time_zone: 'Europe/Berlin', item: { key_values: { kind: 'digest' } } }, 'PUT')) && '#/queues/mails/schedules'],
+  ],
+  dev: [
+    ['overview', ''],
+    ['timeline', '#/queues/checks'],
+    ['items', '#/queues/checks/items'],
+    ['channels', '#/queues/builds/channels'],
+    ['history', '#/queues/checks/history'],
+    ['given-up', '#/queues/checks/given-up'],
+    ['item', blocked],
+    ['life', failed],
+    ['failures', '#/failures'],
+    ['limits', '#/limits?q=repo = "willow" and branch = "fix-typo" and os = "windows"'],
+    ['rule', '#/limits/one-build-per-branch'],
+    ['new-override', '#/limits/one-build-per-branch', form('New override', { Name: 'hurry', For: 'branch=fix-typo', Limit: '2' })],
+    ['search', '#/cluster', (page) => page.keyboard.press('Control+k').then(() => page.keyboard.type('shop'))],
+    ['cluster', '#/cluster'],
+  ],
+}
+/** The screens in the documents, with their sizes. */
+const IN_DOCS = { overview: [1280, 800], item: [900, 560], limits: [900, 560] }
+
+const SERVERS = {
+  empty: [startEmpty, () => {}],
+  company: [startEmpty, fillCompany],
+  dev: [() => start('dev', '--listen', '127.0.0.1:0'), (url) => until('work has ended', async () => (await call(url, '/v1/queues/checks/history/query', { limit: ENDED })).items.length === ENDED)],
+}
+
+function picturesOf(name) {
+  if (folder === '--docs') return name in IN_DOCS ? [{ path: `../docs/console-${name}.png`, colorScheme: 'light', size: IN_DOCS[name] }] : []
+  const all = ['light', 'dark'].flatMap((colorScheme) => WIDTHS.map((width) => ({ file: `${name}-${width}-${colorScheme}.png`, colorScheme, size: [width, 900] })))
+  return all.filter(({ file }) => new RegExp(pattern).test(file)).map((picture) => ({ ...picture, path: join(folder, picture.file) }))
+}
+
+async function take(url, [name, address, prepare]) {
+  const page = await openPage(browser, url, typeof address === 'string' ? address : await address(url), { deviceScaleFactor: folder === '--docs' ? 1.5 : 1 })
+  await page.waitForLoadState('networkidle')
+  if (folder === '--docs' && !address) await page.getByRole('complementary').getByRole('button', { name: 'Close' }).click()
+  await prepare?.(page)
+  for (const { path, colorScheme, size: [width, height] } of picturesOf(name)) {
+    await page.emulateMedia({ colorScheme })
+    await page.setViewportSize({ width, height })
+    // Drawings follow the new width, and rows that come in sight ask for their causes.
+    await page.waitForTimeout(400)
+    await page.screenshot({ path, fullPage: !prepare && folder !== '--docs' })
+    console.log(path)
+  }
+  await page.close()
+}
+
+const wanted = Object.entries(SCREENS).map(([server, all]) => [SERVERS[server], all.filter(([name]) => picturesOf(name).length)]).filter(([, screens]) => screens.length)
+const browser = await launch()
+const servers = await Promise.all(wanted.map(([[begin]]) => begin()))
+try {
+  for (const [index, [[, fill], screens]] of wanted.entries()) {
+    await fill(servers[index].url)
+    for (const screen of screens) await take(servers[index].url, screen)
+  }
+} finally {
+  await Promise.all([browser.close(), ...servers.map(({ stop }) => stop())])
+}

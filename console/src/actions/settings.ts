@@ -1,0 +1,83 @@
+/** Makes queues, and changes their settings. */
+import { ask, type After, type Field } from '../lib/ask.svelte'
+import { change, type Queue } from '../lib/api'
+import { bytesOf, bytesText, ifGiven, limitOf, msOf, msText, wholeNumber } from '../lib/inputs'
+import { route } from '../lib/route.svelte'
+import { command } from '../lib/shell'
+import { pathOf } from '../lib/text'
+
+/** A field whose `example` is the default of the server. */
+interface Setting extends Field {
+  /** Its option on the command line. */
+  option: string
+  of: (queue: Queue) => string
+}
+
+const NO_OR_YES: Field['choices'] = [['false', 'no'], ['true', 'yes']]
+const SETTINGS = [
+  { option: 'max-attempts', label: 'Attempts', example: '5', help: 'Then an item is given up', of: ({ defaults }) => String(defaults.max_attempts) },
+  { option: 'lease', label: 'Lease', example: '30s', help: 'A silent worker loses its item after this', of: ({ defaults }) => msText(defaults.lease_ms!) },
+  { option: 'backoff', label: 'Delay after a failure', example: '1s', help: 'It grows with each further one', of: ({ defaults }) => msText(defaults.backoff!.initial_ms!) },
+  { option: 'max-backoff', label: 'Longest delay', example: '1m', help: 'It grows no further', of: ({ defaults }) => msText(defaults.backoff!.max_ms!) },
+  { option: 'in-order', label: 'Strictly in order', choices: NO_OR_YES, help: 'For items with the same key values', of: ({ defaults }) => String(defaults.in_order ?? false) },
+  { option: 'updatable', label: 'Only the newest counts', choices: NO_OR_YES, help: 'It replaces a like item that waits', of: ({ defaults }) => String(defaults.updatable ?? false) },
+  { option: 'max-items', label: 'Most items', example: 'unlimited', help: 'Further ones are refused', of: ({ max_items }) => String(max_items ?? 'unlimited') },
+  { option: 'max-dead-letters', label: 'Most items given up', example: '10000', help: 'The oldest are deleted', of: ({ max_dead_letters }) => String(max_dead_letters) },
+  { option: 'history-bytes', label: 'Memory for the history', example: '256KiB', help: '256KiB are about 1,000 attempts', of: ({ history_bytes = 0 }) => bytesText(history_bytes) },
+] as const satisfies Setting[]
+
+type Changed = Partial<Record<(typeof SETTINGS)[number]['option'], string>>
+
+/** The inputs that differ from the values before, by their options. Only these are sent. */
+const changed = (inputs: string[], before: (string | undefined)[]): Changed =>
+  Object.fromEntries(SETTINGS.flatMap(({ option }, index) => (inputs[index] && inputs[index] !== before[index] ? [[option, inputs[index]]] : [])))
+
+function request(given: Changed) {
+  const isTrue = (text: string) => text === 'true'
+  const backoff = { initial_ms: ifGiven(given.backoff, msOf), max_ms: ifGiven(given['max-backoff'], msOf) }
+  return {
+    max_items: ifGiven(given['max-items'], limitOf),
+    max_dead_letters: ifGiven(given['max-dead-letters'], wholeNumber),
+    history_bytes: ifGiven(given['history-bytes'], bytesOf),
+    defaults: {
+      max_attempts: ifGiven(given['max-attempts'], limitOf),
+      lease_ms: ifGiven(given.lease, msOf),
+      backoff: given.backoff || given['max-backoff'] ? backoff : undefined,
+      in_order: ifGiven(given['in-order'], isTrue),
+      updatable: ifGiven(given.updatable, isTrue),
+    },
+  }
+}
+
+export function createQueue() {
+  const before = SETTINGS.map((setting: Setting) => setting.choices?.[0]?.[0])
+  let made = ''
+  ask({
+    title: 'A new queue',
+    text: 'Programs can add items to it at once.',
+    verb: 'Create',
+    fields: [{ label: 'Name', example: 'builds' }, ...SETTINGS.map((setting) => ({ ...setting, isSeldom: true }))],
+    command: (name, ...inputs) => command('queue create', [name], changed(inputs, before)),
+    run: async (name, ...inputs) => {
+      await change('POST', '/queues', { name, ...request(changed(inputs, before)) })
+      return `The queue ${(made = name)} is ready.`
+    },
+    after: () => (location.hash = route.to(['queues', made, 'items'])),
+  })
+}
+
+export function changeSettings(queue: Queue, after: After) {
+  const before = SETTINGS.map(({ of }) => of(queue))
+  ask({
+    title: `Settings of ${queue.name}`,
+    text: 'Items that are in the queue already keep their attempts, lease and delays.',
+    verb: 'Change',
+    fields: SETTINGS.map((setting, index) => ({ ...setting, value: before[index]!, isShort: true })),
+    command: (...inputs) => command('queue update', [queue.name], changed(inputs, before)),
+    run: async (...inputs) => {
+      await change('PATCH', pathOf(queue.name), request(changed(inputs, before)))
+      return `The settings of ${queue.name} are changed.`
+    },
+    after,
+  })
+}

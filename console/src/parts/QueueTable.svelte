@@ -1,0 +1,39 @@
+<!-- Queues with their counts. -->
+<script lang="ts">
+  import type { Queue } from '../lib/api'
+  import { route } from '../lib/route.svelte'
+  import { count, visible } from '../lib/text'
+  import Table from './Table.svelte'
+
+  /** `order` is the field by which they are ordered. Without it, they are ordered by name. */
+  let { queues, order = '', begin }: { queues: Queue[]; order?: string; begin?: string } = $props()
+  const COLUMNS = { in_flight: 'Running', waiting: 'Waiting', delayed: 'Delayed', dead_letters: 'Given up', consumers_waiting: 'Free workers' }
+  const STATES = ['in_flight', 'waiting', 'delayed'] as const
+</script>
+
+{#snippet sort(field: string, label: string)}
+  <a href={route.to(['queues'], { begin, order: field })} title="Order all queues by this">{label}{order !== field ? '' : field ? ' ↓' : ' ↑'}</a>
+{/snippet}
+{#snippet number(number: number, href?: string)}
+  <td class="number" class:none={!number}>{#if number && href}<a {href}>{count(number)}</a>{:else}{count(number)}{/if}</td>
+{/snippet}
+
+<Table label="Queues">
+  <thead><tr><th>{@render sort('', 'Name')}</th>{#each Object.entries(COLUMNS) as [field, label] (field)}<th class="number">{@render sort(field, label)}</th>{/each}</tr></thead>
+  <tbody>
+    {#each queues as { id, name, state, counts, dead_letters, consumers_waiting } (id)}
+      <tr>
+        <td class="name"><a href={route.to(['queues', name])}>{visible(name)}</a> {#if state !== 'active'}<span class="pill {state}">{state}</span>{/if}</td>
+        {#each STATES as state (state)}{@render number(counts[state], route.to(['queues', name, 'items'], { q: `@state = "${state}"` }))}{/each}
+        {@render number(dead_letters, route.to(['queues', name, 'given-up']))}
+        {@render number(consumers_waiting)}
+      </tr>
+    {/each}
+  </tbody>
+</Table>
+
+<style>
+  th a, .number a { color: inherit; text-decoration: none; }
+  th a:hover, .number a:hover { color: var(--accent); text-decoration: underline; }
+  .name a { font-weight: 550; }
+</style>

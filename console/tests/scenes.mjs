@@ -1,0 +1,52 @@
+// Data for tests and pictures: a company in which work waits for every kind of cause.
+import { call, until } from './servers.mjs'
+
+const ANY = { any: true }
+const HOUR = 3_600_000
+const times = (number, make) => Array.from({ length: number }, (_, index) => make(index))
+
+/** Adds a queue with items. `pairs` makes the key values of each. */
+export async function addQueue(url, name, number = 0, pairs = () => ({ kind: 'any' }), settings = {}) {
+  await call(url, '/v1/queues', { name, ...settings })
+  const path = `/v1/queues/${encodeURIComponent(name)}`
+  if (number) await call(url, `${path}/items/batch`, { items: times(number, (index) => ({ key_values: pairs(index) })) })
+  return path
+}
+
+/** A program that has a lock, or waits for it until the server stops. */
+export async function lock(url, owner, key_values, wait_ms) {
+  const { session } = await call(url, '/v1/sessions', { owner, ttl_ms: HOUR })
+  const got = call(url, '/v1/locks', { key_values, session, wait_ms })
+  if (!wait_ms) return got
+  got.catch(() => {})
+  await until(`${owner} is in line`, async () => (await call(url, '/v1/locks/query', {})).items.some(({ waiters }) => waiters.some((waiter) => waiter.owner === owner)))
+}
+
+/** Fills an empty server with so many queues. The first ten causes are of all kinds. */
+export async function fillCompany(url, queues = 40) {
+  const rule = (name, key_values, limit) => call(url, '/v1/limiter/rules', { name, key_values, limit })
+  const take = (path, consumer) => call(url, `${path}/dequeue`, { consumer, lease_ms: HOUR })
+  await rule('gpus', { pool: ANY }, 4)
+  await rule('one-per-customer', { customer: ANY }, 1)
+  await rule('no-windows', { os: 'windows' }, 0)
+
+  const trainings = await addQueue(url, 'trainings', 124, (index) => ({ pool: 'a100', model: `ranker-${index % 7}` }))
+  for (const number of [1, 2, 3, 4]) await take(trainings, `gpu-host-${number}`)
+  await addQueue(url, 'evaluations', 46, (index) => ({ pool: 'a100', suite: `s${index % 3}` }))
+  await addQueue(url, 'thumbnails', 95, (index) => ({ size: ['small', 'large'][index % 2] }))
+  await call(url, `${await addQueue(url, 'mails', 71, () => ({ kind: 'newsletter' }))}/pause`, {})
+  const deployments = await addQueue(url, 'deployments', 33, (index) => ({ env: 'prod', service: `service-${index % 5}` }))
+  await call(url, `${deployments}/taints`, { query: { where: { env: { eq: 'prod' } } }, taints: [{ key: 'frozen', effect: 'NoSchedule' }] }, 'PUT')
+  await take(await addQueue(url, 'ledger', 25, () => ({ account: 4711 }), { defaults: { in_order: true } }), 'bookkeeper')
+  await take(await addQueue(url, 'exports', 13, () => ({ customer: 'acme' })), 'exporter-2')
+  for (const name of ['imports', 'invoices', 'reports']) await addQueue(url, name, 3, () => ({ customer: 'acme' }))
+  const many = { arch: 'x86_64', region: 'eu-central-1', compiler: 'msvc', profile: 'release', repo: 'shop', team: 'web', cache: true, cpu: 8, os: 'windows' }
+  await addQueue(url, 'builds', 14, (index) => ({ ...many, branch: `fix-${index % 4}`, step: index, commit: (0x4be2a1 * (index + 3)).toString(16) }))
+  await take(await addQueue(url, 'videos', 9, (index) => ({ video: index })), 'encoder-1')
+  for (const number of times(Math.max(0, queues - 12), (index) => index + 1)) await addQueue(url, `webhooks-${number}`, number % 3)
+
+  const database = { database: 'orders', task: 'migration' }
+  await lock(url, 'deployer-7', database)
+  for (const owner of ['deployer-8', 'release-bot@ci', 'nightly-backup', 'ann']) await lock(url, owner, database, HOUR)
+  await until('the overview knows it', async () => (await call(url, '/v1/overview')).causes?.find(({ lock }) => lock)?.waiting === 4)
+}
