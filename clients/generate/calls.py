@@ -19,13 +19,13 @@ PARTS = {
     "facets=find_counter_facets",
     "Holds": "heartbeat=heartbeat_hold release=release_hold find=query_holds",
     "Buckets": "find=query_buckets",
-    "Queues": "create=create_queue find=query_queues facets=find_queue_facets",
+    "Queues": "create=create_queue find=query_queues facets=find_queue_facets what_if=what_if",
     "Queue": "get=get_queue patch=patch_queue update=update_queue delete=delete_queue isolate=isolate_queue activity=get_activity "
     "pause=pause_queue drain=drain_queue resume=resume_queue taint=taint_channels taints=get_query_taints purge=purge_queue "
     "enqueue=enqueue_item enqueue_batch=enqueue_items dequeue=dequeue_items settle=settle_items ack=ack_item ack_batch=ack_items "
     "nack=nack_item release=release_item extend=extend_item get_item=get_item explain_item=explain_item cancel_item=cancel_item "
     "find=query_items follow=follow_items cancel=cancel_items reschedule=reschedule_items "
-    "change_items=change_items facets=find_item_facets consumers=query_consumers",
+    "change_items=change_items facets=find_item_facets consumers=query_consumers when=estimate_start when_batch=estimate_starts",
     "Channels": "prepare=prepare_channel get=get_channel explain=explain_channel patch_metadata=patch_channel_metadata "
     "delete=delete_channel find=query_channels facets=find_channel_facets",
     "DeadLetters": "find=query_dead_letters redrive=redrive_dead_letters correct=correct_dead_letter purge=purge_dead_letters "

@@ -1305,6 +1305,31 @@ type ItemSource struct {
 	Position uint64 `json:"position"`
 }
 
+// ItemStart when an item begins. It has either estimate or unknown.
+type ItemStart struct {
+	// How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this
+	// is how many have their turn before it. Absent if it does not wait, or if too many are before it.
+	Ahead *uint64 `json:"ahead,omitzero"`
+	// When a consumer gets it.
+	Estimate *StartEstimate `json:"estimate,omitzero"`
+	// The item.
+	Item ID `json:"item"`
+	// Why there is no estimate.
+	Unknown *UnknownStart `json:"unknown,omitzero"`
+}
+
+// ItemStarts when some items begin.
+type ItemStarts struct {
+	// An answer for each item, in the same order. Items that are gone have the reason not_waiting.
+	Items []ItemStart `json:"items"`
+}
+
+// ItemStartsRequest asks when some items begin.
+type ItemStartsRequest struct {
+	// The items.
+	Items []ID `json:"items"`
+}
+
 // ItemState is the state of an item.
 type ItemState string
 
@@ -2412,6 +2437,16 @@ type StandingPause struct {
 	Query *Search `json:"query,omitzero"`
 }
 
+// StartEstimate when a consumer gets an item, in ms from now.
+type StartEstimate struct {
+	// The beginning of a range in which about four of five items begin.
+	EarliestIn Millis `json:"earliest_in_ms"`
+	// The end of this range.
+	LatestIn Millis `json:"latest_in_ms"`
+	// It begins before this as often as after it.
+	LikelyIn Millis `json:"likely_in_ms"`
+}
+
 // Taint is a mark on a channel. Only consumers that tolerate it get items from this channel.
 type Taint struct {
 	// Its key. 1 to 256 bytes.
@@ -2483,6 +2518,14 @@ const (
 type TransferLeaderRequest struct {
 	// The node that is to lead. It must vote in the group.
 	Node uint64 `json:"node"`
+}
+
+// UnknownStart says why nobody can say when an item begins.
+type UnknownStart struct {
+	// The same for people, as a part of a sentence.
+	Detail string `json:"detail"`
+	// not_waiting, no_history, paused, no_worker, after_others, held_back or too_far. Later versions may have more.
+	Reason string `json:"reason"`
 }
 
 // UnsavedRule is a rule to try out.
@@ -2616,6 +2659,117 @@ type WaitingConsumer struct {
 	Waits Millis `json:"waits_ms"`
 	// The time left until it stops waiting, in ms.
 	EndsIn Millis `json:"ends_in_ms"`
+}
+
+// WhatIfGap something that an answer could not know.
+type WhatIfGap struct {
+	// The same for people, as a part of a sentence.
+	Detail string `json:"detail"`
+	// short_history, poor_fit, rule_unused, too_much, other_users, places, queries, options, durations, cancelled or
+	// not_in_history. Later versions may have more.
+	Reason string `json:"reason"`
+}
+
+// WhatIfGroup is work with the same values.
+type WhatIfGroup struct {
+	// The same work, played with the changes.
+	Changed WhatIfWaits `json:"changed"`
+	// The number of attempts.
+	Count uint64 `json:"count"`
+	// What really happened.
+	Real WhatIfWaits `json:"real"`
+	// The same work, played without the changes. The nearer this is to real, the more you can trust changed.
+	Unchanged WhatIfWaits `json:"unchanged"`
+	// The values by key. Keys that the work does not have are left out.
+	Values KV `json:"values"`
+}
+
+// WhatIfLimit another limit of a rule, or of one of its overrides.
+type WhatIfLimit struct {
+	// The limit of each bucket. A window stays as it is.
+	Limit Limit `json:"limit"`
+	// The name or id of the override.
+	Override string `json:"override,omitzero"`
+	// The name or id of the rule.
+	Rule string `json:"rule"`
+}
+
+// WhatIfQueue is a queue that was played.
+type WhatIfQueue struct {
+	// The same with the changes.
+	ChangedPlaces uint32 `json:"changed_places"`
+	// Its name.
+	Name string `json:"name"`
+	// How many items its workers can have at once, as far as they have shown it.
+	Places uint32 `json:"places"`
+}
+
+// WhatIfReply who waited how long, and how long they would have waited.
+type WhatIfReply struct {
+	// What the answer could not know, the most important first.
+	Gaps []WhatIfGap `json:"gaps"`
+	// The keys of the groups.
+	GroupBy []string `json:"group_by"`
+	// At most 100 groups. Those for which most changes come first.
+	Groups []WhatIfGroup `json:"groups"`
+	// The queues that were played.
+	Queues []WhatIfQueue `json:"queues"`
+	// How far the answer reaches back, in ms.
+	Since Millis `json:"since_ms"`
+	// All work.
+	Total WhatIfGroup `json:"total"`
+}
+
+// WhatIfRequest asks who would have waited how long with other limits, shares or workers.
+type WhatIfRequest struct {
+	// Work with the same values of these keys is one group. By default, these are the keys of the changed rules.
+	GroupBy []string `json:"group_by,omitzero"`
+	// Other limits.
+	Limits []WhatIfLimit `json:"limits,omitzero"`
+	// The name or id of the queue. Without it, the queues are played whose history has work under the changed rules.
+	Queue string `json:"queue,omitzero"`
+	// Other shares.
+	Shares []WhatIfShare `json:"shares,omitzero"`
+	// From when, in ms before now. By default, as far as the history reaches.
+	Since *Millis `json:"since_ms,omitzero"`
+	// More or fewer workers. This needs queue.
+	Workers []WhatIfWorkers `json:"workers,omitzero"`
+}
+
+// WhatIfShare is a new share of a rule, or another guarantee for one that exists.
+type WhatIfShare struct {
+	// How much of the limit is guaranteed. 0 removes the share.
+	Guarantee uint64 `json:"guarantee"`
+	// Whose share it is. The keys of the rule can be left out.
+	KeyValues KV `json:"key_values"`
+	// The name or id of the rule.
+	Rule string `json:"rule"`
+}
+
+// WhatIfWaits says how long some work waited, in ms. Work that has not begun counts with its wait until now.
+type WhatIfWaits struct {
+	// The longest wait.
+	Max Millis `json:"max_ms"`
+	// The average.
+	Mean Millis `json:"mean_ms"`
+	// Half waited no longer.
+	Median Millis `json:"median_ms"`
+	// Nine in ten waited no longer.
+	P90 Millis `json:"p90_ms"`
+	// How many have not begun until now.
+	StillWaiting uint64 `json:"still_waiting"`
+}
+
+// WhatIfWorkers other places of workers. A worker has a place for each item that it can have at the same time. Give
+// either add or places.
+type WhatIfWorkers struct {
+	// So many more, or fewer if it is negative.
+	Add *int32 `json:"add,omitzero"`
+	// The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their
+	// proportions.
+	Like string `json:"like,omitzero"`
+	// So many in all.
+	Places *uint32 `json:"places,omitzero"`
 }
 
 // WorkResult says how the work on an item ended.

@@ -26,6 +26,12 @@ pub(crate) enum Bench {
     },
     /// The console in a browser, with a million items. Installs Chromium from Debian's packages
     Console,
+    /// How often items begin within their estimated range, in virtual time
+    Forecast {
+        /// Passed on: the file with the pods of a cluster trace, --questions, --tuning, --only
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Time of `apply` for one command, in process
     Apply,
     /// The query engine in process, compared with PostgreSQL. Installs PostgreSQL from Debian's packages
@@ -78,6 +84,13 @@ pub(crate) fn run(sh: &Shell, bench: Bench) -> anyhow::Result<()> {
         }
         Bench::Other(task) => whole_server(sh, &[], &task[0], &task[1..]),
         Bench::Apply => Ok(cmd!(sh, "cargo bench --package willow-core").run()?),
+        Bench::Forecast { arguments } => {
+            // `cargo bench` runs in the folder of the crate.
+            let absolute =
+                |word: &String| std::fs::canonicalize(word).map_or_else(|_| word.into(), std::ffi::OsString::from);
+            let arguments = arguments.iter().map(absolute);
+            Ok(cmd!(sh, "cargo bench --package willow-forecast --bench accuracy -- {arguments...}").run()?)
+        }
         Bench::Query { arguments } => {
             setup::postgres(sh)?;
             cmd!(sh, "cargo build --release --package willow-bench --features willow-bench/postgres").run()?;

@@ -17,6 +17,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("willow-query", &["willow-model"]),
     ("willow-encoding", &[]),
     ("willow-core", &["willow-encoding", "willow-model", "willow-query"]),
+    ("willow-forecast", &["willow-core", "willow-model", "willow-query"]),
     ("willow-storage", &[]),
     ("willow-node", &["willow-core", "willow-encoding", "willow-model", "willow-storage"]),
     ("willow-input", &[]),
@@ -24,7 +25,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("willow-api", &["willow-model", "willow-query"]),
     (
         "willow-server",
-        &["willow-api", "willow-core", "willow-input", "willow-model", "willow-node", "willow-peer", "willow-query"],
+        &[
+            "willow-api",
+            "willow-core",
+            "willow-forecast",
+            "willow-input",
+            "willow-model",
+            "willow-node",
+            "willow-peer",
+            "willow-query",
+        ],
     ),
     ("willow-client", &["willow-api", "willow-input", "willow-model", "willow-query"]),
     ("willow-relay", &["willow-api", "willow-client"]),
@@ -52,7 +62,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// Pure crates. They must not use dependencies that do IO or read the clock.
-const PURE: &[&str] = &["willow-model", "willow-query", "willow-core"];
+const PURE: &[&str] = &["willow-model", "willow-query", "willow-core", "willow-forecast"];
 const IMPURE: &[&str] = &["tokio", "rand", "tracing", "parking_lot", "rustix", "hyper", "uuid"];
 
 /// What would make the outcome of a pure crate depend on how it was built. Replicas must agree, whatever built them.

@@ -331,6 +331,14 @@ export class Queues extends Part {
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/queues/query/facets", [], request, options);
   }
+
+  /**
+   * Plays the history of queues again, with other limits, shares or workers, and says who would have waited how long.
+   * Nothing is changed. You must be allowed to see the rules that you name, and everything in the queues.
+   */
+  whatIf(request: t.WhatIfRequest = {}, options: CallOptions = {}): Promise<t.WhatIfReply> {
+    return this.core.read("POST /v1/what-if", [], request, options);
+  }
 }
 
 /** The calls for one queue. */
@@ -580,6 +588,22 @@ export class Queue extends Part {
    */
   consumers(query: string | t.Query = "", options: CallOptions = {}): Results<t.WaitingConsumer> {
     return new Results<t.WaitingConsumer>(this.core, query, "POST /v1/queues/{queue}/consumers/query", [...this.scope], options);
+  }
+
+  /**
+   * Says when a consumer will probably get this item, or why nobody can know this. The estimate comes from the
+   * history of like work, the limits, the workers, and what is ahead. Callers share it for up to a minute. It depends
+   * on the whole queue, so you must be allowed to see all of it.
+   */
+  when(item: string, options: CallOptions = {}): Promise<t.ItemStart> {
+    return this.core.read("GET /v1/queues/{queue}/items/{item}/when", [...this.scope, item], undefined, options);
+  }
+
+  /**
+   * Does the same for up to 1000 items, such as those of a page. This costs hardly more than one.
+   */
+  whenBatch(request: t.ItemStartsRequest, options: CallOptions = {}): Promise<t.ItemStarts> {
+    return this.core.read("POST /v1/queues/{queue}/items/when", [...this.scope], request, options);
   }
 }
 

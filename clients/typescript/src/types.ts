@@ -1572,6 +1572,33 @@ export interface ItemSource {
   position: number;
 }
 
+/** When an item begins. It has either `estimate` or `unknown`. */
+export interface ItemStart {
+  /**
+   * How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this
+   * is how many have their turn before it. Absent if it does not wait, or if too many are before it.
+   */
+  ahead?: number;
+  /** When a consumer gets it. */
+  estimate?: StartEstimate;
+  /** The item. */
+  item: Id;
+  /** Why there is no estimate. */
+  unknown?: UnknownStart;
+}
+
+/** When some items begin. */
+export interface ItemStarts {
+  /** An answer for each item, in the same order. Items that are gone have the reason `not_waiting`. */
+  items: ItemStart[];
+}
+
+/** Asks when some items begin. */
+export interface ItemStartsRequest {
+  /** The items. */
+  items: Id[];
+}
+
 /** The state of an item. */
 export type ItemState = "waiting" | "delayed" | "in_flight" | "dead";
 
@@ -2805,6 +2832,16 @@ export interface StandingPause {
   query?: Query;
 }
 
+/** When a consumer gets an item, in ms from now. */
+export interface StartEstimate {
+  /** The beginning of a range in which about four of five items begin. */
+  earliest_in_ms: number;
+  /** The end of this range. */
+  latest_in_ms: number;
+  /** It begins before this as often as after it. */
+  likely_in_ms: number;
+}
+
 /** A mark on a channel. Only consumers that tolerate it get items from this channel. */
 export interface Taint {
   /** What it does. */
@@ -2896,6 +2933,17 @@ export type TolerationOperator = "Equal" | "Exists";
 export interface TransferLeaderRequest {
   /** The node that is to lead. It must vote in the group. */
   node: number;
+}
+
+/** Why nobody can say when an item begins. */
+export interface UnknownStart {
+  /** The same for people, as a part of a sentence. */
+  detail: string;
+  /**
+   * `not_waiting`, `no_history`, `paused`, `no_worker`, `after_others`, `held_back` or `too_far`. Later versions may
+   * have more.
+   */
+  reason: string;
 }
 
 /** A rule to try out. */
@@ -3084,6 +3132,125 @@ export interface WeightedFair {
   weights?: FairWeight[];
 }
 
+/** Something that an answer could not know. */
+export interface WhatIfGap {
+  /** The same for people, as a part of a sentence. */
+  detail: string;
+  /**
+   * `short_history`, `poor_fit`, `rule_unused`, `too_much`, `other_users`, `places`, `queries`, `options`,
+   * `durations`, `cancelled` or `not_in_history`. Later versions may have more.
+   */
+  reason: string;
+}
+
+/** Work with the same values. */
+export interface WhatIfGroup {
+  /** The same work, played with the changes. */
+  changed: WhatIfWaits;
+  /** The number of attempts. */
+  count: number;
+  /** What really happened. */
+  real: WhatIfWaits;
+  /** The same work, played without the changes. The nearer this is to `real`, the more you can trust `changed`. */
+  unchanged: WhatIfWaits;
+  /** The values by key. Keys that the work does not have are left out. */
+  values: Record<string, any>;
+}
+
+/** Another limit of a rule, or of one of its overrides. */
+export interface WhatIfLimit {
+  /** The limit of each bucket. A window stays as it is. */
+  limit: Limit;
+  /** The name or id of the override. */
+  override?: string;
+  /** The name or id of the rule. */
+  rule: string;
+}
+
+/** A queue that was played. */
+export interface WhatIfQueue {
+  /** The same with the changes. */
+  changed_places: number;
+  /** Its name. */
+  name: string;
+  /** How many items its workers can have at once, as far as they have shown it. */
+  places: number;
+}
+
+/** Who waited how long, and how long they would have waited. */
+export interface WhatIfReply {
+  /** What the answer could not know, the most important first. */
+  gaps: WhatIfGap[];
+  /** The keys of the groups. */
+  group_by: string[];
+  /** At most 100 groups. Those for which most changes come first. */
+  groups: WhatIfGroup[];
+  /** The queues that were played. */
+  queues: WhatIfQueue[];
+  /** How far the answer reaches back, in ms. */
+  since_ms: number;
+  /** All work. */
+  total: WhatIfGroup;
+}
+
+/** Asks who would have waited how long with other limits, shares or workers. */
+export interface WhatIfRequest {
+  /** Work with the same values of these keys is one group. By default, these are the keys of the changed rules. */
+  group_by?: string[];
+  /** Other limits. */
+  limits?: WhatIfLimit[];
+  /**
+   * The name or id of the queue. Without it, the queues are played whose history has work under the changed rules.
+   */
+  queue?: string;
+  /** Other shares. */
+  shares?: WhatIfShare[];
+  /** From when, in ms before now. By default, as far as the history reaches. */
+  since_ms?: number;
+  /** More or fewer workers. This needs `queue`. */
+  workers?: WhatIfWorkers[];
+}
+
+/** A new share of a rule, or another guarantee for one that exists. */
+export interface WhatIfShare {
+  /** How much of the limit is guaranteed. 0 removes the share. */
+  guarantee: number;
+  /** Whose share it is. The keys of the rule can be left out. */
+  key_values: KeyValues;
+  /** The name or id of the rule. */
+  rule: string;
+}
+
+/** How long some work waited, in ms. Work that has not begun counts with its wait until now. */
+export interface WhatIfWaits {
+  /** The longest wait. */
+  max_ms: number;
+  /** The average. */
+  mean_ms: number;
+  /** Half waited no longer. */
+  median_ms: number;
+  /** Nine in ten waited no longer. */
+  p90_ms: number;
+  /** How many have not begun until now. */
+  still_waiting: number;
+}
+
+/**
+ * Other places of workers. A worker has a place for each item that it can have at the same time. Give either `add` or
+ * `places`.
+ */
+export interface WhatIfWorkers {
+  /** So many more, or fewer if it is negative. */
+  add?: number;
+  /**
+   * The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their
+   * proportions.
+   */
+  like?: string;
+  /** So many in all. */
+  places?: number;
+}
+
 /** How the work on an item ended. */
 export type WorkResult = "done" | "failed" | "dead" | "cancelled";
 
@@ -3117,4 +3284,4 @@ export const repeats: Record<string, string> = {
 };
 
 /** How the paths of calls about a part of a space begin. */
-export const inSpace = ["/v1/changes", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions"];
+export const inSpace = ["/v1/changes", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];

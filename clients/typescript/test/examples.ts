@@ -72,6 +72,9 @@ export const ItemDefaults: t.ItemDefaults = {"backoff": {"factor": 2.0, "initial
 export const ItemExplanation: t.ItemExplanation = {"ahead": {"in_channel": 2, "in_queue": 17, "more": false}, "item": {"age_ms": 5300, "attempts": 0, "backoff": {"factor": 2.0, "initial_ms": 1000, "jitter": 0.1, "max_ms": 60000}, "channel": "0190163d-8694-739b-aea5-966c26f8ad98", "content_type": "application/json", "data_bytes": 19, "id": "0190163d-8694-739b-aea5-966c26f8ad99", "key_values": {"os": "linux", "repo": "willow"}, "lease_ms": 30000, "max_attempts": 5, "priority": 0, "retry_position": "back", "revision": 30, "state": "waiting", "updatable": false, "weight": 1}};
 export const ItemResult: t.ItemResult = {"ended": true, "output": {"url": "https://example.com/report"}, "result": "done", "revision": 21};
 export const ItemSource: t.ItemSource = {"name": "orders/0", "position": 17};
+export const ItemStart: t.ItemStart = {"ahead": 2, "estimate": {"earliest_in_ms": 180000, "latest_in_ms": 1200000, "likely_in_ms": 420000}, "item": "0190163d-8694-739b-aea5-966c26f8ad99"};
+export const ItemStarts: t.ItemStarts = {"items": [{"ahead": 0, "item": "0190163d-8694-739b-aea5-966c26f8ad99", "unknown": {"detail": "its channel is paused", "reason": "paused"}}]};
+export const ItemStartsRequest: t.ItemStartsRequest = {"items": ["0190163d-8694-739b-aea5-966c26f8ad99"]};
 export const ItemsAhead: t.ItemsAhead = {"in_channel": 2, "in_queue": 17, "more": false};
 export const KeyCount: t.KeyCount = {"max": 3, "min": 1};
 export const LastDue: t.LastDue = {"item": "0190163d-8694-739b-aea5-966c26f8ad99", "was_due_at": "2026-12-21T02:00:00+01:00"};
@@ -137,3 +140,5 @@ export const UpdateRuleRequest: t.UpdateRuleRequest = {"limit": 2, "mode": "enfo
 export const ValidateReply: t.ValidateReply = {"expires_in_ms": 28000, "newest_token": 17, "valid": true};
 export const ValidateRequest: t.ValidateRequest = {"token": 17};
 export const WaitingConsumer: t.WaitingConsumer = {"consumer": "worker-7", "ends_in_ms": 18000, "max_items": 1, "query": "os = \"linux\"", "waits_ms": 12000};
+export const WhatIfReply: t.WhatIfReply = {"gaps": [{"detail": "locks, holds, pauses and earlier settings are in no history", "reason": "not_in_history"}], "group_by": [], "groups": [], "queues": [{"changed_places": 6, "name": "builds", "places": 4}], "since_ms": 86400000, "total": {"changed": {"max_ms": 130000, "mean_ms": 12000, "median_ms": 0, "p90_ms": 45000, "still_waiting": 0}, "count": 310, "real": {"max_ms": 610000, "mean_ms": 95000, "median_ms": 41000, "p90_ms": 280000, "still_waiting": 0}, "unchanged": {"max_ms": 608000, "mean_ms": 94000, "median_ms": 41000, "p90_ms": 278000, "still_waiting": 0}, "values": {}}};
+export const WhatIfRequest: t.WhatIfRequest = {"group_by": ["repo"], "queue": "builds", "since_ms": 86400000, "workers": [{"add": 2}]};

@@ -22,6 +22,7 @@ mod delivery;
 pub mod event;
 pub mod facets;
 mod fair;
+pub mod forecast;
 pub mod history;
 pub mod item;
 pub mod keys;

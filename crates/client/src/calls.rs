@@ -175,6 +175,7 @@ macro_rules! queries {
 mod ended;
 mod ensure;
 mod facets;
+mod forecast;
 mod in_use;
 mod items;
 mod result;

@@ -24,8 +24,8 @@ use crate::{
     locker::{CheckSession, GetLock, QueryLocks, QuerySessions, ValidateLock},
     queue::{
         self, CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
-        GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetSchedule, QueryChannels,
-        QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
+        GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
+        QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
     },
     space::GetSpace,
 };
@@ -248,6 +248,8 @@ reads! {
     QueryJournal,
     /// How the work on an item has ended.
     GetItemResult,
+    /// What the consumers of a queue have asked for lately.
+    GetRecentConsumers,
 }
 
 impl Read {
@@ -273,6 +275,7 @@ impl Read {
             Self::CountHistory(read) => &read.queue,
             Self::GetQueryTaints(read) => &read.queue,
             Self::QueryConsumers(read) => &read.queue,
+            Self::GetRecentConsumers(read) => &read.queue,
             Self::FindChanges(FindChanges { followed: Followed::Items(queue), .. }) => queue,
             Self::FindFacets(read) => return read.of.queue(),
             Self::QueryJournal(QueryJournal { queue: Some(queue), .. }) => queue,

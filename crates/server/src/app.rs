@@ -25,6 +25,7 @@ use crate::{
     audit::Audit,
     backend::Backend,
     caller::Caller,
+    forecasts::Forecasts,
     memory::Memory,
     metrics::Metrics,
     open_files::OpenFiles,
@@ -72,6 +73,7 @@ pub(crate) struct App {
     pub(crate) audit: Option<Audit>,
     pub(crate) memory: Memory,
     pub(crate) overviews: Overviews,
+    pub(crate) forecasts: Forecasts,
     /// Those who count facets take turns.
     pub(crate) facet_turns: Semaphore,
     /// Whether the server serves nobody until there is an administrator.
@@ -103,6 +105,7 @@ impl App {
             quotas: Quotas::default(),
             signed_tokens: SignedTokens::default(),
             overviews: Overviews::default(),
+            forecasts: Forecasts::default(),
             facet_turns: Semaphore::new(FACETS_AT_ONCE),
             without_leader_since: Mutex::default(),
             needs_administrator: OnceLock::new(),

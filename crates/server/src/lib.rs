@@ -21,6 +21,7 @@ mod console;
 mod convert;
 mod extract;
 mod follow;
+mod forecasts;
 mod log_file;
 mod memory;
 mod memory_limit;

@@ -479,6 +479,21 @@ class Queues(Part[R]):
         """
         return await self._core.read("POST /v1/queues/query/facets", body=request)
 
+    @both
+    async def what_if(self, **request: Unpack[t.WhatIfRequest]) -> t.WhatIfReply:
+        """Plays the history of queues again, with other limits, shares or workers, and says who would have waited how
+        long. Nothing is changed. You must be allowed to see the rules that you name, and everything in the queues.
+
+        Arguments:
+            group_by (list[str]): Work with the same values of these keys is one group.
+            limits (list[WhatIfLimit]): Other limits.
+            queue (str): The name or id of the queue.
+            shares (list[WhatIfShare]): Other shares.
+            since_ms (int): From when, in ms before now.
+            workers (list[WhatIfWorkers]): More or fewer workers.
+        """
+        return await self._core.read("POST /v1/what-if", body=request)
+
 
 class Queue(Part[R]):
     """The calls for one queue."""
@@ -841,6 +856,23 @@ class Queue(Part[R]):
         see the whole queue.
         """
         return Results(self, query, "POST /v1/queues/{queue}/consumers/query", *self._scope)
+
+    @both
+    async def when(self, item: str, /) -> t.ItemStart:
+        """Says when a consumer will probably get this item, or why nobody can know this. The estimate comes from the
+        history of like work, the limits, the workers, and what is ahead. Callers share it for up to a minute. It
+        depends on the whole queue, so you must be allowed to see all of it.
+        """
+        return await self._core.read("GET /v1/queues/{queue}/items/{item}/when", *self._scope, item)
+
+    @both
+    async def when_batch(self, **request: Unpack[t.ItemStartsRequest]) -> t.ItemStarts:
+        """Does the same for up to 1000 items, such as those of a page. This costs hardly more than one.
+
+        Arguments:
+            items (list[Id], required): The items.
+        """
+        return await self._core.read("POST /v1/queues/{queue}/items/when", *self._scope, body=request)
 
 
 class Channels(Part[R]):

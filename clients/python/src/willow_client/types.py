@@ -1916,6 +1916,38 @@ class ItemSource(TypedDict):
     """The place of the item in it. Later items have higher positions, and there can be gaps."""
 
 
+class ItemStart(TypedDict):
+    """When an item begins. It has either `estimate` or `unknown`."""
+
+    ahead: NotRequired[int]
+    """How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this
+    is how many have their turn before it. Absent if it does not wait, or if too many are before it.
+    """
+
+    estimate: NotRequired[StartEstimate]
+    """When a consumer gets it."""
+
+    item: Id
+    """The item."""
+
+    unknown: NotRequired[UnknownStart]
+    """Why there is no estimate."""
+
+
+class ItemStarts(TypedDict):
+    """When some items begin."""
+
+    items: list[ItemStart]
+    """An answer for each item, in the same order. Items that are gone have the reason `not_waiting`."""
+
+
+class ItemStartsRequest(TypedDict):
+    """Asks when some items begin."""
+
+    items: list[Id]
+    """The items."""
+
+
 ItemState: TypeAlias = Literal["waiting", "delayed", "in_flight", "dead"]
 """The state of an item."""
 
@@ -3444,6 +3476,19 @@ class StandingPause(TypedDict):
     """The channels that it applies to. Absent for the whole queue."""
 
 
+class StartEstimate(TypedDict):
+    """When a consumer gets an item, in ms from now."""
+
+    earliest_in_ms: int
+    """The beginning of a range in which about four of five items begin."""
+
+    latest_in_ms: int
+    """The end of this range."""
+
+    likely_in_ms: int
+    """It begins before this as often as after it."""
+
+
 class Taint(TypedDict):
     """A mark on a channel. Only consumers that tolerate it get items from this channel."""
 
@@ -3551,6 +3596,18 @@ class TransferLeaderRequest(TypedDict):
 
     node: int
     """The node that is to lead. It must vote in the group."""
+
+
+class UnknownStart(TypedDict):
+    """Why nobody can say when an item begins."""
+
+    detail: str
+    """The same for people, as a part of a sentence."""
+
+    reason: str
+    """`not_waiting`, `no_history`, `paused`, `no_worker`, `after_others`, `held_back` or `too_far`. Later versions may
+    have more.
+    """
 
 
 class UnsavedRule(TypedDict):
@@ -3790,6 +3847,156 @@ class WeightedFair(TypedDict):
     """Values that have more than one turn in a row. At most 100."""
 
 
+class WhatIfGap(TypedDict):
+    """Something that an answer could not know."""
+
+    detail: str
+    """The same for people, as a part of a sentence."""
+
+    reason: str
+    """`short_history`, `poor_fit`, `rule_unused`, `too_much`, `other_users`, `places`, `queries`, `options`,
+    `durations`, `cancelled` or `not_in_history`. Later versions may have more.
+    """
+
+
+class WhatIfGroup(TypedDict):
+    """Work with the same values."""
+
+    changed: WhatIfWaits
+    """The same work, played with the changes."""
+
+    count: int
+    """The number of attempts."""
+
+    real: WhatIfWaits
+    """What really happened."""
+
+    unchanged: WhatIfWaits
+    """The same work, played without the changes. The nearer this is to `real`, the more you can trust `changed`."""
+
+    values: Mapping[str, Any]
+    """The values by key. Keys that the work does not have are left out."""
+
+
+class WhatIfLimit(TypedDict):
+    """Another limit of a rule, or of one of its overrides."""
+
+    limit: Limit
+    """The limit of each bucket. A window stays as it is."""
+
+    override: NotRequired[str]
+    """The name or id of the override."""
+
+    rule: str
+    """The name or id of the rule."""
+
+
+class WhatIfQueue(TypedDict):
+    """A queue that was played."""
+
+    changed_places: int
+    """The same with the changes."""
+
+    name: str
+    """Its name."""
+
+    places: int
+    """How many items its workers can have at once, as far as they have shown it."""
+
+
+class WhatIfReply(TypedDict):
+    """Who waited how long, and how long they would have waited."""
+
+    gaps: list[WhatIfGap]
+    """What the answer could not know, the most important first."""
+
+    group_by: list[str]
+    """The keys of the groups."""
+
+    groups: list[WhatIfGroup]
+    """At most 100 groups. Those for which most changes come first."""
+
+    queues: list[WhatIfQueue]
+    """The queues that were played."""
+
+    since_ms: int
+    """How far the answer reaches back, in ms."""
+
+    total: WhatIfGroup
+    """All work."""
+
+
+class WhatIfRequest(TypedDict):
+    """Asks who would have waited how long with other limits, shares or workers."""
+
+    group_by: NotRequired[list[str]]
+    """Work with the same values of these keys is one group. By default, these are the keys of the changed rules."""
+
+    limits: NotRequired[list[WhatIfLimit]]
+    """Other limits."""
+
+    queue: NotRequired[str]
+    """The name or id of the queue. Without it, the queues are played whose history has work under the changed rules."""
+
+    shares: NotRequired[list[WhatIfShare]]
+    """Other shares."""
+
+    since_ms: NotRequired[int]
+    """From when, in ms before now. By default, as far as the history reaches."""
+
+    workers: NotRequired[list[WhatIfWorkers]]
+    """More or fewer workers. This needs `queue`."""
+
+
+class WhatIfShare(TypedDict):
+    """A new share of a rule, or another guarantee for one that exists."""
+
+    guarantee: int
+    """How much of the limit is guaranteed. 0 removes the share."""
+
+    key_values: KeyValues
+    """Whose share it is. The keys of the rule can be left out."""
+
+    rule: str
+    """The name or id of the rule."""
+
+
+class WhatIfWaits(TypedDict):
+    """How long some work waited, in ms. Work that has not begun counts with its wait until now."""
+
+    max_ms: int
+    """The longest wait."""
+
+    mean_ms: int
+    """The average."""
+
+    median_ms: int
+    """Half waited no longer."""
+
+    p90_ms: int
+    """Nine in ten waited no longer."""
+
+    still_waiting: int
+    """How many have not begun until now."""
+
+
+class WhatIfWorkers(TypedDict):
+    """Other places of workers. A worker has a place for each item that it can have at the same time. Give either `add`
+    or `places`.
+    """
+
+    add: NotRequired[int]
+    """So many more, or fewer if it is negative."""
+
+    like: NotRequired[str]
+    """The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their
+    proportions.
+    """
+
+    places: NotRequired[int]
+    """So many in all."""
+
+
 WorkResult: TypeAlias = Literal["done", "failed", "dead", "cancelled"]
 """How the work on an item ended."""
 
@@ -3824,5 +4031,5 @@ REPEATS: Final[dict[str, str]] = {
 """When a refused call may succeed if it is sent again."""
 
 
-IN_SPACE: Final = ("/v1/changes", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions")
+IN_SPACE: Final = ("/v1/changes", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
 """How the paths of calls about a part of a space begin."""

@@ -140,6 +140,7 @@ impl Queues {
     pub(super) fn dequeue(&mut self, dequeue: Dequeue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&dequeue.queue)?;
         check(&dequeue, cx.version)?;
+        self.note_request(queue, &dequeue, cx.now_ms);
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.

@@ -35,8 +35,8 @@ const PART_BYTES: usize = 8 * 1024;
 /// The end of the work on an item. If the item is tried again, it gets another entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HistoryEntry {
-    /// Grows with each entry of the queue.
-    pub(super) number: u64,
+    /// Counts the entries of the queue, from 0.
+    pub number: u64,
     /// The item.
     pub item: Id,
     /// The key values of its channel.
@@ -64,6 +64,15 @@ pub struct HistoryEntry {
     /// What the consumer has said last about how far the work is, such as a link to its log.
     #[serde(rename = "+7 progress")]
     pub progress: Option<Box<str>>,
+    /// The priority of the item.
+    #[serde(rename = "+7 priority")]
+    pub priority: i32,
+    /// The weight of the item. 0 if the entry is too old to say this and the priority.
+    #[serde(rename = "+7 weight")]
+    pub weight: u32,
+    /// Whether nothing else of its channel could be in flight beside it.
+    #[serde(rename = "+7 runs_alone")]
+    pub runs_alone: bool,
 }
 
 impl HistoryEntry {
@@ -190,6 +199,7 @@ impl Queues {
         let queue = channel.queue;
         let EndedDelivery { consumer, due_ms, started_ms, output, progress } = delivery;
         let has_failed = matches!(result, WorkResult::Failed | WorkResult::Dead);
+        let has_options = cx.version >= LogVersion(7);
         let mut entry = HistoryEntry {
             number: 0,
             item: item.id,
@@ -204,6 +214,9 @@ impl Queues {
             output,
             revision: if cx.version >= LogVersion(5) { item.revision } else { Revision(0) },
             progress: progress.filter(|_| cx.version >= LogVersion(7)),
+            priority: if has_options { item.priority() } else { 0 },
+            weight: if has_options { item.options.weight } else { 0 },
+            runs_alone: has_options && item.runs_alone(),
         };
         let worked_ms = entry.worked_ms;
         self.count(queue, cx, |minute| match result {

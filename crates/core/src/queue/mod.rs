@@ -82,6 +82,7 @@ mod query_consumers;
 mod query_history;
 mod query_taints;
 mod rebuild;
+mod recent_consumers;
 mod redrive;
 mod release;
 mod repeat;
@@ -146,6 +147,7 @@ pub use purge_dead_letters::PurgeDeadLetters;
 pub use query_consumers::{QueryConsumers, WaitingConsumer};
 pub use query_history::{CountHistory, HistoryCounts, HistoryGroup, HistoryView, QueryHistory};
 pub use query_taints::{GetQueryTaints, QueryTaints};
+pub use recent_consumers::{GetRecentConsumers, RecentConsumers, RecentRequest};
 pub use redrive::{Corrected, Redrive, Redriven};
 pub use release::Release;
 pub use reschedule::{ItemChange, Reschedule, RescheduleTo, Rescheduled};
@@ -188,6 +190,7 @@ use item_extras::ItemExtra;
 use match_cache::MatchCache;
 use pool::Pools;
 use query_taints::{CompiledTaints, QueueTaints};
+use recent_consumers::RecentRequests;
 use rows::{
     BackgroundSearch, BlockedBy, Channel, Consumer, DeadLetter, IdempotencyKey, Item, LostDeliveries, Offer, OpenSet,
     QueueRow,
@@ -242,6 +245,8 @@ pub struct Queues {
     waiting_claims: BTreeMap<WaiterId, Slot<Channel>>,
     /// Orders that are no longer used, and that still have to be freed.
     old_fair_orders: Vec<SortedPools>,
+    /// Not replicated.
+    recent_requests: RecentRequests,
 
     // Empty between applies.
     /// Items that were added, changed or removed.

@@ -137,6 +137,7 @@ impl Queues {
         if let Some(next) = &command.next {
             dequeue::check(next, cx.version)?;
             validate::range("next.wait_ms", next.wait_ms, 0, 0)?;
+            self.note_request(queue, next, cx.now_ms);
         }
         let settlements = command.settlements.into_iter();
         let results = settlements.map(|settlement| self.settle_one(queue, settlement, limiter, cx)).collect();

@@ -129,6 +129,9 @@ pub struct ItemView {
     /// How long its consumer has had it, in ms.
     #[serde(rename = "+7 worked_ms")]
     pub worked_ms: Option<u64>,
+    /// Its place if the most urgent items come first, and then the oldest. The first number is 0 if it goes before all priorities.
+    #[serde(rename = "+7 turn")]
+    pub turn: (u64, u64),
 }
 
 /// The state of an item.
@@ -267,5 +270,6 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         ignores_failures: item.ignores_failures(),
         waited_ms: None,
         worked_ms: None,
+        turn: item.turn(),
     }
 }

@@ -142,6 +142,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         GetItem { queue: queue.clone(), item }.into(),
         GetItemResult { queue: queue.clone(), item, wait_ms: 0, within: Filter::all() }.into(),
         items.into(),
+        crate::queue::GetRecentConsumers { queue: queue.clone() }.into(),
         QueryDeadLetters { queue: queue.clone(), query: query(), with_data: false }.into(),
         part(QueryLocks { query: query() }).into(),
         part(QueryRules { query: query() }).into(),

@@ -5,6 +5,7 @@ pub(crate) mod cause;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod facets;
+pub(crate) mod forecast;
 pub(crate) mod history;
 pub(crate) mod item;
 pub(crate) mod limiter;

@@ -207,6 +207,8 @@ impl Wire for limiter::ExplainRequest {}
 impl Wire for changes::QueryChangesRequest {}
 impl Wire for history::CountHistoryRequest {}
 impl Wire for facets::FacetsRequest {}
+impl Wire for willow_api::forecast::ItemStartsRequest {}
+impl Wire for willow_api::forecast::WhatIfRequest {}
 impl Wire for page::QueryInput {}
 
 impl<T: Wire> FromRequest<Gate> for Body<T> {

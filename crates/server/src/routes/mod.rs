@@ -10,6 +10,7 @@ pub(crate) mod counters;
 mod events;
 mod explain;
 pub(crate) mod facets;
+mod forecast;
 pub(crate) mod history;
 pub(crate) mod isolate;
 mod items;

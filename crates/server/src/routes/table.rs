@@ -190,6 +190,7 @@ macro_rules! endpoints {
 }
 
 mod access;
+mod forecast;
 mod items;
 mod limiter;
 mod locks;
@@ -204,6 +205,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
         limiter::ENDPOINTS,
         queues::ENDPOINTS,
         items::ENDPOINTS,
+        forecast::ENDPOINTS,
         spaces::ENDPOINTS,
         access::ENDPOINTS,
         operations::ENDPOINTS,

@@ -186,6 +186,8 @@ async fn queues(walk: &mut Walk) {
     walk.call("get_item_result", &["builds", &item], as_it_is).await;
     walk.call("change_items", &["builds"], |body| body["delay_ms"] = json!(0)).await;
     walk.call("explain_item", &["builds", &item], as_it_is).await;
+    walk.call("estimate_start", &["builds", &item], as_it_is).await;
+    walk.call("estimate_starts", &["builds"], as_it_is).await;
     for of in ["find_item_facets", "find_channel_facets", "find_dead_letter_facets"] {
         walk.call(of, &["builds"], as_it_is).await;
     }
@@ -201,6 +203,7 @@ async fn queues(walk: &mut Walk) {
     walk.call("query_dead_letters", &["builds"], as_it_is).await;
     walk.call("query_history", &["builds"], as_it_is).await;
     walk.call("count_history", &["builds"], as_it_is).await;
+    walk.call("what_if", &[], as_it_is).await;
     walk.call("get_activity", &["builds"], as_it_is).await;
     walk.call("query_consumers", &["builds"], as_it_is).await;
     walk.call("get_overview", &[], as_it_is).await;

@@ -11,6 +11,7 @@ mod events;
 mod examples;
 mod facets;
 mod faults;
+mod forecast;
 mod harness;
 mod hidden;
 mod history;

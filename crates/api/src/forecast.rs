@@ -1,0 +1,237 @@
+//! Forecasts: when items begin, and what other limits or workers would have changed.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+use willow_model::Value;
+
+use crate::{
+    keys::{Id, IdSchema, KeyValuesInput, KeyValuesSchema},
+    limiter::Limit,
+};
+
+/// When an item begins. It has either `estimate` or `unknown`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({
+    "item": "0190163d-8694-739b-aea5-966c26f8ad99", "ahead": 2,
+    "estimate": {"likely_in_ms": 420000, "earliest_in_ms": 180000, "latest_in_ms": 1200000}
+}))]
+pub struct ItemStart {
+    /// The item.
+    #[schema(value_type = IdSchema)]
+    pub item: Id,
+    /// How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this is how many
+    /// have their turn before it. Absent if it does not wait, or if too many are before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub ahead: Option<u64>,
+    /// When a consumer gets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub estimate: Option<StartEstimate>,
+    /// Why there is no estimate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub unknown: Option<UnknownStart>,
+}
+
+/// When a consumer gets an item, in ms from now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StartEstimate {
+    /// It begins before this as often as after it.
+    pub likely_in_ms: u64,
+    /// The beginning of a range in which about four of five items begin.
+    pub earliest_in_ms: u64,
+    /// The end of this range.
+    pub latest_in_ms: u64,
+}
+
+/// Why nobody can say when an item begins.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UnknownStart {
+    /// `not_waiting`, `no_history`, `paused`, `no_worker`, `after_others`, `held_back` or `too_far`. Later versions may have more.
+    pub reason: String,
+    /// The same for people, as a part of a sentence.
+    pub detail: String,
+}
+
+/// Asks when some items begin.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[schema(example = json!({"items": ["0190163d-8694-739b-aea5-966c26f8ad99"]}))]
+pub struct ItemStartsRequest {
+    /// The items.
+    #[schema(value_type = Vec<IdSchema>, min_items = 1, max_items = 1000)]
+    pub items: Vec<Id>,
+}
+
+/// When some items begin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"items": [{
+    "item": "0190163d-8694-739b-aea5-966c26f8ad99", "ahead": 0,
+    "unknown": {"reason": "paused", "detail": "its channel is paused"}
+}]}))]
+pub struct ItemStarts {
+    /// An answer for each item, in the same order. Items that are gone have the reason `not_waiting`.
+    pub items: Vec<ItemStart>,
+}
+
+/// Asks who would have waited how long with other limits, shares or workers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[schema(example = json!({"queue": "builds", "since_ms": 86400000, "workers": [{"add": 2}], "group_by": ["repo"]}))]
+pub struct WhatIfRequest {
+    /// The name or id of the queue. Without it, the queues are played whose history has work under the changed rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<String>,
+    /// From when, in ms before now. By default, as far as the history reaches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<u64>,
+    /// Other limits.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 20)]
+    pub limits: Vec<WhatIfLimit>,
+    /// Other shares.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 20)]
+    pub shares: Vec<WhatIfShare>,
+    /// More or fewer workers. This needs `queue`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(max_items = 20)]
+    pub workers: Vec<WhatIfWorkers>,
+    /// Work with the same values of these keys is one group. By default, these are the keys of the changed rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_items = 4)]
+    pub group_by: Option<Vec<String>>,
+}
+
+/// Another limit of a rule, or of one of its overrides.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+pub struct WhatIfLimit {
+    /// The name or id of the rule.
+    pub rule: String,
+    /// The name or id of the override.
+    #[serde(default, rename = "override", skip_serializing_if = "Option::is_none")]
+    pub override_: Option<String>,
+    /// The limit of each bucket. A window stays as it is.
+    pub limit: Limit,
+}
+
+/// A new share of a rule, or another guarantee for one that exists.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+pub struct WhatIfShare {
+    /// The name or id of the rule.
+    pub rule: String,
+    /// Whose share it is. The keys of the rule can be left out.
+    #[schema(value_type = KeyValuesSchema)]
+    pub key_values: KeyValuesInput,
+    /// How much of the limit is guaranteed. 0 removes the share.
+    pub guarantee: u64,
+}
+
+/// Other places of workers. A worker has a place for each item that it can have at the same time. Give either `add` or `places`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+pub struct WhatIfWorkers {
+    /// So many more, or fewer if it is negative.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = -100000, maximum = 100000)]
+    pub add: Option<i32>,
+    /// So many in all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 100000)]
+    pub places: Option<u32>,
+    /// The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their proportions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub like: Option<String>,
+}
+
+/// Who waited how long, and how long they would have waited.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({
+    "since_ms": 86400000, "queues": [{"name": "builds", "places": 4, "changed_places": 6}], "group_by": [], "groups": [],
+    "total": {
+        "values": {}, "count": 310,
+        "real": {"mean_ms": 95000, "median_ms": 41000, "p90_ms": 280000, "max_ms": 610000, "still_waiting": 0},
+        "unchanged": {"mean_ms": 94000, "median_ms": 41000, "p90_ms": 278000, "max_ms": 608000, "still_waiting": 0},
+        "changed": {"mean_ms": 12000, "median_ms": 0, "p90_ms": 45000, "max_ms": 130000, "still_waiting": 0}
+    },
+    "gaps": [{"reason": "not_in_history", "detail": "locks, holds, pauses and earlier settings are in no history"}]
+}))]
+pub struct WhatIfReply {
+    /// How far the answer reaches back, in ms.
+    pub since_ms: u64,
+    /// The queues that were played.
+    pub queues: Vec<WhatIfQueue>,
+    /// The keys of the groups.
+    pub group_by: Vec<String>,
+    /// At most 100 groups. Those for which most changes come first.
+    pub groups: Vec<WhatIfGroup>,
+    /// All work.
+    pub total: WhatIfGroup,
+    /// What the answer could not know, the most important first.
+    pub gaps: Vec<WhatIfGap>,
+}
+
+/// A queue that was played.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WhatIfQueue {
+    /// Its name.
+    pub name: String,
+    /// How many items its workers can have at once, as far as they have shown it.
+    pub places: u32,
+    /// The same with the changes.
+    pub changed_places: u32,
+}
+
+/// Work with the same values.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct WhatIfGroup {
+    /// The values by key. Keys that the work does not have are left out.
+    #[schema(value_type = BTreeMap<String, crate::keys::Value>)]
+    pub values: BTreeMap<String, Value>,
+    /// The number of attempts.
+    pub count: u64,
+    /// What really happened.
+    pub real: WhatIfWaits,
+    /// The same work, played without the changes. The nearer this is to `real`, the more you can trust `changed`.
+    pub unchanged: WhatIfWaits,
+    /// The same work, played with the changes.
+    pub changed: WhatIfWaits,
+}
+
+/// How long some work waited, in ms. Work that has not begun counts with its wait until now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WhatIfWaits {
+    /// The average.
+    pub mean_ms: u64,
+    /// Half waited no longer.
+    pub median_ms: u64,
+    /// Nine in ten waited no longer.
+    pub p90_ms: u64,
+    /// The longest wait.
+    pub max_ms: u64,
+    /// How many have not begun until now.
+    pub still_waiting: u64,
+}
+
+/// Something that an answer could not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WhatIfGap {
+    /// `short_history`, `poor_fit`, `rule_unused`, `too_much`, `other_users`, `places`, `queries`, `options`, `durations`,
+    /// `cancelled` or `not_in_history`. Later versions may have more.
+    pub reason: String,
+    /// The same for people, as a part of a sentence.
+    pub detail: String,
+}
+
+crate::object::object! {
+    ItemStartsRequest,
+    WhatIfRequest,
+    WhatIfLimit,
+    WhatIfShare,
+    WhatIfWorkers,
+}

@@ -1,0 +1,386 @@
+//! Plays producers and workers against a machine of its own, in virtual time.
+//!
+//! ```text
+//!  tasks, each at its time ─► enqueue ─► Machine ◄─ a waiting dequeue for each pool with a free place
+//!                                           │ delivery: the task begins
+//!                                           ▼
+//!                                  after its duration: ack or nack
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use willow_core::{
+    Operation, Outcome, WaiterId,
+    limits::{BATCH_ITEMS, LEASE_MAX_MS},
+    queue::{
+        Ack, After, Data, Delivered, Delivery, Dequeue, Enqueue, Extend, ItemOptions, Nack, NewItem, Other, Release,
+        SomeBackoff, SomeItemOptions, Timing,
+    },
+};
+use willow_model::{Id, KeyValues};
+use willow_query::eval::pattern_matches;
+
+use crate::{
+    durations::Work,
+    stage::{Stage, selector},
+    workers::Pool,
+    workload::{Attempt, RuleCopy, Workload},
+};
+
+/// The longest attempt, and the longest look into the future. A lease lasts a little longer.
+pub(crate) const LONGEST_MS: u64 = LEASE_MAX_MS - 60_000;
+/// How often workers renew their leases, if somebody with a share waits. Only then they hear that they have to stop.
+const RENEWAL_MS: u64 = 10_000;
+/// Starts that are counted again for rules with a window.
+const BEGUN_MAX: usize = 500;
+
+/// An item of a play.
+#[derive(Clone, Debug)]
+pub(crate) struct Task<'a> {
+    pub(crate) queue: usize,
+    pub(crate) attempt: Attempt<'a>,
+    /// When it is enqueued.
+    pub(crate) at_ms: u64,
+    /// The pool that has it when the play begins.
+    pub(crate) pool: Option<usize>,
+    /// Whether the play goes on until it has begun.
+    pub(crate) is_wanted: bool,
+    pub(crate) item: Option<ItemDetails<'a>>,
+}
+
+/// What is known of items that are still in their queue.
+#[derive(Clone, Debug)]
+pub(crate) struct ItemDetails<'a> {
+    pub(crate) options: &'a ItemOptions,
+    pub(crate) attempts_left: Option<u32>,
+    pub(crate) delay_ms: u64,
+    pub(crate) expires_in_ms: Option<u64>,
+    /// Earlier tasks that must end first.
+    pub(crate) after: Vec<usize>,
+    pub(crate) ignores_failures: bool,
+}
+
+/// What to play.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Script<'a> {
+    pub(crate) workload: &'a Workload,
+    pub(crate) rules: &'a [RuleCopy],
+    /// The pools of each queue. `places_now` are their places.
+    pub(crate) pools: &'a [Vec<Pool>],
+    /// In the order in which they are enqueued.
+    pub(crate) tasks: &'a [Task<'a>],
+    /// What has begun before the play, the oldest first: when, its counter, its weight.
+    pub(crate) begun: &'a [(u64, KeyValues, u32)],
+    pub(crate) from_ms: u64,
+    pub(crate) until_ms: u64,
+    /// Whether the play begins now. Then pauses, taints and what others use are known.
+    pub(crate) is_future: bool,
+    /// The most work of the machine: about three for each task.
+    pub(crate) budget: usize,
+}
+
+/// How a play went.
+#[derive(Debug)]
+pub(crate) struct Played {
+    /// When each task began first.
+    pub(crate) started_ms: Vec<Option<u64>>,
+    /// Whether the budget was used up before the end.
+    pub(crate) is_cut_short: bool,
+    /// Whether a pool once had no free place.
+    pub(crate) were_all_busy: bool,
+    pub(crate) work: usize,
+}
+
+struct Running {
+    task: usize,
+    pool: usize,
+    delivered: Delivered,
+    fails: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Places {
+    busy: u32,
+    is_asking: bool,
+}
+
+struct Player<'a, F> {
+    script: Script<'a>,
+    /// How the work on a task goes, by its number and attempt. `None` if it never ends.
+    work: F,
+    stage: Stage,
+    places: Vec<Vec<Places>>,
+    /// Pools that may have a free place for which they do not ask yet.
+    to_ask: BTreeSet<(usize, usize)>,
+    asking: BTreeMap<WaiterId, (usize, usize)>,
+    /// By their ends.
+    running: BTreeMap<(u64, usize), Running>,
+    ids: Vec<Option<Id>>,
+    started_ms: Vec<Option<u64>>,
+    wanted: usize,
+    /// Tasks with a share that wait.
+    entitled: BTreeSet<usize>,
+    renewal_ms: Option<u64>,
+    were_all_busy: bool,
+}
+
+/// Plays a script.
+pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Work>) -> Played {
+    let tasks = script.tasks;
+    let mut player = Player {
+        script,
+        work,
+        stage: Stage::new(script.begun.first().map_or(script.from_ms, |(at_ms, ..)| script.from_ms.min(*at_ms))),
+        places: script.pools.iter().map(|pools| vec![Places::default(); pools.len()]).collect(),
+        to_ask: script
+            .pools
+            .iter()
+            .enumerate()
+            .flat_map(|(queue, of)| (0..of.len()).map(move |pool| (queue, pool)))
+            .collect(),
+        asking: BTreeMap::new(),
+        running: BTreeMap::new(),
+        ids: vec![None; tasks.len()],
+        started_ms: vec![None; tasks.len()],
+        wanted: tasks.iter().filter(|task| task.is_wanted).count(),
+        entitled: BTreeSet::new(),
+        renewal_ms: None,
+        were_all_busy: false,
+    };
+    player.set_up();
+    let is_cut_short = player.run();
+    Played { started_ms: player.started_ms, is_cut_short, were_all_busy: player.were_all_busy, work: player.stage.work }
+}
+
+/// The starts before `before_ms` that rules with a window still count then.
+pub(crate) fn begun(workload: &Workload, attempts: &[Vec<Attempt<'_>>], before_ms: u64) -> Vec<(u64, KeyValues, u32)> {
+    let Some(window_ms) = workload.rules.iter().filter_map(|rule| rule.view.limit.per_ms()).max() else {
+        return Vec::new();
+    };
+    let mut begun = Vec::new();
+    for (queue, attempts) in workload.queues.iter().zip(attempts) {
+        for attempt in attempts {
+            let started_ms =
+                attempt.started_ms.filter(|at_ms| (before_ms.saturating_sub(window_ms)..before_ms).contains(at_ms));
+            begun.extend(started_ms.map(|at_ms| (at_ms, queue.counter_of(attempt.key_values), attempt.weight)));
+        }
+    }
+    begun.sort_by_key(|(at_ms, ..)| *at_ms);
+    begun.split_off(begun.len().saturating_sub(BEGUN_MAX))
+}
+
+impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
+    /// Work in flight may exceed the limits, so the rules come after it. But windows only count what begins after them.
+    fn set_up(&mut self) {
+        let Script { workload, rules, tasks, begun, from_ms, is_future, .. } = self.script;
+        workload.queues.iter().for_each(|queue| self.stage.add_queue(queue));
+        let in_flight: Vec<usize> = (0..tasks.len()).filter(|task| tasks[*task].pool.is_some()).collect();
+        self.enqueue(&in_flight);
+        for queue in &workload.queues {
+            let all = Dequeue { max_items: BATCH_ITEMS as u32, wait_ms: 0, ..Pool::new(queue, None).request };
+            while let Some(deliveries) = self.stage.ask(all.clone()).filter(|deliveries| !deliveries.is_empty()) {
+                for delivery in &deliveries {
+                    let Task { pool, attempt, .. } = &tasks[task_of(delivery)];
+                    self.start(delivery, pool.unwrap_or_default(), attempt.started_ms.unwrap_or(from_ms));
+                }
+            }
+        }
+        if is_future {
+            self.stage.add_others(workload);
+            workload.queues.iter().for_each(|queue| self.stage.add_obstacles(queue));
+        }
+        let (windows, others): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.view.limit.per_ms().is_some());
+        windows.iter().for_each(|rule| drop(self.stage.add_rule(rule)));
+        for (at_ms, counter, weight) in begun {
+            self.stage.advance_to(*at_ms);
+            self.stage.begin(counter.clone(), (*weight).into());
+        }
+        self.stage.advance_to(from_ms);
+        if is_future && !windows.is_empty() {
+            self.stage.fill_windows(workload);
+        }
+        others.iter().for_each(|rule| drop(self.stage.add_rule(rule)));
+    }
+
+    /// Returns whether the budget was too small.
+    fn run(&mut self) -> bool {
+        let Script { tasks, until_ms, budget, .. } = self.script;
+        let mut to_come = (0..tasks.len()).filter(|task| tasks[*task].pool.is_none()).peekable();
+        loop {
+            let now_ms = self.stage.now_ms;
+            let due: Vec<usize> = std::iter::from_fn(|| to_come.next_if(|task| tasks[*task].at_ms <= now_ms)).collect();
+            self.enqueue(&due);
+            self.serve();
+            if self.stage.work > budget {
+                return self.wanted > 0;
+            }
+            let next = [
+                self.running.first_key_value().map(|((at_ms, _), _)| *at_ms),
+                to_come.peek().map(|task| tasks[*task].at_ms),
+                self.renewal_ms,
+                self.stage.machine.next_deadline_ms().map(|at_ms| at_ms.max(now_ms + 1)),
+            ];
+            match next.into_iter().flatten().min() {
+                Some(at_ms) if at_ms <= until_ms && self.wanted > 0 => self.stage.advance_to(at_ms),
+                _ => return false,
+            }
+            self.serve();
+            while let Some(first) = self.running.first_entry().filter(|first| first.key().0 <= self.stage.now_ms) {
+                let running = first.remove();
+                self.end(&running);
+                if self.stage.work > budget {
+                    return self.wanted > 0;
+                }
+            }
+            if self.renewal_ms.take_if(|at_ms| *at_ms <= self.stage.now_ms).is_some() {
+                self.renew();
+            }
+        }
+    }
+
+    fn enqueue(&mut self, numbers: &[usize]) {
+        let Script { workload, rules, tasks, .. } = self.script;
+        // A task that waits for others needs their ids.
+        let is_free = |task: &Task<'_>| task.item.as_ref().is_none_or(|item| item.after.is_empty());
+        let batches = numbers.chunk_by(|one, next| tasks[*one].queue == tasks[*next].queue && is_free(&tasks[*next]));
+        for batch in batches.flat_map(|batch| batch.chunks(BATCH_ITEMS)) {
+            let queue = &workload.queues[tasks[batch[0]].queue];
+            let items = batch.iter().map(|task| self.new_item(*task)).collect();
+            let answers = self.stage.ask(Enqueue { queue: selector(queue), items }).unwrap_or_default();
+            for (task, answer) in batch.iter().zip(answers) {
+                self.ids[*task] = answer.ok().map(|enqueued| enqueued.item);
+            }
+            let shares: Vec<_> =
+                rules.iter().flat_map(|rule| &rule.overrides).filter(|one| one.guarantee.is_some()).collect();
+            for task in batch.iter().filter(|_| !shares.is_empty()) {
+                let counter = queue.counter_of(tasks[*task].attempt.key_values);
+                if shares.iter().any(|share| pattern_matches(&share.key_values, &counter)) {
+                    self.entitled.insert(*task);
+                    self.renewal_ms.get_or_insert(self.stage.now_ms + RENEWAL_MS / 2);
+                }
+            }
+        }
+    }
+
+    fn new_item(&self, number: usize) -> NewItem {
+        let Task { attempt, item, .. } = &self.script.tasks[number];
+        let data = Data::from(number.to_le_bytes());
+        let mut new = NewItem::new(attempt.key_values.clone(), data, "");
+        // Each task is work that is done. An updatable one would replace the one before.
+        new.options = SomeItemOptions {
+            updatable: Some(false),
+            in_order: Some(attempt.runs_alone),
+            priority: Some(attempt.priority),
+            weight: Some(attempt.weight),
+            ..SomeItemOptions::default()
+        };
+        let Some(item) = item else { return new };
+        let backoff = item.options.backoff;
+        new.options.max_attempts = Some(item.attempts_left);
+        new.options.retry_position = Some(item.options.retry_position);
+        new.options.backoff = SomeBackoff {
+            initial_ms: Some(backoff.initial_ms),
+            factor_milli: Some(backoff.factor_milli),
+            max_ms: Some(backoff.max_ms),
+            jitter_milli: Some(backoff.jitter_milli),
+        };
+        (new.delay_ms, new.expires_in_ms) = (item.delay_ms, item.expires_in_ms);
+        let others: Vec<Other> = item.after.iter().filter_map(|task| self.ids[*task]).map(Other::Item).collect();
+        if !others.is_empty() {
+            let after = Some(After { others, ignores_failures: item.ignores_failures });
+            new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+        }
+        new
+    }
+
+    /// Hands out what waiting pools have got, and lets all pools with a free place ask.
+    fn serve(&mut self) {
+        loop {
+            for (waiter, reply) in std::mem::take(&mut self.stage.resolved) {
+                let Some((queue, pool)) = self.asking.remove(&waiter) else { continue };
+                self.places[queue][pool].is_asking = false;
+                self.take(queue, pool, reply.ok());
+            }
+            let Some((queue, pool)) = self.to_ask.pop_first() else { return };
+            let (places, Pool { request, places_now, .. }) =
+                (self.places[queue][pool], &self.script.pools[queue][pool]);
+            self.were_all_busy |= places.busy > 0 && places.busy >= *places_now;
+            if places.is_asking || places.busy >= *places_now {
+                continue;
+            }
+            match self.stage.send(request.clone()) {
+                Ok(Outcome::Waiting(waiter)) => {
+                    self.places[queue][pool].is_asking = true;
+                    self.asking.insert(waiter, (queue, pool));
+                }
+                reply => self.take(queue, pool, reply.ok()),
+            }
+        }
+    }
+
+    fn take(&mut self, queue: usize, pool: usize, outcome: Option<Outcome>) {
+        // A pool whose request is refused does not ask again.
+        let Some(deliveries) = outcome.and_then(Dequeue::reply) else { return };
+        deliveries.iter().for_each(|delivery| self.start(delivery, pool, self.stage.now_ms));
+        self.to_ask.insert((queue, pool));
+    }
+
+    fn start(&mut self, delivery: &Delivery, pool: usize, at_ms: u64) {
+        let task = task_of(delivery);
+        self.places[self.script.tasks[task].queue][pool].busy += 1;
+        self.entitled.remove(&task);
+        if self.started_ms[task].is_none() {
+            self.started_ms[task] = Some(at_ms);
+            self.wanted -= usize::from(self.script.tasks[task].is_wanted);
+        }
+        let work = (self.work)(task, delivery.attempt);
+        let ends_ms = work.map_or(u64::MAX, |work| at_ms.saturating_add(work.ms));
+        let ends_ms = ends_ms.clamp(self.script.from_ms.min(self.stage.now_ms), self.stage.now_ms + LONGEST_MS + 1);
+        let delivered = Delivered { item: delivery.item, token: delivery.token };
+        self.running
+            .insert((ends_ms, task), Running { task, pool, delivered, fails: work.is_some_and(|work| work.fails) });
+    }
+
+    fn end(&mut self, running: &Running) {
+        let (queue, delivered) =
+            (selector(&self.script.workload.queues[self.script.tasks[running.task].queue]), running.delivered);
+        if running.fails {
+            self.stage.ask(Nack { queue, delivered, delay_ms: None, position: None, reason: None });
+        } else {
+            self.stage.ask(Ack { queue, items: vec![delivered] });
+        }
+        self.free(running);
+    }
+
+    fn free(&mut self, running: &Running) {
+        let queue = self.script.tasks[running.task].queue;
+        self.places[queue][running.pool].busy -= 1;
+        self.to_ask.insert((queue, running.pool));
+        if !self.entitled.is_empty() {
+            self.renewal_ms.get_or_insert(self.stage.now_ms + RENEWAL_MS);
+        }
+        self.serve();
+    }
+
+    /// Work that has borrowed room stops when it is asked to, and begins anew later.
+    fn renew(&mut self) {
+        if self.entitled.is_empty() {
+            return;
+        }
+        for key in self.running.keys().copied().collect::<Vec<_>>() {
+            let Running { task, delivered, .. } = self.running[&key];
+            let queue = selector(&self.script.workload.queues[self.script.tasks[task].queue]);
+            let renewal = self.stage.ask(Extend { queue: queue.clone(), delivered, lease_ms: None });
+            if renewal.is_some_and(|renewal| renewal.is_wanted_back)
+                && let Some(running) = self.running.remove(&key)
+            {
+                self.stage.ask(Release { queue, delivered });
+                self.free(&running);
+            }
+        }
+    }
+}
+
+fn task_of(delivery: &Delivery) -> usize {
+    usize::from_le_bytes((*delivery.data).try_into().expect("the data of an item is the number of its task"))
+}

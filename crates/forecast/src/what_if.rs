@@ -1,0 +1,424 @@
+//! The past again, with other limits, shares or workers.
+//!
+//! Each attempt in the history becomes due when it did, and takes as long as it did. The past is played twice: as it was, and with
+//! the changes. The first play shows how well the machine can tell what really happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use willow_core::{
+    Refusal,
+    limiter::{Limit, OverrideView, State},
+};
+use willow_model::{Id, KeyValues, Revision, Value, ValueRef, reserved::QUEUE_NAME};
+use willow_query::eval::pattern_matches;
+
+use crate::{
+    durations::{Durations, Work},
+    player::{self, Script, Task},
+    random::Random,
+    stage::Stage,
+    workers::{Pool, Workers},
+    workload::{Attempt, QueueCopy, RuleCopy, Workload, was_worked_on},
+};
+
+/// Entries of all histories together that are played.
+pub const HISTORY_ENTRIES: usize = 20_000;
+/// The work of the machine in one play.
+const WORK: usize = 400_000;
+/// Groups in an answer.
+pub const GROUPS_MAX: usize = 100;
+/// Keys of the groups.
+pub const GROUP_KEYS_MAX: usize = 4;
+
+/// What would have been different.
+#[derive(Clone, Debug, Default)]
+pub struct Question {
+    /// From when, in ms before now. `None` is as far as the histories reach.
+    pub since_ms: Option<u64>,
+    /// The changes, in order.
+    pub changes: Vec<Change>,
+    /// The keys whose values form the groups. `None` takes those that the changes are about.
+    pub group_by: Option<Vec<String>>,
+}
+
+/// One difference.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// A rule or one of its overrides has another limit. `None` is unlimited.
+    Limit {
+        /// The rule.
+        rule: Id,
+        /// The override.
+        override_: Option<Id>,
+        /// The limit.
+        limit: Option<u64>,
+    },
+    /// A share is new, or guarantees another amount. 0 removes it.
+    Share {
+        /// The rule.
+        rule: Id,
+        /// Whose it is. The keys of the rule can be left out.
+        key_values: KeyValues,
+        /// The amount.
+        guarantee: u64,
+    },
+    /// The workers of the first queue have other places.
+    Workers {
+        /// Only those that ask for the same as this consumer.
+        like: Option<Box<str>>,
+        /// How many.
+        places: Places,
+    },
+}
+
+/// How many items workers can have at once.
+#[derive(Clone, Copy, Debug)]
+pub enum Places {
+    /// So many in all.
+    Exactly(u32),
+    /// So many more, or fewer.
+    More(i32),
+}
+
+/// Why a question has no answer.
+#[derive(Debug)]
+pub enum Error {
+    /// The queue has had no consumer with this name lately.
+    NoSuchConsumer(Box<str>),
+    /// The server would refuse the changed rules.
+    Refused(Refusal),
+}
+
+/// Who waited how long, and how long they would have waited.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Answer {
+    /// How far the play reaches back, in ms.
+    pub since_ms: u64,
+    /// The keys of the groups.
+    pub group_by: Vec<String>,
+    /// All work.
+    pub total: Group,
+    /// The groups for which most changes come first.
+    pub groups: Vec<Group>,
+    /// The places of the workers of each queue, before and after the change.
+    pub places: Vec<(u32, u32)>,
+    /// What the answer could not know.
+    pub gaps: BTreeSet<Gap>,
+}
+
+/// Work with the same values.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Group {
+    /// The value of each key.
+    pub values: Vec<Option<Value>>,
+    /// The number of attempts.
+    pub count: u64,
+    /// What really happened.
+    pub real: Waits,
+    /// The play without changes.
+    pub unchanged: Waits,
+    /// The play with the changes.
+    pub changed: Waits,
+}
+
+/// How long some work waited, in ms. Work that has not begun counts with its wait until now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Waits {
+    /// The average.
+    pub mean_ms: u64,
+    /// Half waited no longer.
+    pub median_ms: u64,
+    /// Nine in ten waited no longer.
+    pub p90_ms: u64,
+    /// The longest wait.
+    pub max_ms: u64,
+    /// How many have not begun until now.
+    pub still_waiting: u64,
+}
+
+/// Something that an answer could not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Gap {
+    /// The histories do not reach back as far as was asked.
+    ShortHistory,
+    /// The play without changes differs much from what happened.
+    PoorFit,
+    /// A changed rule refuses nothing, or applies to none of the work.
+    RuleUnused,
+    /// There was too much to copy or to play.
+    TooMuch,
+    /// Holds, counters or further queues use the same limits now. Their past is not known.
+    OtherUsers,
+    /// With the change, all workers were busy at times. They may have had more places than they ever used.
+    Places,
+    /// Some consumers have not called since the node started, so nobody knows what they ask for.
+    Queries,
+    /// Some entries are too old to have a priority and a weight.
+    Options,
+    /// Some work has not ended, so its duration is estimated.
+    Durations,
+    /// Some items were cancelled or expired while they waited. They are left out.
+    Cancelled,
+    /// Locks, holds, pauses and earlier settings are in no history. This is always so.
+    NotInHistory,
+}
+
+/// Answers a question.
+///
+/// # Errors
+/// If the changes are not possible.
+pub fn answer(workload: &Workload, question: &Question) -> Result<Answer, Error> {
+    let attempts: Vec<Vec<Attempt<'_>>> = workload.queues.iter().map(QueueCopy::attempts).collect();
+    let mut gaps = gaps_of(workload);
+    let from_ms = beginning(workload, &attempts, question.since_ms, &mut gaps);
+    let past = Past::new(workload, &attempts, from_ms);
+    let (mut rules, mut pools) = (workload.rules.clone(), past.pools.clone());
+    for change in &question.changes {
+        if !apply(change, workload, &mut rules, &mut pools)? {
+            gaps.insert(Gap::RuleUnused);
+        }
+    }
+    let mut trial = Stage::new(from_ms);
+    rules.iter().try_for_each(|rule| trial.add_rule(rule)).map_err(Error::Refused)?;
+    let (unchanged, changed) = (past.play(&workload.rules, &past.pools), past.play(&rules, &pools));
+    let real: Vec<Option<u64>> = past.tasks.iter().map(|task| task.attempt.started_ms).collect();
+    let starts = [&*real, &unchanged.started_ms, &changed.started_ms];
+    let group_by = question.group_by.clone().unwrap_or_else(|| keys_of(&question.changes, workload, &past.tasks));
+    let total = past.group(Vec::new(), &past.scored().collect::<Vec<_>>(), starts);
+    let changes_places = question.changes.iter().any(|change| matches!(change, Change::Workers { .. }));
+    let off_ms = total.real.mean_ms.abs_diff(total.unchanged.mean_ms);
+    let found = [
+        (Gap::PoorFit, off_ms > total.real.mean_ms / 5 + 1000),
+        (Gap::TooMuch, unchanged.is_cut_short || changed.is_cut_short),
+        (Gap::Places, !changes_places && changed.were_all_busy),
+        (Gap::Queries, past.pools.iter().flatten().any(|pool| pool.is_assumed && pool.peak > 0)),
+    ];
+    gaps.extend(found.into_iter().filter_map(|(gap, is_there)| is_there.then_some(gap)));
+    let sum = |pools: &Vec<Pool>| pools.iter().map(|pool| pool.places_now).sum();
+    let places = past.pools.iter().map(sum).zip(pools.iter().map(sum)).collect();
+    let groups = past.groups(&group_by, starts);
+    Ok(Answer { since_ms: workload.now_ms - from_ms, group_by, total, groups, places, gaps })
+}
+
+fn gaps_of(workload: &Workload) -> BTreeSet<Gap> {
+    let queues = || workload.queues.iter();
+    let entries = || queues().flat_map(|queue| &queue.history);
+    let found = [
+        (Gap::NotInHistory, true),
+        (Gap::OtherUsers, !workload.others.is_empty()),
+        (Gap::TooMuch, workload.lacks_rules || queues().any(|queue| queue.lacks_waiting || queue.lacks_in_flight)),
+        (Gap::Options, entries().any(|entry| entry.weight == 0)),
+        (Gap::Cancelled, entries().any(|entry| !was_worked_on(entry))),
+        (Gap::Durations, queues().any(|queue| queue.view.counts.waiting + queue.view.counts.in_flight > 0)),
+    ];
+    found.into_iter().filter_map(|(gap, is_there)| is_there.then_some(gap)).collect()
+}
+
+/// From when all work is known: a history that has forgotten entries knows what has ended since its oldest one.
+fn beginning(
+    workload: &Workload,
+    attempts: &[Vec<Attempt<'_>>],
+    since_ms: Option<u64>,
+    gaps: &mut BTreeSet<Gap>,
+) -> u64 {
+    let asked_ms = workload.now_ms.saturating_sub(since_ms.unwrap_or(u64::MAX));
+    let oldest = workload.queues.iter().filter_map(|queue| queue.history.first());
+    let known_ms = oldest.filter(|entry| entry.number > 0).map(|entry| entry.ended_ms).max().unwrap_or_default();
+    let is_empty = workload.queues.iter().all(|queue| queue.history.is_empty());
+    if is_empty || (since_ms.is_some() && known_ms > asked_ms) {
+        gaps.insert(Gap::ShortHistory);
+    }
+    let first_ms = attempts.iter().flatten().map(|attempt| attempt.due_ms).min().unwrap_or(workload.now_ms);
+    asked_ms.max(known_ms).max(first_ms).min(workload.now_ms)
+}
+
+/// What both plays have in common.
+struct Past<'a> {
+    workload: &'a Workload,
+    from_ms: u64,
+    pools: Vec<Vec<Pool>>,
+    tasks: Vec<Task<'a>>,
+    work: Vec<Option<Work>>,
+    begun: Vec<(u64, KeyValues, u32)>,
+}
+
+impl<'a> Past<'a> {
+    fn new(workload: &'a Workload, attempts: &[Vec<Attempt<'a>>], from_ms: u64) -> Self {
+        let (mut pools, mut tasks) = (Vec::new(), Vec::new());
+        for (queue, (copy, attempts)) in workload.queues.iter().zip(attempts).enumerate() {
+            let attempts: Vec<Attempt<'a>> = attempts
+                .iter()
+                .filter(|one| one.ended_ms.is_none_or(|ended_ms| ended_ms >= from_ms))
+                .copied()
+                .collect();
+            let (mut workers, durations) = (Workers::new(copy, &attempts), Durations::new(&attempts, workload.now_ms));
+            for (attempt, pool) in attempts.into_iter().zip(workers.pool_of) {
+                let pool = pool.filter(|_| attempt.started_ms < Some(from_ms));
+                let task = Task { queue, attempt, at_ms: attempt.due_ms, pool, is_wanted: pool.is_none(), item: None };
+                tasks.push((task, work_of(&attempt, &durations, workload.now_ms)));
+            }
+            workers.pools.iter_mut().for_each(|pool| pool.places_now = pool.places_now.max(pool.peak));
+            pools.push(workers.pools);
+        }
+        tasks.sort_by_key(|(task, _)| (task.at_ms.max(from_ms), task.attempt.revision, task.at_ms));
+        let (tasks, work) = tasks.into_iter().unzip();
+        Self { workload, from_ms, pools, tasks, work, begun: player::begun(workload, attempts, from_ms) }
+    }
+
+    fn play(&self, rules: &[RuleCopy], pools: &[Vec<Pool>]) -> player::Played {
+        let Self { workload, from_ms, tasks, begun, .. } = self;
+        let (from_ms, until_ms) = (*from_ms, workload.now_ms);
+        let script = Script { workload, rules, pools, tasks, begun, from_ms, until_ms, is_future: false, budget: WORK };
+        player::play(script, |task, _| self.work[task])
+    }
+
+    /// The tasks that had not begun when the play begins.
+    fn scored(&self) -> impl Iterator<Item = usize> {
+        (0..self.tasks.len()).filter(|task| self.tasks[*task].is_wanted)
+    }
+
+    fn groups(&self, keys: &[String], starts: [&[Option<u64>]; 3]) -> Vec<Group> {
+        let mut members: BTreeMap<Vec<Option<ValueRef<'_>>>, Vec<usize>> = BTreeMap::new();
+        for number in self.scored().filter(|_| !keys.is_empty()) {
+            let Task { queue, attempt, .. } = &self.tasks[number];
+            let name = ValueRef::String(&self.workload.queues[*queue].view.name);
+            let value = |key: &String| if key == QUEUE_NAME { Some(name) } else { attempt.key_values.get(key) };
+            members.entry(keys.iter().map(value).collect()).or_default().push(number);
+        }
+        let owned =
+            |values: Vec<Option<ValueRef<'_>>>| values.into_iter().map(|value| value.map(ValueRef::to_value)).collect();
+        let mut groups: Vec<Group> =
+            members.into_iter().map(|(values, tasks)| self.group(owned(values), &tasks, starts)).collect();
+        let weight =
+            |group: &Group| (group.changed.mean_ms.abs_diff(group.unchanged.mean_ms) * group.count, group.count);
+        groups.sort_by_key(|group| std::cmp::Reverse(weight(group)));
+        groups.truncate(GROUPS_MAX);
+        groups
+    }
+
+    fn group(&self, values: Vec<Option<Value>>, tasks: &[usize], starts: [&[Option<u64>]; 3]) -> Group {
+        let [real, unchanged, changed] = starts.map(|starts| {
+            let wait =
+                |task: &usize| starts[*task].unwrap_or(self.workload.now_ms).saturating_sub(self.tasks[*task].at_ms);
+            let mut waits: Vec<u64> = tasks.iter().map(wait).collect();
+            waits.sort_unstable();
+            let at = |percent: usize| {
+                waits.get((waits.len() * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or(0)
+            };
+            Waits {
+                mean_ms: waits.iter().sum::<u64>() / waits.len().max(1) as u64,
+                median_ms: at(50),
+                p90_ms: at(90),
+                max_ms: at(100),
+                still_waiting: tasks.iter().filter(|task| starts[**task].is_none()).count() as u64,
+            }
+        });
+        Group { values, count: tasks.len() as u64, real, unchanged, changed }
+    }
+}
+
+/// How an attempt went, or how it will probably go. Its retries are attempts of their own, so it never fails.
+fn work_of<'a>(attempt: &Attempt<'a>, durations: &Durations<'a>, now_ms: u64) -> Option<Work> {
+    let worked_ms = attempt.started_ms.map_or(0, |at_ms| attempt.ended_ms.unwrap_or(now_ms).saturating_sub(at_ms));
+    if attempt.ended_ms.is_some() {
+        return Some(Work { ms: worked_ms, fails: false });
+    }
+    let drawn =
+        durations.of(attempt.key_values)?.draw(worked_ms, attempt.revision, &mut Random::new(0, attempt.revision));
+    Some(Work { ms: drawn.ms.max(worked_ms + 1), fails: false })
+}
+
+/// Makes a change. Returns false if it is about a rule that none of the work falls under.
+fn apply(change: &Change, workload: &Workload, rules: &mut [RuleCopy], pools: &mut [Vec<Pool>]) -> Result<bool, Error> {
+    let (Change::Limit { rule, .. } | Change::Share { rule, .. }) = change else {
+        if let (Change::Workers { like, places }, Some(pools)) = (change, pools.first_mut()) {
+            change_places(&workload.queues[0], pools, like.as_deref(), *places)?;
+        }
+        return Ok(true);
+    };
+    let Some(rule) = rules.iter_mut().find(|one| one.view.id == *rule) else { return Ok(false) };
+    match change {
+        Change::Limit { override_: None, limit, .. } => {
+            rule.view.limit = match rule.view.limit {
+                Limit::Window { per_ms, calendar, .. } => Limit::Window { limit: *limit, per_ms, calendar },
+                _ => Limit::new(*limit, None),
+            };
+        }
+        Change::Limit { override_: Some(id), limit, .. } => {
+            let Some(one) = rule.overrides.iter_mut().find(|one| one.id == *id) else { return Ok(false) };
+            one.limit = Limit::new(*limit, None);
+        }
+        Change::Share { key_values, guarantee, .. } => {
+            rule.overrides.retain(|one| one.guarantee.is_none() || !pattern_matches(key_values, &one.key_values));
+            rule.overrides.extend((*guarantee > 0).then(|| new_share(rule.view.id, key_values, *guarantee)));
+        }
+        Change::Workers { .. } => {}
+    }
+    Ok(true)
+}
+
+fn new_share(rule: Id, key_values: &KeyValues, guarantee: u64) -> OverrideView {
+    let id = Id::derive(willow_model::Kind::Override, Some(rule), key_values.as_bytes());
+    OverrideView {
+        id,
+        rule,
+        name: format!("share-{id}").into(),
+        key_values: key_values.clone(),
+        limit: Limit::Unlimited,
+        state: State::Active,
+        revision: Revision(0),
+        overlaps: Vec::new(),
+        guarantee: Some(guarantee),
+        used: None,
+    }
+}
+
+/// Several pools get the new places in the proportion of their old ones.
+fn change_places(queue: &QueueCopy, pools: &mut Vec<Pool>, like: Option<&str>, places: Places) -> Result<(), Error> {
+    if pools.is_empty() {
+        pools.push(Pool::new(queue, None));
+    }
+    let mut chosen: Vec<&mut Pool> =
+        pools.iter_mut().filter(|pool| like.is_none_or(|name| pool.names.contains(name))).collect();
+    let Some(first) = chosen.first_mut() else { return Err(Error::NoSuchConsumer(like.unwrap_or_default().into())) };
+    let first_places = first.places_now;
+    let before: u32 = chosen.iter().map(|pool| pool.places_now).sum();
+    let mut left = u64::from(match places {
+        Places::Exactly(places) => places,
+        Places::More(more) => before.saturating_add_signed(more),
+    });
+    chosen[0].places_now = if before == 0 { 1 } else { first_places };
+    let mut old_left = u64::from(before.max(1));
+    // The smallest pools come first, so that rounding does not take their last place.
+    chosen.sort_by_key(|pool| pool.places_now);
+    for pool in chosen.into_iter().filter(|pool| pool.places_now > 0) {
+        let old = u64::from(pool.places_now);
+        let new = ((2 * left * old + old_left) / (2 * old_left)).max(1).min(left);
+        (left, old_left, pool.places_now) = (left - new, old_left - old, new as u32);
+    }
+    Ok(())
+}
+
+/// The keys that tell apart those whom the changes affect. If there are none, the key with the fewest values.
+fn keys_of(changes: &[Change], workload: &Workload, tasks: &[Task<'_>]) -> Vec<String> {
+    let mut values: BTreeMap<&str, BTreeSet<&[u8]>> = BTreeMap::new();
+    for (key, value) in tasks.iter().flat_map(|task| task.attempt.key_values.encoded_pairs()) {
+        values.entry(key).or_default().insert(value);
+    }
+    values.retain(|_, values| values.len() > 1);
+    let mut patterns: Vec<&KeyValues> = Vec::new();
+    for change in changes {
+        let (Change::Limit { rule, .. } | Change::Share { rule, .. }) = change else { continue };
+        let rule = workload.rules.iter().find(|one| one.view.id == *rule);
+        patterns.extend(rule.map(|rule| &rule.view.key_values));
+        patterns.extend(rule.iter().flat_map(|rule| &rule.overrides).map(|one| &one.key_values));
+        patterns.extend(if let Change::Share { key_values, .. } = change { Some(key_values) } else { None });
+    }
+    let mut keys: Vec<&str> =
+        values.keys().copied().filter(|key| patterns.iter().any(|one| one.get(key).is_some())).collect();
+    if keys.is_empty() {
+        keys.extend(values.iter().min_by_key(|(_, values)| values.len()).map(|(key, _)| *key));
+    }
+    let queue = (workload.queues.len() > 1).then_some(QUEUE_NAME);
+    queue.into_iter().chain(keys).take(GROUP_KEYS_MAX).map(str::to_owned).collect()
+}

@@ -1,0 +1,305 @@
+//! When the items that wait now will begin.
+//!
+//! The future is played many times. Each run draws other durations, and other work that arrives meanwhile and may overtake. The
+//! estimate of an item is the middle of its starts, and the range leaves out the earliest and the latest ones.
+
+use std::collections::BTreeMap;
+
+use willow_core::queue::{ItemState, ItemView, Order, PauseKind};
+use willow_model::{Id, KeyValues};
+
+use crate::{
+    durations::{Durations, Kind},
+    player::{self, ItemDetails, LONGEST_MS, Script, Task},
+    random::Random,
+    workers::{Pool, Workers},
+    workload::{Attempt, QueueCopy, Workload},
+};
+
+/// Entries of each history that an estimate needs.
+pub const HISTORY_ENTRIES: usize = 1000;
+/// Runs of a short queue. Longer ones get fewer, down to [`RUNS_MIN`]. Their waits are sums of many durations, which vary less.
+const RUNS_MAX: usize = 39;
+const RUNS_MIN: usize = 9;
+/// The work of the machines of all runs, after which no further run begins.
+const WORK: usize = 40_000;
+/// The work of one run.
+const WORK_OF_RUN: usize = 20_000;
+/// Items that arrive in a run: so many, and twice as many as wait.
+const ARRIVALS: usize = 100;
+/// The fewest past arrivals from which a run takes its rate, and their shortest span.
+const ARRIVALS_SEEN: usize = 20;
+const SPAN_MIN_MS: u64 = 1000;
+/// The part of the runs that the range leaves out at each end.
+const LEFT_OUT: f64 = 0.075;
+
+/// When the items of a queue begin.
+#[derive(Clone, Debug, Default)]
+pub struct Forecast {
+    /// When the copy was made, in ms since the Unix epoch.
+    pub made_ms: u64,
+    /// The items that wait or are delayed.
+    pub items: BTreeMap<Id, Start>,
+    /// Whether the queue has further ones, which were too many to copy.
+    pub lacks_items: bool,
+}
+
+/// When an item begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Start {
+    /// The times, or why they are not known.
+    pub times: Result<Times, Unknown>,
+    /// How many of the items that wait now begin before it, and could go to the same workers. If its time is not known, this is
+    /// how many have their turn before it.
+    pub ahead: u64,
+}
+
+/// Times in ms since the Unix epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Times {
+    /// It rarely begins before this.
+    pub earliest_ms: u64,
+    /// It begins before this as often as after it.
+    pub likely_ms: u64,
+    /// It rarely begins after this.
+    pub latest_ms: u64,
+}
+
+/// Why nobody can say when an item begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unknown {
+    /// No work has ended yet, so nobody knows how long it takes.
+    NoHistory,
+    /// Its channel is paused.
+    Paused,
+    /// No consumer is there that would take it.
+    NoWorker,
+    /// It waits for items whose end is not known.
+    AfterOthers,
+    /// A limit or a taint holds it back, and nothing is known that ends this.
+    HeldBack,
+    /// Too much comes before it.
+    TooFar,
+}
+
+/// Estimates when the items of the first queue begin.
+#[must_use]
+pub fn estimate(workload: &Workload) -> Forecast {
+    let Some(queue) = workload.queues.first() else { return Forecast::default() };
+    let mut forecast = Forecast { made_ms: workload.now_ms, items: BTreeMap::new(), lacks_items: queue.lacks_waiting };
+    if queue.waiting.is_empty() {
+        return forecast;
+    }
+    let attempts: Vec<Vec<Attempt<'_>>> = workload.queues.iter().map(QueueCopy::attempts).collect();
+    let future = Future::new(workload, &attempts);
+    let (starts, is_cut_short) = future.play_all();
+    let mut times = BTreeMap::new();
+    for (number, item) in future.items.iter().enumerate() {
+        let task = &future.tasks[number];
+        if task.queue == 0 && task.pool.is_none() {
+            let found = match future.obstacle(item) {
+                Some(unknown) => Err(unknown),
+                None => range(&starts[number]).ok_or_else(|| future.why_not(item, &starts[number], is_cut_short)),
+            };
+            times.insert(item.id, found);
+        }
+    }
+    forecast.items = with_places_in_line(queue, &future.pools[0], &times);
+    forecast
+}
+
+/// What all runs have in common.
+struct Future<'a> {
+    workload: &'a Workload,
+    attempts: &'a [Vec<Attempt<'a>>],
+    durations: Vec<Durations<'a>>,
+    pools: Vec<Vec<Pool>>,
+    /// The items that are there now, and a task for each.
+    items: Vec<&'a ItemView>,
+    tasks: Vec<Task<'a>>,
+}
+
+impl<'a> Future<'a> {
+    fn new(workload: &'a Workload, attempts: &'a [Vec<Attempt<'a>>]) -> Self {
+        let durations = attempts.iter().map(|attempts| Durations::new(attempts, workload.now_ms)).collect();
+        let mut this = Self { workload, attempts, durations, pools: Vec::new(), items: Vec::new(), tasks: Vec::new() };
+        let mut live: Vec<(usize, &ItemView, Option<usize>)> = Vec::new();
+        for (number, (queue, attempts)) in workload.queues.iter().zip(attempts).enumerate() {
+            let workers = Workers::new(queue, attempts);
+            let ended = attempts.iter().filter(|attempt| attempt.ended_ms.is_some()).count();
+            live.extend(
+                queue.in_flight.iter().zip(&workers.pool_of[ended..]).map(|(item, pool)| (number, item, *pool)),
+            );
+            live.extend(queue.waiting.iter().map(|item| (number, item, None)));
+            this.pools.push(workers.pools);
+        }
+        live.sort_by_key(|(_, item, pool)| (pool.is_none(), item.turn.1));
+        let mut numbers: BTreeMap<Id, usize> = BTreeMap::new();
+        for (queue, item, pool) in live {
+            let used = item.attempts.saturating_sub(u32::from(pool.is_some()));
+            let details = ItemDetails {
+                options: &item.options,
+                attempts_left: item.options.max_attempts.map(|most| most.saturating_sub(used).max(1)),
+                delay_ms: item.due_in_ms.unwrap_or_default(),
+                expires_in_ms: item.expires_in_ms.filter(|_| pool.is_none()).map(|ms| ms.max(1)),
+                after: item.after.iter().filter_map(|other| numbers.get(other).copied()).collect(),
+                ignores_failures: item.ignores_failures,
+            };
+            let attempt = workload.queues[queue].attempt_of(item);
+            let is_wanted = queue == 0 && pool.is_none() && this.obstacle(item).is_none();
+            numbers.insert(item.id, this.tasks.len());
+            this.tasks.push(Task { queue, attempt, at_ms: workload.now_ms, pool, is_wanted, item: Some(details) });
+            this.items.push(item);
+        }
+        this
+    }
+
+    /// What keeps an item of the first queue from beginning, whatever others do.
+    fn obstacle(&self, item: &ItemView) -> Option<Unknown> {
+        let queue = &self.workload.queues[0];
+        let mut pauses = queue.view.pauses.iter().filter(|(kind, _)| *kind == PauseKind::Dequeue);
+        if pauses.any(|(_, query)| query.as_ref().is_none_or(|query| query.selects(item.channel, &item.key_values))) {
+            Some(Unknown::Paused)
+        } else if queue.lacks_in_flight || self.workload.lacks_rules {
+            Some(Unknown::TooFar)
+        } else if !self.pools[0].iter().any(|pool| pool.places_now > 0 && pool.may_take(&item.key_values)) {
+            Some(Unknown::NoWorker)
+        } else if queue.lacks_waiting && !item.after.is_empty() {
+            Some(Unknown::AfterOthers)
+        } else {
+            None
+        }
+    }
+
+    /// Why an item has not begun in too many runs.
+    fn why_not(&self, item: &'a ItemView, starts: &[u64], is_cut_short: bool) -> Unknown {
+        let has_no_history = |(queue, durations): (&QueueCopy, &Durations<'a>)| {
+            queue.in_flight.iter().chain(&queue.waiting).next().is_some() && durations.of(&item.key_values).is_none()
+        };
+        if !item.after.is_empty() {
+            Unknown::AfterOthers
+        } else if self.workload.queues.iter().zip(&self.durations).any(has_no_history) && self.tasks.len() > 1 {
+            Unknown::NoHistory
+        } else if is_cut_short || starts.iter().any(|ms| *ms < u64::MAX) || item.due_in_ms > Some(LONGEST_MS) {
+            Unknown::TooFar
+        } else {
+            Unknown::HeldBack
+        }
+    }
+
+    /// The starts of each task in all runs, the earliest first. `u64::MAX` stands for none. Also says whether a run was cut short.
+    fn play_all(&self) -> (Vec<Vec<u64>>, bool) {
+        let now_ms = self.workload.now_ms;
+        let begun = player::begun(self.workload, self.attempts, now_ms + 1);
+        let (mut starts, mut is_cut_short, mut work) = (vec![Vec::new(); self.tasks.len()], false, 0);
+        let past = self.past_arrivals();
+        for run in 0..RUNS_MAX as u64 {
+            if work > WORK && run >= RUNS_MIN as u64 || !self.tasks.iter().any(|task| task.is_wanted) {
+                break;
+            }
+            let tasks: Vec<Task<'_>> = self.tasks.iter().cloned().chain(self.arrivals(&past, run)).collect();
+            let script = Script {
+                workload: self.workload,
+                rules: &self.workload.rules,
+                pools: &self.pools,
+                tasks: &tasks,
+                begun: &begun,
+                from_ms: now_ms,
+                until_ms: now_ms + LONGEST_MS,
+                is_future: true,
+                budget: WORK_OF_RUN,
+            };
+            let played = player::play(script, |number, attempt| {
+                let task = &tasks[number];
+                let kind: &Kind = self.durations[task.queue].of(task.attempt.key_values)?;
+                let started_ms = task.attempt.started_ms.filter(|_| attempt == 1 && task.pool.is_some());
+                let seed = self.items.get(number).map_or(number as u64, |item| item.id.to_u128() as u64);
+                let mut random = Random::new(run, seed.wrapping_add(attempt.into()));
+                Some(kind.draw(started_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms)), run, &mut random))
+            });
+            for (starts, started_ms) in starts.iter_mut().zip(played.started_ms) {
+                starts.push(started_ms.unwrap_or(u64::MAX));
+            }
+            (is_cut_short, work) = (is_cut_short || played.is_cut_short, work + played.work);
+        }
+        starts.iter_mut().for_each(|starts| starts.sort_unstable());
+        (starts, is_cut_short)
+    }
+
+    /// The items that came while the history looked on, the oldest first. None if newer work cannot hold up what waits now.
+    fn past_arrivals(&self) -> Vec<(usize, Attempt<'a>)> {
+        let waiting = || self.tasks.iter().filter(|task| task.is_wanted);
+        let lowest = waiting().map(|task| task.attempt.priority).min().unwrap_or_default();
+        let is_in_order = |pool: &Pool| matches!(pool.request.order, Order::Priority | Order::Oldest);
+        let is_plain = self.workload.rules.is_empty()
+            && self.pools.iter().flatten().all(is_in_order)
+            && waiting().all(|task| task.item.as_ref().is_some_and(|item| item.after.is_empty() && item.delay_ms == 0));
+        let mut past = Vec::new();
+        for (queue, attempts) in self.attempts.iter().enumerate() {
+            // Of what came earlier, only the part that was slow is still to be seen.
+            let since_ms = attempts.iter().filter_map(|attempt| attempt.ended_ms).min().unwrap_or(u64::MAX);
+            let matters =
+                |one: &&Attempt<'_>| !one.is_retry && one.due_ms >= since_ms && (!is_plain || one.priority > lowest);
+            past.extend(attempts.iter().filter(matters).map(|attempt| (queue, *attempt)));
+        }
+        past.sort_by_key(|(_, attempt)| (attempt.due_ms, attempt.revision));
+        past
+    }
+
+    /// What arrives in a run: what came in a recent span of time, again and again. Each run has another span.
+    fn arrivals(&self, past: &[(usize, Attempt<'a>)], run: u64) -> Vec<Task<'a>> {
+        let now_ms = self.workload.now_ms;
+        let ends = self.attempts.iter().flatten().filter_map(|attempt| attempt.ended_ms);
+        let known_ms = now_ms.saturating_sub(ends.min().unwrap_or(now_ms));
+        let mut random = Random::new(run, u64::MAX);
+        let count = ARRIVALS_SEEN + (past.len() as f64 * random.unit().powi(2)) as usize;
+        let (older, recent) = past.split_at(past.len().saturating_sub(count));
+        let span_ms =
+            older.last().map_or(known_ms, |(_, attempt)| now_ms.saturating_sub(attempt.due_ms)).max(SPAN_MIN_MS);
+        let skipped_ms = (span_ms as f64 * random.unit()) as u64;
+        let again = (1..).take_while(|_| !recent.is_empty()).flat_map(|round: u64| {
+            recent.iter().map(move |(queue, attempt)| {
+                let at_ms = (attempt.due_ms + round * span_ms).saturating_sub(skipped_ms);
+                Task { queue: *queue, attempt: *attempt, at_ms, pool: None, is_wanted: false, item: None }
+            })
+        });
+        let most = ARRIVALS + 2 * self.tasks.iter().filter(|task| task.is_wanted).count();
+        again.filter(|task| task.at_ms > now_ms).take(most).collect()
+    }
+}
+
+/// The range of sorted starts. `None` if the item did not begin in too many runs.
+fn range(starts: &[u64]) -> Option<Times> {
+    let left_out = (((starts.len() + 1) as f64 * LEFT_OUT).round() as usize).saturating_sub(1);
+    let latest_ms = *starts.iter().nth_back(left_out).filter(|ms| **ms < u64::MAX)?;
+    Some(Times { earliest_ms: starts[left_out], likely_ms: starts[starts.len() / 2], latest_ms })
+}
+
+/// Counts for each item how many are before it.
+fn with_places_in_line(
+    queue: &QueueCopy,
+    pools: &[Pool],
+    times: &BTreeMap<Id, Result<Times, Unknown>>,
+) -> BTreeMap<Id, Start> {
+    let takers = |key_values: &KeyValues| {
+        let bit = |(number, pool): (usize, &Pool)| u128::from(pool.may_take(key_values)) << number;
+        pools.iter().enumerate().map(bit).sum::<u128>()
+    };
+    let mut line: Vec<(&ItemView, Result<Times, Unknown>, u128)> =
+        queue.waiting.iter().filter_map(|item| Some((item, *times.get(&item.id)?, takers(&item.key_values)))).collect();
+    let mut starts = BTreeMap::new();
+    for by_time in [false, true] {
+        line.retain(|(_, times, _)| !by_time || times.is_ok());
+        line.sort_by_key(|(item, times, _)| {
+            let is_delayed = item.state == ItemState::Delayed;
+            (times.ok().filter(|_| by_time).map(|times| times.likely_ms), is_delayed, item.turn)
+        });
+        let mut before: BTreeMap<u128, u64> = BTreeMap::new();
+        for (item, times, takers) in &line {
+            let rivals = before.iter().filter(|(others, _)| **others == *takers || **others & takers != 0);
+            starts.insert(item.id, Start { times: *times, ahead: rivals.map(|(_, count)| count).sum() });
+            *before.entry(*takers).or_default() += u64::from(*times != Err(Unknown::Paused));
+        }
+    }
+    starts
+}

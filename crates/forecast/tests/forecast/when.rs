@@ -1,0 +1,154 @@
+//! When items begin.
+
+use willow_core::{
+    limiter::{Limit, Selector, SetCounter},
+    queue::{After, Order, Other, Pause, PauseKind, Taint, TaintChannels, TaintEffect, Timing},
+};
+use willow_forecast::when::{Start, Unknown};
+use willow_model::{Key, KeyValues, Origin};
+
+use crate::world::{Job, MINUTE, SECOND, START_MS, World};
+
+/// Jobs of a minute each, at the start.
+fn jobs(count: usize, key_values: &str) -> Vec<Job> {
+    vec![Job::new(0, key_values, MINUTE); count]
+}
+
+fn start_of(world: &World, job: usize) -> Start {
+    world.forecast().items[&world.items[job]]
+}
+
+/// Checks the estimates of these jobs against what happens afterwards.
+#[track_caller]
+fn check(mut world: World, jobs: &[usize]) {
+    let (forecast, asked_ms) = (world.forecast(), world.now_ms);
+    world.run_until(asked_ms + 600 * MINUTE);
+    for job in jobs {
+        let item = world.items[*job];
+        let (times, at_ms) = (forecast.items[&item].times.unwrap(), START_MS + world.started_ms[&item]);
+        let wait_ms = at_ms - START_MS - asked_ms;
+        assert!((times.earliest_ms..=times.latest_ms).contains(&at_ms), "{job} began at {at_ms}: {times:?}");
+        assert!(times.likely_ms.abs_diff(at_ms) <= wait_ms / 5, "{job} began at {at_ms}: {times:?}");
+    }
+}
+
+#[test]
+fn an_item_begins_when_those_before_it_have_had_their_places() {
+    let mut world = World::new();
+    world.rule("two", "repo=*", Limit::At(2));
+    world.workers(5, "w", "");
+    world.plan(jobs(20, "repo=a"));
+    world.run_until(5 * MINUTE + 10 * SECOND);
+    assert_eq!((start_of(&world, 12).ahead, start_of(&world, 19).ahead), (0, 7));
+    check(world, &[12, 15, 19]);
+}
+
+#[test]
+fn like_work_takes_as_long_as_like_work() {
+    let mut world = World::new();
+    world.workers(1, "w", "");
+    let job = |number: usize| match number {
+        0..12 if number.is_multiple_of(2) => Job::new(0, &format!("suite=slow commit={number}"), 10 * MINUTE),
+        _ => Job::new(0, &format!("suite=fast commit={number}"), 10 * SECOND),
+    };
+    world.plan((0..20).map(job));
+    world.run_until(61 * MINUTE + SECOND);
+    check(world, &[14, 19]);
+}
+
+#[test]
+fn busy_workers_keep_their_queries() {
+    let mut world = World::new();
+    world.workers(4, "linux", r#"os = "linux""#);
+    world.workers(1, "mac", r#"os = "mac""#);
+    world.plan([jobs(40, "os=linux"), jobs(10, "os=mac"), jobs(1, "os=plan9")].concat());
+    world.run_until(4 * MINUTE + SECOND);
+    assert_eq!((start_of(&world, 49).ahead, start_of(&world, 50).times), (4, Err(Unknown::NoWorker)));
+    check(world, &[39, 49]);
+}
+
+#[test]
+fn priorities_and_fair_turns_mean_what_they_mean() {
+    let mut world = World::new();
+    world.workers_with(1, "w", |request| request.order = Order::fair(Key::new("team").unwrap(), Vec::new()));
+    let mut urgent = Job::new(0, "team=b", MINUTE);
+    urgent.item.options.priority = Some(5);
+    world.plan([jobs(30, "team=a"), jobs(8, "team=b")].concat());
+    world.plan([Job { at_ms: 8 * MINUTE + SECOND, ..urgent }]);
+    world.run_until(8 * MINUTE + 2 * SECOND);
+    let (last, urgent) = (start_of(&world, 37), start_of(&world, 38));
+    assert!(urgent.ahead <= 1 && (8..=10).contains(&last.ahead), "{urgent:?} {last:?}");
+}
+
+#[test]
+fn urgent_work_that_keeps_coming_goes_first() {
+    let mut world = World::new();
+    world.workers(1, "w", "");
+    world.plan(jobs(30, "kind=batch"));
+    world.plan((0..100).map(|number| {
+        let mut job = Job::new(SECOND + 2 * number * MINUTE, "kind=urgent", MINUTE);
+        job.item.options.priority = Some(1);
+        job
+    }));
+    world.run_until(30 * MINUTE + 2 * SECOND);
+    check(world, &[29]);
+}
+
+#[test]
+fn a_window_remembers_what_has_begun() {
+    let mut world = World::new();
+    world.rule("hourly", "repo=*", Limit::new(Some(3), Some(60 * MINUTE)));
+    world.workers(1, "w", "");
+    world.plan(jobs(8, "repo=a"));
+    world.run_until(20 * MINUTE);
+    check(world, &[3, 6]);
+}
+
+#[test]
+fn other_queues_give_their_places_back() {
+    let mut world = World::new();
+    world.queue("other", 100_000);
+    world.rule("one", "gpu=*", Limit::At(1));
+    world.workers_with(1, "w", |request| request.queue = Selector::Name("other".into()));
+    world.plan(jobs(5, "gpu=a").into_iter().map(|job| Job { queue: "other", ..job }));
+    world.run_until(4 * MINUTE + SECOND);
+    world.workers(1, "w", "");
+    world.plan([Job::new(world.now_ms, "gpu=a", MINUTE)]);
+    world.run_until(4 * MINUTE + 2 * SECOND);
+    check(world, &[5]);
+}
+
+#[test]
+fn an_item_waits_for_its_delay_and_for_others() {
+    let mut world = World::new();
+    world.workers(2, "w", "");
+    world.plan(jobs(13, "step=build"));
+    let (mut deploy, mut later) = (Job::new(0, "step=deploy", MINUTE), Job::new(0, "step=report", MINUTE));
+    let others = vec![Other::Channel(KeyValues::parse(Origin::User, "step=build").unwrap())];
+    let after = Some(After { others, ignores_failures: false });
+    deploy.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+    later.item.delay_ms = 90 * MINUTE;
+    world.plan([deploy, later]);
+    world.run_until(3 * MINUTE + SECOND);
+    check(world, &[13, 14]);
+}
+
+#[test]
+fn without_a_ground_there_is_no_estimate() {
+    let mut world = World::new();
+    let queue = || Selector::Name("q".into());
+    world.rule("one", "repo=*", Limit::At(1));
+    world.ask(Pause { queue: queue(), query: r#"repo = "paused""#.parse().ok(), kind: PauseKind::Dequeue });
+    let taints = vec![Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule }];
+    let filter = r#"repo = "frozen""#.parse::<willow_query::Query>().unwrap().filter;
+    world.ask(TaintChannels { queue: queue(), filter, taints });
+    let key_values = KeyValues::parse(Origin::User, "repo=held").unwrap();
+    world.ask(SetCounter { key_values, amount: 1, only_begun: false });
+    world.workers(2, "w", "");
+    world.plan([jobs(1, "repo=paused"), jobs(1, "repo=frozen"), jobs(1, "repo=held"), jobs(4, "repo=a")].concat());
+    world.run_until(SECOND);
+    assert_eq!(start_of(&world, 6).times, Err(Unknown::NoHistory));
+    world.run_until(MINUTE + SECOND);
+    let reasons = [0, 1, 2, 6].map(|job| start_of(&world, job).times.err());
+    assert_eq!(reasons, [Some(Unknown::Paused), Some(Unknown::HeldBack), Some(Unknown::HeldBack), None]);
+}

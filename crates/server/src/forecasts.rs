@@ -1,0 +1,179 @@
+//! Runs forecasts beside everything else. Each open console asks when its items begin, so all callers share an answer.
+//!
+//! ```text
+//!  caller ─► is the forecast of this queue new enough? ─ yes ─► the same forecast
+//!                                                      └ no ──► copy by reads ─► compute on a thread of its own
+//! ```
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use willow_api::{Consistency, Id};
+use willow_core::{
+    ReadOperation, SpaceNumber,
+    limiter::{Selector, Zone},
+    queue::QueryQueues,
+};
+use willow_forecast::{
+    Source, Workload,
+    what_if::{self, Question},
+    when::{self, Forecast},
+};
+use willow_query::Query;
+
+use crate::{app::App, reply::Failure, space::InSpace, threads::ended_early};
+
+/// A forecast is kept at least for this time.
+const KEPT_MIN: Duration = Duration::from_secs(1);
+/// It is kept for this many times as long as it took to make. So a queue that is watched takes one percent of a processor.
+const KEPT_FACTOR: u32 = 100;
+/// An older one is worth little.
+const KEPT_MAX: Duration = Duration::from_secs(60);
+/// If somebody asks for an item that came later, it is kept only for this many times as long.
+const KEPT_FACTOR_WITHOUT_ITEM: u32 = 10;
+/// Such a caller waits at most so long for this.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// Forecasts that are kept at the same time, each with up to 300 KB. If there would be more, all are made anew.
+const QUEUES: usize = 100;
+
+type Place = Arc<tokio::sync::Mutex<Option<Kept>>>;
+
+/// The newest forecasts.
+#[derive(Debug)]
+pub(crate) struct Forecasts {
+    kept: Mutex<BTreeMap<(SpaceNumber, Id), Place>>,
+    /// One estimate and one what-if run at a time. This bounds their memory, and leaves processors to others.
+    estimate_turn: Arc<Semaphore>,
+    what_if_turn: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct Kept {
+    forecast: Arc<Forecast>,
+    begun: Instant,
+    ready: Instant,
+}
+
+/// A forecast, and how long ago its copy was made.
+pub(crate) struct Aged {
+    pub(crate) forecast: Arc<Forecast>,
+    pub(crate) age_ms: u64,
+}
+
+/// Reads everything in a space. Handlers check first what their callers may see.
+struct WholeSpace {
+    app: Arc<App>,
+    space: SpaceNumber,
+    consistency: Consistency,
+}
+
+impl Default for Forecasts {
+    fn default() -> Self {
+        let turn = || Arc::new(Semaphore::new(1));
+        Self { kept: Mutex::default(), estimate_turn: turn(), what_if_turn: turn() }
+    }
+}
+
+impl Forecasts {
+    /// A forecast of the queue that knows these waiting items, unless they are too far behind.
+    pub(crate) async fn of_queue(
+        &self,
+        app: &InSpace,
+        queue: Id,
+        items: &[Id],
+        consistency: Consistency,
+    ) -> Result<Aged, Failure> {
+        let asked = Instant::now();
+        let mut place = self.place((app.number(), queue)).lock_owned().await;
+        if let Some(kept) = &*place {
+            let took = kept.ready - kept.begun;
+            let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
+            // Items beyond the copy stay unknown. If each new one caused a new forecast, a long queue would cost too much.
+            let lacks_item = !kept.forecast.lacks_items && items.iter().any(is_new);
+            let is_fresh = kept.ready.elapsed() < (took * KEPT_FACTOR).clamp(KEPT_MIN, KEPT_MAX);
+            if kept.begun >= asked || (is_fresh && !lacks_item) {
+                return Ok(kept.aged());
+            }
+            tokio::time::sleep_until((kept.ready + (took * KEPT_FACTOR_WITHOUT_ITEM).min(WAIT_MAX)).into()).await;
+        }
+        let source = WholeSpace::of_queue(app, queue, consistency).await?;
+        let turn = Arc::clone(&self.estimate_turn).acquire_owned().await;
+        let begun = Instant::now();
+        let workload = Workload::copy(&source, &[Selector::Id(queue)], when::HISTORY_ENTRIES).await?;
+        // If the caller goes away, the next one gets this forecast.
+        let compute = move || {
+            let _turn = turn;
+            let forecast = Arc::new(when::estimate(&workload));
+            place.insert(Kept { forecast, begun, ready: Instant::now() }).aged()
+        };
+        tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
+    }
+
+    /// Plays the past of these queues. Also returns the names of all queues that were played.
+    pub(crate) async fn what_if(
+        &self,
+        app: &InSpace,
+        queues: &[Id],
+        question: Question,
+        consistency: Consistency,
+    ) -> Result<(Vec<String>, Result<what_if::Answer, what_if::Error>), Failure> {
+        let source = match queues {
+            [queue] => WholeSpace::of_queue(app, *queue, consistency).await?,
+            _ => WholeSpace { app: Arc::clone(app), space: app.number(), consistency },
+        };
+        let turn = Arc::clone(&self.what_if_turn).acquire_owned().await;
+        let selectors: Vec<Selector> = queues.iter().copied().map(Selector::Id).collect();
+        let workload = Workload::copy(&source, &selectors, what_if::HISTORY_ENTRIES / queues.len().max(1)).await?;
+        let compute = move || {
+            let _turn = turn;
+            (workload.queue_names().map(str::to_owned).collect(), what_if::answer(&workload, &question))
+        };
+        tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
+    }
+
+    fn place(&self, queue: (SpaceNumber, Id)) -> Place {
+        let mut kept = self.kept.lock();
+        if kept.len() >= QUEUES && !kept.contains_key(&queue) {
+            kept.clear();
+        }
+        Arc::clone(kept.entry(queue).or_default())
+    }
+}
+
+impl Kept {
+    fn aged(&self) -> Aged {
+        let age_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Aged { forecast: Arc::clone(&self.forecast), age_ms }
+    }
+}
+
+impl WholeSpace {
+    /// The space that has the rules of a queue. An isolated queue has a space of its own.
+    async fn of_queue(app: &InSpace, queue: Id, consistency: Consistency) -> Result<Self, Failure> {
+        let query = Query { ids: Some(vec![queue]), ..Query::default() };
+        let found = App::read(app, app.number(), QueryQueues { query }, consistency).await?;
+        let space = found.items.first().and_then(|view| view.moved_to).unwrap_or_else(|| app.number());
+        Ok(Self { app: Arc::clone(app), space, consistency })
+    }
+}
+
+impl Source for WholeSpace {
+    type Error = Failure;
+
+    fn read<R>(&self, read: R) -> impl Future<Output = Result<R::Reply, Failure>> + Send
+    where
+        R: ReadOperation + Send,
+        R::Reply: Send,
+    {
+        self.app.read(self.space, read, self.consistency)
+    }
+
+    fn zone(&self, name: &str, now_ms: u64) -> Option<Zone> {
+        willow_node::zone(name, now_ms).ok()
+    }
+}

@@ -1,0 +1,40 @@
+//! Forecasts.
+
+use willow_api::forecast::{ItemStart, ItemStarts, ItemStartsRequest, WhatIfReply, WhatIfRequest};
+
+use crate::{access::QueuesRead, routes::ReadParams};
+
+endpoints! { "queue"
+    /// Estimate when an item begins
+    ///
+    /// Says when a consumer will probably get this item, or why nobody can know this. The estimate comes from the history of like
+    /// work, the limits, the workers, and what is ahead. Callers share it for up to a minute. It depends on the whole queue, so you
+    /// must be allowed to see all of it.
+    get "/v1/queues/{queue}/items/{item}/when" forecast::estimate_start {
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        parameters: [ReadParams], body: [],
+        answers: [200 "The estimate, or why there is none" ItemStart],
+        errors: [QueueNotFound, ItemNotFound],
+    }
+
+    /// Estimate when items begin
+    ///
+    /// Does the same for up to 1000 items, such as those of a page. This costs hardly more than one.
+    post "/v1/queues/{queue}/items/when" forecast::estimate_starts {
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Large,
+        parameters: [ReadParams], body: [ItemStartsRequest],
+        answers: [200 "An answer for each item" ItemStarts],
+        errors: [OutOfBounds, QueueNotFound],
+    }
+
+    /// Play the past with other limits or workers
+    ///
+    /// Plays the history of queues again, with other limits, shares or workers, and says who would have waited how long. Nothing
+    /// is changed. You must be allowed to see the rules that you name, and everything in the queues.
+    post "/v1/what-if" forecast::what_if {
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Large,
+        parameters: [ReadParams], body: [WhatIfRequest],
+        answers: [200 "The waits, as they were and as they would have been" WhatIfReply],
+        errors: [OutOfBounds, InvalidKeyValues, QueueNotFound, RuleNotFound, OverrideNotFound],
+    }
+}
