@@ -136,6 +136,9 @@ enum Command {
     /// Work of a queue that has ended lately
     #[command(subcommand)]
     History(commands::history::Verb),
+    /// Play the past again with another limit, share or number of workers: who would have waited how long
+    #[command(subcommand, name = "whatif")]
+    WhatIf(commands::what_if::Verb),
     /// Show who has changed rules, queues and other settings
     Changes(commands::changes::Arguments),
     /// Spaces: separate sets of locks, limits and queues
@@ -301,6 +304,7 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
         Command::DeadLetter(verb) => commands::dead_letter::run(client, verb, output).await?,
         Command::Schedule(verb) => commands::schedule::run(client, verb, output).await?,
         Command::History(verb) => commands::history::run(client, verb, output).await?,
+        Command::WhatIf(verb) => commands::what_if::run(client, verb, output).await?,
         Command::Changes(arguments) => commands::changes::run(client, arguments, output).await?,
         Command::Space(verb) => commands::space::run(client, verb, output).await?,
         Command::Cluster(verb) => commands::cluster::run(client, verb, output).await?,

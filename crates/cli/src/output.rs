@@ -111,6 +111,7 @@ pub(crate) const ITEMS: Columns = &[
     "attempts",
     "priority",
     "age_ms",
+    "begins",
     "reason",
     "data",
 ];

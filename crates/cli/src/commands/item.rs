@@ -18,7 +18,7 @@ use willow_model::{Origin, fields};
 use willow_query::Query;
 
 use super::{
-    NO_FIELDS, answer,
+    NO_FIELDS, answer, answer_as,
     bulk::{Change, SomeItems},
     explain, find_all,
     find_item::{WhichItem, find_live},
@@ -28,6 +28,7 @@ use super::{
     queue::note_pauses,
     result, twins,
     watch::watch,
+    when,
     which::Which,
 };
 use crate::{
@@ -107,6 +108,8 @@ pub(crate) enum Verb {
     Get(WhichItem),
     /// Show why nobody works on an item, how many come before it, and who uses the limits
     Explain(WhichItem),
+    /// Estimate when an item begins
+    When(WhichItem),
     /// List items without taking them
     #[command(visible_alias = "list")]
     Query {
@@ -330,26 +333,44 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Get(which) => output.one(&items(&which.queue).get(which.find(client).await?).await?),
         Verb::Explain(which) => explain_item(client, &which, output).await,
+        Verb::When(which) => when::show(client, &which, output).await,
         Verb::Keys { queue, keys } => {
             keys.show(async |request| client.queue(&queue).items().facets(request).await, output).await
         }
-        Verb::Query { queue, query, states, data } => {
-            let states: Vec<ItemState> = states.into_iter().map(Into::into).collect();
-            if states.contains(&ItemState::Dead) {
-                let hint = format!("dead items are not listed here, but by `willow dead-letter list {}`", word(&queue));
-                return Err(Failure::usage(hint));
-            }
-            let items = items(&queue).in_states(&states);
-            let items = if data { items.with_data() } else { items };
-            let columns = if output.format() == Format::Csv { EXPORTED_ITEMS } else { ITEMS };
-            answer(&query, |query| items.query_all(query), output, ("item", &fields::ITEMS), columns).await?;
-            if output.format() == Format::Table {
-                note_pauses(client, &queue).await;
-            }
-            Ok(())
-        }
+        Verb::Query { queue, query, states, data } => list(client, &queue, &query, states, data, output).await,
         Verb::Watch { queue, query } => watch(items(&queue).follow(&read_query(&query)?), output).await,
     }
+}
+
+async fn list(
+    client: &Client,
+    queue: &str,
+    query: &QueryArguments,
+    states: Vec<State>,
+    with_data: bool,
+    output: &Output,
+) -> Result<(), Failure> {
+    let states: Vec<ItemState> = states.into_iter().map(Into::into).collect();
+    if states.contains(&ItemState::Dead) {
+        let hint = format!("dead items are not listed here, but by `willow dead-letter list {}`", word(queue));
+        return Err(Failure::usage(hint));
+    }
+    let items = client.queue(queue).items().in_states(&states);
+    let items = if with_data { items.with_data() } else { items };
+    let (pages, about) = (|query| items.query_all(query), ("item", &fields::ITEMS));
+    if output.format() != Format::Table {
+        return answer(
+            query,
+            pages,
+            output,
+            about,
+            if output.format() == Format::Csv { EXPORTED_ITEMS } else { ITEMS },
+        )
+        .await;
+    }
+    answer_as(query, pages, output, about, ITEMS, async |found| when::rows(&items, found).await).await?;
+    note_pauses(client, queue).await;
+    Ok(())
 }
 
 async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), Failure> {

@@ -30,11 +30,13 @@ pub(crate) mod tls;
 pub(crate) mod twins;
 mod update_pods;
 mod watch;
+pub(crate) mod what_if;
+mod when;
 pub(crate) mod which;
 
 use indicatif::ProgressBar;
 use serde::Serialize;
-use willow_api::{ErrorCode, Id, KeyValues, Problem, page::Query};
+use willow_api::{ErrorCode, Id, KeyValues, Page, Problem, page::Query};
 use willow_client::{Error, Pages};
 use willow_model::fields::Fields;
 use willow_query::KeyCount;
@@ -50,18 +52,32 @@ pub(crate) async fn answer<T: Serialize>(
     query: &QueryArguments,
     pages: impl Fn(Query) -> Pages<T>,
     output: &Output,
+    about: (&str, &Fields),
+    columns: Columns,
+) -> Result<(), Failure> {
+    answer_as(query, pages, output, about, columns, async |results| results).await
+}
+
+/// The same, with more about each result than the pages say.
+async fn answer_as<T: Serialize, R: Serialize>(
+    query: &QueryArguments,
+    pages: impl Fn(Query) -> Pages<T>,
+    output: &Output,
     (noun, fields): (&str, &Fields),
     columns: Columns,
+    rows: impl AsyncFnOnce(Vec<T>) -> Vec<R>,
 ) -> Result<(), Failure> {
     let (wanted, limit) = (query.read()?, query.limit()?);
     let Some(mut page) = pages(wanted.clone()).next_page().await? else { return Ok(()) };
-    if query.all() {
+    if let Some(token) = page.next_page_token.take_if(|_| query.all()) {
         let most = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        if let Some(token) = page.next_page_token.take() {
-            // The first page has the count and the plan of the whole query.
-            let rest = Query { page_token: Some(token), count: false, explain: false, ..wanted.clone() };
-            add_pages(&mut page.items, pages(rest), most, noun).await?;
-        }
+        // The first page has the count and the plan of the whole query.
+        let rest = Query { page_token: Some(token), count: false, explain: false, ..wanted.clone() };
+        add_pages(&mut page.items, pages(rest), most, noun).await?;
+    }
+    let Page { items, next_page_token, count, plan, unknown_keys, other_values, restricted } = page;
+    let page = Page { items: rows(items).await, next_page_token, count, plan, unknown_keys, other_values, restricted };
+    if query.all() {
         output.list(&page.items, columns)?;
         output.about(&page)?;
     } else {
