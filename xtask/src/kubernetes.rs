@@ -2,6 +2,8 @@
 //!
 //! The situations are in `clients/go/deployments/tryout`. This task gets the programs that they need, and prints their table.
 
+mod programs;
+
 use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
@@ -11,19 +13,21 @@ use std::{
 use anyhow::{Context, ensure};
 use xshell::{Shell, cmd};
 
+use self::programs::Version;
 use crate::demo;
 
 /// Where the programs are, and what the servers write.
 const FOLDER: &str = "target/kubernetes";
 const MODULE: &str = "clients/go/deployments";
-/// The oldest version that the policy needs, and the newest in conda-forge.
-const VERSIONS: [&str; 2] = ["1.30.3", "1.34.3"];
+/// The newest version, the oldest one that still gets patches, and the oldest one that the policy works with.
+/// `docs/rollout-situations.md` names them, and those that were tried.
+const VERSIONS: [&str; 3] = ["1.37.3", "1.35.12", "1.30.3"];
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Versions of Kubernetes, as conda-forge has them
+    /// Versions of Kubernetes. Those that conda-forge lacks are built from Go modules, which takes long, but only once
     #[arg(default_values = VERSIONS)]
-    versions: Vec<String>,
+    versions: Vec<Version>,
     /// Instead, use the etcd, kube-apiserver, kube-controller-manager, kubectl and helm in this folder
     #[arg(long, conflicts_with = "versions")]
     programs: Option<PathBuf>,
@@ -45,9 +49,10 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         "Go is missing; get it from https://go.dev/dl"
     );
     let folder = sh.create_dir(sh.current_dir().join(FOLDER))?;
+    let named = |version| Ok(format!("{version}={}", programs::get(sh, &folder, version)?.display()));
     let programs = match &arguments.programs {
         Some(own) => vec![format!("own={}", own.canonicalize().with_context(|| own.display().to_string())?.display())],
-        None => arguments.versions.iter().map(|version| get(sh, &folder, version)).collect::<Result<_, _>>()?,
+        None => arguments.versions.iter().map(named).collect::<anyhow::Result<_>>()?,
     };
     let [controller, tryout] = ["willow-deployments", "tryout"].map(|name| folder.join(name));
     let module = sh.push_dir(MODULE);
@@ -83,23 +88,4 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     }
     ensure!(status.success(), "not everything is as expected; the reasons are above, and in bold in the table");
     Ok(())
-}
-
-/// Gets the programs of this version, unless they are there already, and names them for the tests.
-fn get(sh: &Shell, folder: &Path, version: &str) -> anyhow::Result<String> {
-    let environment = folder.join(version);
-    if !environment.join("bin/kube-apiserver").exists() {
-        eprintln!("getting Kubernetes {version} from conda-forge");
-        ensure!(
-            cmd!(sh, "micromamba --version").quiet().ignore_stderr().read().is_ok(),
-            "micromamba is missing, which gets the programs of Kubernetes; install it as \
-             https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html says, \
-             or use --programs with a folder that has them"
-        );
-        let packages = ["kubernetes-server", "kubernetes-client"].map(|name| format!("{name}={version}"));
-        let root = folder.join("packages");
-        cmd!(sh, "micromamba create --yes --quiet --root-prefix {root} --prefix {environment} --override-channels --channel conda-forge {packages...} etcd kubernetes-helm")
-            .run()?;
-    }
-    Ok(format!("{version}={}", environment.join("bin").display()))
 }
