@@ -193,7 +193,7 @@ func (r *rollouts) begin(
 // isRefusal reports whether the API server has certainly changed nothing.
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
-	return errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError
+	return errors.Is(err, errPausedAgain) || errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError
 }
 
 // release lets an object go. It fails if the object has changed meanwhile, because a person may have paused it.
@@ -206,6 +206,9 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 		turn[Revision] = revision
 	}
 	if err := letGo(ctx, r.objects, r.kind, object, turn); err != nil {
+		if errors.Is(err, errPausedAgain) {
+			r.events.Eventf(object, nil, "Warning", "RolloutCannotBegin", "Release", "%v; %s", err, pausedAgainCure)
+		}
 		return err
 	}
 	longer := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(turnLease)}
@@ -229,7 +232,18 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	delete(annotations, Waiting)
 	maps.Copy(annotations, add)
 	object.SetAnnotations(annotations)
-	return objects.Patch(ctx, object, client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{}))
+	patch := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})
+	if isMarked(before) {
+		// If the policy undid the change, the object would look like a new version, and get one turn after the other.
+		result := object.DeepCopy()
+		if err := objects.Patch(ctx, result, patch, client.DryRunAll); err != nil {
+			return err
+		}
+		if isMarked(result) {
+			return errPausedAgain
+		}
+	}
+	return objects.Patch(ctx, object, patch)
 }
 
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version

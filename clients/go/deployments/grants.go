@@ -39,22 +39,40 @@ func (r *rollouts) sayMissingGrants(ctx context.Context) {
 // notAllowed is what Kubernetes says if no role allows a call.
 var notAllowed = regexp.MustCompile(`cannot (\w+) resource "([^"]+)" in API group "([^"]*)"`)
 
+// errPausedAgain means that the controller has another identity than the one in manifests/pause.yaml.
+var errPausedAgain = errors.New("the policy willow-hold-deployments does not know the identity of the controller, and keeps the object paused")
+
+const pausedAgainCure = "write this identity into its condition not-by-the-controller, or replace the label " + Label +
+	" by the annotation, as docs/deployments.md says under Upgrade"
+
 // refusals remembers what the log has said about missing permissions in Kubernetes.
 type refusals struct{ said sync.Map }
 
-// say logs the rule that the ClusterRole of this controller lacks, once for each rule. It reports whether this is why a call has failed.
+// say logs how to give this controller a permission that it lacks, once for each. It reports whether this is why a call has failed.
 func (r *refusals) say(ctx context.Context, err error) bool {
-	if !apierrors.IsForbidden(err) {
+	cure := cureOf(err)
+	if cure == "" {
 		return false
+	}
+	if _, isSaid := r.said.LoadOrStore(cure, true); !isSaid {
+		log.FromContext(ctx).Error(err, cure)
+	}
+	return true
+}
+
+// cureOf says how to get the permission that a call lacks. It is empty if the call has not failed for this reason.
+func cureOf(err error) string {
+	if errors.Is(err, errPausedAgain) {
+		return pausedAgainCure
+	}
+	if !apierrors.IsForbidden(err) {
+		return ""
 	}
 	call := notAllowed.FindStringSubmatch(err.Error())
 	if call == nil {
 		// A webhook refuses this object.
-		return false
+		return ""
 	}
 	rule := fmt.Sprintf("{apiGroups: ['%s'], resources: [%s], verbs: [%s]}", call[3], call[2], call[1])
-	if _, isSaid := r.said.LoadOrStore(rule, true); !isSaid {
-		log.FromContext(ctx).Error(err, "install the chart of this controller again, or add this rule to its ClusterRole: "+rule)
-	}
-	return true
+	return "install the chart of this controller again, or add this rule to its ClusterRole: " + rule
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,6 +47,9 @@ func TestALostAnswerOfTheAPIServerLosesNoTurn(t *testing.T) {
 	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{Patch: func(
 		ctx context.Context, objects client.WithWatch, object client.Object, patch client.Patch, options ...client.PatchOption,
 	) error {
+		if slices.Contains(options, client.PatchOption(client.DryRunAll)) {
+			return nil
+		}
 		patches++
 		return errors.Join(objects.Patch(ctx, object, patch, options...), errors.New("the connection was closed"))
 	}})
