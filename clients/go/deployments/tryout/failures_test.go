@@ -1,6 +1,7 @@
 package tryout
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -87,6 +88,33 @@ func heldBeforeStart(s *stage) string {
 	}
 	s.untilDone("second", slow)
 	return "it keeps its place"
+}
+
+func repairWithReplicas(s *stage) string {
+	for range 2 {
+		other := s.startController(s.controllers.kubeconfig, s.controllers.token)
+		s.until("another replica works", func() bool { return strings.Count(other.text(), "Starting workers") >= 4 })
+	}
+	s.running("web")
+	s.running("next")
+	// Any replica may have the turn, and any may see the repair first, so this is tried several times.
+	const rounds = 5
+	for round := range rounds {
+		repair, next := fmt.Sprintf("%s-%d", good, round), fmt.Sprintf("%s-next-%d", good, round)
+		s.setImage("web", fmt.Sprintf("web:%d-bad", round))
+		s.until("the bad version begins", func() bool { return strings.Contains(s.images("web"), "bad") })
+		s.setImage("next", next)
+		s.untilWaiting(1)
+		s.setImage("web", repair)
+		s.until("the other one begins", func() bool { return strings.Contains(s.images("next"), next) })
+		if !strings.Contains(s.images("web"), repair) {
+			s.fail("the other one went before it in round %d", round+1)
+		}
+		s.untilDone("web", repair)
+		s.untilDone("next", next)
+	}
+	s.restartController()
+	return fmt.Sprintf("it goes first, %d times of %[1]d", rounds)
 }
 
 func severalReplicas(s *stage) string {
@@ -192,21 +220,55 @@ func cutCommand(line string) (string, bool) {
 	return "willow access grant " + strings.ReplaceAll(command, `\"`, `"`), isThere
 }
 
-func oldLabel(s *stage) string {
+// applyOldPolicies applies the policies of earlier releases until the situation ends. It reports whether this Kubernetes can have them.
+func (s *stage) applyOldPolicies() bool {
+	s.Helper()
 	if _, err := s.try("kubectl apply -f pause.yaml"); err != nil {
 		if strings.Contains(err.Error(), "no matches for kind") {
-			return "needs Kubernetes 1.36"
+			return false
 		}
 		s.must(err)
 	}
-	s.Cleanup(func() { _, _ = s.try("kubectl delete --ignore-not-found -f pause.yaml") })
+	s.Cleanup(func() {
+		if _, err := s.tryUntil(context.Background(), "kubectl delete --ignore-not-found -f pause.yaml"); err != nil {
+			s.Error(err)
+		}
+	})
 	// The API server does not follow a new policy at once.
 	time.Sleep(aWhile)
+	return true
+}
+
+func withOldLabel(deployment *apps.Deployment) {
+	deployment.Annotations, deployment.Labels = nil, map[string]string{deployments.Label: "yes"}
+}
+
+func oldLabelOtherAccount(s *stage) string {
+	if !s.applyOldPolicies() {
+		return "needs Kubernetes 1.36"
+	}
+	s.killControllers()
+	stranger := s.startController(s.account("stranger", "get,list,watch,create,patch"), s.controllers.token)
+	s.deploy("web", good, withOldLabel)
+	cure := "write this identity into its condition"
+	s.until("an event has the cure", func() bool { return strings.Contains(s.kubectl("describe deployment web"), cure) })
+	s.never("it gets one turn after the other", func() bool { return s.get("web").Generation > 5 })
+	if errors := strings.Count(stranger.text(), cure); errors != 1 {
+		s.fail("%d errors have the cure", errors)
+	}
+	s.run("sed s/%s:willow-deployments/%s:stranger/ pause.yaml | kubectl apply -f -", system, s.namespace)
+	s.untilDone("web", good)
+	s.restartController()
+	return "an error and an event have the cure, which works"
+}
+
+func oldLabel(s *stage) string {
+	if !s.applyOldPolicies() {
+		return "needs Kubernetes 1.36"
+	}
 	isPaused := func() bool { return s.get("web").Spec.Paused }
 	free := s.fill()
-	s.deploy("web", good, func(deployment *apps.Deployment) {
-		deployment.Annotations, deployment.Labels = nil, map[string]string{deployments.Label: "yes"}
-	})
+	s.deploy("web", good, withOldLabel)
 	s.untilWaiting(1)
 	if !isPaused() || s.images("web") != "" {
 		s.fail("it does not wait")

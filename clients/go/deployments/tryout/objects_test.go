@@ -101,7 +101,14 @@ func replaceWhole(s *stage) string {
 	free := s.held("web", good+"-2")
 	replace := func() {
 		// It knows the object as it was created, and writes all of it.
-		s.kubectl("replace -f %s", s.manifest("web", good+"-2"))
+		s.until("it is replaced", func() bool {
+			_, err := s.try("kubectl --namespace " + s.namespace + " replace -f " + s.manifest("web", good+"-2"))
+			// kubectl reads the object first. If a controller writes its status meanwhile, tools try again.
+			if err != nil && !strings.Contains(err.Error(), "(Conflict)") {
+				s.must(err)
+			}
+			return err == nil
+		})
 	}
 	replace()
 	s.never("it does not wait", func() bool { return s.images("web") != good })
@@ -259,4 +266,23 @@ func helmWaits(s *stage) string {
 	s.must(<-ended)
 	s.untilDone("web", good+"-2")
 	return "waits, and succeeds"
+}
+
+func limitAsObject(s *stage) string {
+	s.run("willow access grant willow-deployments --allow limits.read,limits.manage")
+	apply := func(limit int) {
+		text := fmt.Sprintf(`---
+{apiVersion: willow.dev/v1alpha1, kind: Limit, metadata: {name: from-git}, spec: {keys: 'namespace=%s', limit: %d}}`, s.namespace, limit)
+		s.run("kubectl apply -f - < %s", write(s, s.TempDir(), "limit.yaml", []byte(text)))
+	}
+	apply(0)
+	s.run("kubectl wait --for=condition=Ready limit/from-git --timeout 80s")
+	s.deploy("web", good)
+	s.until("the object names the limit", func() bool { return strings.Contains(s.get("web").Annotations[deployments.Waiting], "from-git") })
+	s.never("it does not wait", func() bool { return s.images("web") != "" })
+	apply(1)
+	s.untilDone("web", good)
+	s.run("kubectl delete limit from-git")
+	s.until("the rule is gone", func() bool { return !strings.Contains(s.run("willow rule list"), "from-git") })
+	return "is in force, changes, and goes with its object"
 }

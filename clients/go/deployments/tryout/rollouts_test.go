@@ -56,6 +56,9 @@ func quickChangesAtOnce(s *stage) string {
 	return "the newest is done at the end"
 }
 
+// enoughSeconds is a deadline that good versions meet, also on a busy machine.
+const enoughSeconds = 20
+
 func deadline(seconds int32) func(*apps.Deployment) {
 	return func(deployment *apps.Deployment) { deployment.Spec.ProgressDeadlineSeconds = &seconds }
 }
@@ -72,8 +75,8 @@ func missedDeadline(s *stage) string {
 }
 
 func deadlineWhileHeld(s *stage) string {
-	free := s.held("web", good+"-2", deadline(2))
-	time.Sleep(aWhile)
+	free := s.held("web", good+"-2", deadline(enoughSeconds))
+	time.Sleep(enoughSeconds * time.Second)
 	status := make(chan error, 1)
 	go func() {
 		_, err := s.try("kubectl --namespace " + s.namespace + " rollout status deployment/web")
@@ -86,7 +89,7 @@ func deadlineWhileHeld(s *stage) string {
 }
 
 func repairGoesFirst(s *stage) string {
-	s.running("web", deadline(3), replicas(2))
+	s.running("web", deadline(enoughSeconds), replicas(2))
 	s.running("next")
 	s.setImage("web", bad)
 	s.until("the bad version fails", func() bool {

@@ -105,8 +105,11 @@ func (s *stage) never(what string, happens func() bool) {
 }
 
 // try runs a command in a shell, in the folder with the manifests, and returns what it writes.
-func (s *stage) try(command string) (string, error) {
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
+func (s *stage) try(command string) (string, error) { return s.tryUntil(s.Context(), command) }
+
+// tryUntil is [stage.try] for cleanups: when they run, the context of the test has ended.
+func (s *stage) tryUntil(ctx context.Context, command string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", command)
 	// Programs in the background may keep the output open.

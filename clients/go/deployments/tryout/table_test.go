@@ -2,8 +2,10 @@ package tryout
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"sync"
+	"testing"
 )
 
 // A table has what was seen, by situation and version of Kubernetes.
@@ -42,4 +44,16 @@ func (t *table) String() string {
 		text.WriteString("\n")
 	}
 	return text.String()
+}
+
+func TestThePageHasEachSituation(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/rollout-situations.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, situation := range situations {
+		if row := fmt.Sprintf("| %s | %s", situation.name, situation.expected); !strings.Contains(string(page), "\n"+row) {
+			t.Errorf("docs/rollout-situations.md lacks this row:\n%s |", row)
+		}
+	}
 }
