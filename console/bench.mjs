@@ -71,7 +71,8 @@ async function firstLoad() {
 async function pages() {
   const screens = {
     overview: '#/',
-    'a million items': '#/queues/builds',
+    timeline: '#/queues/builds',
+    'a million items': '#/queues/builds/items',
     'one branch': '#/queues/builds/items?q=branch = "branch-77"',
     'a third of the items': '#/queues/builds/items?q=os = "mac"',
     '100,000 channels': '#/queues/builds/channels',
@@ -83,7 +84,7 @@ async function pages() {
     await page.waitForLoadState('networkidle')
     report(`slowest call: ${name}`, await slowest(page))
     if (name === 'a million items') {
-      await page.getByRole('combobox').fill('branch = "branch-1')
+      await page.getByRole('combobox', { name: 'Which items' }).fill('branch = "branch-1')
       await page.getByRole('option').first().waitFor()
       report('slowest call: values that complete a query', await slowest(page))
     }
@@ -143,7 +144,7 @@ async function idle() {
   }
   await pause(5000)
   const alone = await measure()
-  const hashes = ['#/', '#/queues/builds', '#/queues/builds/channels', '#/limits', '#/locks', '#/cluster', '#/failures', '#/', '#/', '#/queues/builds']
+  const hashes = ['#/', '#/queues/builds', '#/queues/builds/channels', '#/limits', '#/locks', '#/cluster', '#/failures', '#/', '#/queues', '#/queues/builds/items']
   await Promise.all(hashes.map(async (hash) => (await browser.newContext()).newPage().then((page) => page.goto(`${url}/${hash}`))))
   await pause(3000)
   // A tick is a hundredth of a second, so this is in percent of a core.

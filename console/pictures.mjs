@@ -73,6 +73,7 @@ async function take(url, [name, address, prepare]) {
   await page.waitForLoadState('networkidle')
   if (folder === '--docs' && !address) await page.getByRole('complementary').getByRole('button', { name: 'Close' }).click()
   await prepare?.(page)
+  await page.mouse.move(0, 0)
   for (const { path, colorScheme, size: [width, height] } of picturesOf(name)) {
     await page.emulateMedia({ colorScheme })
     await page.setViewportSize({ width, height })

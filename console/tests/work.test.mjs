@@ -78,6 +78,23 @@ test('the timeline leads to an item, and shows a part of the time', async () => 
   await page.close()
 })
 
+test('the timeline never has more lanes than the limit has places, even if answers are late', async () => {
+  const page = await open('#/cluster')
+  let answers = 0
+  await page.route('**/history/query*', async (route) => {
+    const response = await route.fetch()
+    await new Promise((resolve) => setTimeout(resolve, answers++ % 2 ? 0 : 700))
+    await route.fulfill({ response })
+  })
+  await page.goto(`${server.url}/#/queues/checks?by=repo&span=5m`)
+  await page.getByText('2 at once').first().waitFor()
+  await until('the history was read three times', async () => answers >= 3)
+  const [lanes, repos] = await page.evaluate(() => [document.querySelectorAll('rect.lane').length, document.querySelectorAll('figure text.name > title').length])
+  assert.equal(lanes, 2 * repos)
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+  await page.close()
+})
+
 test('the search finds queues, items, locks and limits by plain words', async () => {
   const page = await open('#/cluster')
   const field = page.getByRole('combobox', { name: 'What to find' })

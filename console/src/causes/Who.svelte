@@ -28,7 +28,7 @@
 {#if named.length}
   <ul>
     {#each named as { name, ms, href, isNamed }, index (index)}
-      <li>{#if href}<a {href}>{name}</a>{:else if isNamed}<b>{name}</b>{:else}<i>{name}</i>{/if}{#if ms !== undefined}{' '}<span>for {duration(ms)}</span>{/if}{#if more && index === named.length - 1}{' '}<span>{more}</span>{/if}</li>
+      <li>{#if href}<a {href}>{name}</a>{:else if isNamed}<b>{name}</b>{:else}<i>{name}</i>{/if}{#if ms !== undefined}{' '}<span>for {duration(ms)}</span>{/if}{#if more && index === named.length - 1}<span>,</span>{' '}<span>{more}</span>{/if}</li>
     {/each}
   </ul>
 {:else if limit?.used && inWindow(limit)}
@@ -36,7 +36,7 @@
 {:else if kind === 'no_worker' && in_flight}
   <p><a href={route.to(['queues', queue, 'items'], { q: '@state = "in_flight"' })}>{many(in_flight, 'running item')}</a></p>
 {:else if kind === 'taints'}
-  <p><button onclick={() => startWorker(queue, cause.taints)}>Start a worker that tolerates it …</button></p>
+  <p><button onclick={() => startWorker(queue, cause.taints)}>Start one that does …</button></p>
 {/if}
 
 <style>

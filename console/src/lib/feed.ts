@@ -50,7 +50,7 @@ export class Feed {
 
   async #page(limit: number, page_token: string | undefined, signal: AbortSignal) {
     const { items, next_page_token: next } = await read<Page<HistoryEntry>>(`${this.path}/query`, { limit, page_token }, signal)
-    const now = Date.now()
+    const now = this.#aligned(items, Date.now())
     let isKnown = false
     for (const entry of items) {
       const [name, to] = [nameOf(entry), now - entry.ended_ago_ms]
@@ -59,5 +59,18 @@ export class Feed {
       this.#oldest = Math.min(this.#oldest, to)
     }
     return { isKnown, next }
+  }
+
+  /**
+   * The time of an answer on the clock of the known entries. Each answer is late by another amount, so work that followed other work would
+   * seem to overlap it. An entry in both says by how much they differ, and the one that was less late is right.
+   */
+  #aligned(items: HistoryEntry[], now: number): number {
+    const both = items.find((entry) => this.#known.has(nameOf(entry)))
+    if (!both) return now
+    const later = now - both.ended_ago_ms - this.#known.get(nameOf(both))!.to
+    if (later >= 0) return now - later
+    for (const entry of this.#known.values()) entry.to += later
+    return now
   }
 }

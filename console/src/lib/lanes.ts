@@ -1,6 +1,7 @@
 /** Who worked when: the work of a queue in lanes, for its timeline. */
 import type { Bucket, Item, KeyValues, Rule } from './api'
 import type { Ended } from './feed'
+import { QUEUE } from './pairs'
 import { plain } from './text'
 
 /** A piece of work that a worker had. All times are in ms since 1970. */
@@ -34,16 +35,19 @@ export interface Group {
 }
 
 export const WORKER = 'worker'
-const QUEUE = '_willow_queue_name'
 /** Lanes of a group. */
 const LANES = 12
 /** Bars that meet may overlap by so much, because times are rounded, in ms. */
 const SAME = 60
+/** Running work comes from another call than the history, which may have been faster by so much, in ms. */
+const LATE = 1500
 
 export function barsOf(entries: Ended[], running: Item[], now: number): Bar[] {
   const ended = entries.filter(({ worked_ms, consumer }) => worked_ms > 0 || consumer)
+  // Work that ends between the two calls is in both answers.
+  const hasEnded = new Set(ended.map(({ item, attempt }) => `${item} ${attempt}`))
   return [
-    ...running.map(({ id, key_values, consumer, attempts, waited_ms = 0, worked_ms = 0 }): Bar =>
+    ...running.filter(({ id, attempts }) => !hasEnded.has(`${id} ${attempts}`)).map(({ id, key_values, consumer, attempts, waited_ms = 0, worked_ms = 0 }): Bar =>
       ({ item: id, kind: 'running', key_values, consumer, attempt: attempts, waited_ms, from: now - worked_ms, to: now })),
     ...ended.map(({ result, worked_ms, ...entry }): Bar => ({ ...entry, kind: result === 'dead' ? 'failed' : result, from: entry.to - worked_ms })),
   ]
@@ -117,7 +121,10 @@ function packed(bars: Bar[], least: number, isShown: (bar: Bar) => boolean): { l
   let hidden = 0
   for (const bar of bars.toSorted((one, other) => one.from - other.from)) {
     const free = all.find((lane) => lane.at(-1)!.to <= bar.from + SAME)
+    const isTooMany = !free && bar.kind === 'running' && all.length >= least
+    const soon = isTooMany ? all.find((lane) => lane.at(-1)!.kind !== 'running' && lane.at(-1)!.to <= bar.from + LATE) : undefined
     if (free) free.push(bar)
+    else if (soon) soon.push({ ...bar, from: Math.min(soon.at(-1)!.to, bar.to) })
     else if (all.length < LANES) all.push([bar])
     else if (isShown(bar)) hidden++
   }

@@ -73,7 +73,9 @@
   p { margin: 0; }
   @container (max-width: 44rem) {
     ul { grid-template-columns: minmax(0, 1fr) max-content max-content; }
-    li { row-gap: .1rem; }
+    ul { row-gap: .7rem; }
+    li { row-gap: .15rem; }
+    li :global(.number) { font-size: .87rem; }
     li .row { grid-column: 1 / -1; }
   }
 </style>

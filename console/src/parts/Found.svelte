@@ -63,5 +63,4 @@
 
 <style>
   section { gap: .9rem; }
-  p { margin: 0; }
 </style>

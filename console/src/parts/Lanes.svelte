@@ -23,8 +23,6 @@
     select: (begin: number, end: number) => void
   }
   let { groups, by, range, since, depths, summary, open, select }: Props = $props()
-  /** The place of the backlog. */
-  const [HIGH, LOW] = [30, 82]
   const KINDS = ['done', 'cancelled', 'running', 'failed'] as const
   /** A thin bar can be hit from this far away, in pixels. */
   const NEAR = 4
@@ -35,6 +33,8 @@
   let near = $state.raw<{ bar: Bar; x: number; y: number }>()
   let drag = $state.raw<{ from: number; to: number }>()
   const layout = $derived(layoutOf(groups, width))
+  /** The place of the backlog. On a narrow screen, its name is above it. */
+  const [HIGH, LOW] = $derived(layout.isWide ? [30, 82] : [44, 88])
   const [begin, end] = $derived(range)
   const x = (at: number) => layout.left + ((at - begin) / (end - begin)) * (layout.right - layout.left)
   const clipped = (at: number) => Math.max(layout.left, Math.min(layout.right, x(at)))
@@ -109,7 +109,7 @@
         {/if}
       </g>
       {#if depths.length}
-        <text class="name" x="0" y={layout.isWide ? 52 : 32}>In the queue{layout.isWide ? '' : `: ${count(depths.at(-1)![1])}`}</text>
+        <text class="name" x="0" y={layout.isWide ? 52 : 36}>In the queue{layout.isWide ? '' : `: ${count(depths.at(-1)![1])}`}</text>
         {#if layout.isWide}
           <text class="quiet" x="0" y="69">now {count(depths.at(-1)![1])}</text>
           <text class="quiet" x={layout.right + 14} y="52">at most {count(most)}</text>

@@ -22,7 +22,7 @@
 {#if most === undefined}<span></span>{@render text(`${count(used)}, no limit`)}
 {:else}
   <span class="bar" class:full={isInTheWay ?? used >= most}><span style:width="{share * 100}%"></span></span>
-  {@render text(most || used ? `${count(used)} of ${count(most)}` : 'nothing allowed')}
+  {@render text(most || used ? `${count(used)} of ${count(most)}` : 'none allowed')}
 {/if}
 
 <style>

@@ -43,7 +43,10 @@
       td::before { content: attr(data-label) " "; color: var(--quiet); font-size: .85rem; }
       td:is(:first-child:not(.named), .bare, .name, :has(> .pairs, > .pill:first-child, button))::before { content: none; }
       td:is(.name, .long) { min-width: 0; }
-      td:has(> .pairs) { flex: 1 1 60%; }
+      tr:not(:has(.pairs)) > td.name { flex-basis: 100%; }
+      /* What a row is comes first, and what it does in a new line. */
+      tr:has(.pairs)::after { content: ""; flex-basis: 100%; order: 1; margin-top: -.2rem; }
+      td:has(> .pairs) ~ td { order: 2; }
       thead tr:has(a)::before { content: "Order by"; color: var(--quiet); font-size: .82rem; }
       thead:not(:has(a)) + tbody tr:first-child { border-top: 0; padding-top: 0; }
     }

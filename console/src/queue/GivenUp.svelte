@@ -20,9 +20,10 @@
 <Found {path} example={'@reason prefix "no space"'} {fields} one="item" nothing="No item was given up." id={(item: Item) => item.id}>
   {#snippet tools(text, isUnclear, again)}
     <Groups {path} />
-    <span class="gap"></span>
-    <Act needs="queues.manage" {queue} class="help" disabled={isUnclear} onclick={() => redrive(queue, text, again)}>Retry {text ? 'these' : 'all'} …</Act>
-    <Act needs="queues.manage" {queue} class="help danger" disabled={isUnclear} onclick={() => purgeFailures(queue, text, again)}>Delete {text ? 'these' : 'all'} …</Act>
+    <span class="gap actions">
+      <Act needs="queues.manage" {queue} class="help" disabled={isUnclear} onclick={() => redrive(queue, text, again)}>Retry {text ? 'these' : 'all'} …</Act>
+      <Act needs="queues.manage" {queue} class="help danger" disabled={isUnclear} onclick={() => purgeFailures(queue, text, again)}>Delete {text ? 'these' : 'all'} …</Act>
+    </span>
   {/snippet}
   {#snippet head()}<th>Item</th><th class="keys">Key values</th><th>Reason</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
   {#snippet row(item: Item, common)}

@@ -154,7 +154,7 @@
   .tools { margin-bottom: 1rem; }
   .pill { background: none; border: 1px solid var(--line); padding: .05rem .7rem; }
   .pill[aria-current='true'] { background: var(--accent-back); color: var(--accent); border-color: transparent; font-weight: 600; }
-  @media (max-width: 40rem) { .pill { padding-inline: .45rem; } .tools .row { gap: .3rem; } }
+  @media (max-width: 40rem) { .pill { padding-inline: .35rem; } .tools .row { gap: .25rem; font-size: .82rem; } }
   select { padding: .05rem .4rem; font-size: .85rem; }
   .foot { font-size: .85rem; margin-top: .75rem; }
   .legend { gap: .3rem 1.1rem; }
