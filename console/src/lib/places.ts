@@ -6,7 +6,7 @@ interface Place {
   link: string
 }
 
-/** How long a screen may take until it is long enough, in ms. */
+/** How long the link may take to appear, in ms. It may be gone. */
 const PATIENCE = 3000
 
 /** After a step back, shows the same place, with the focus on the same link. Any other step begins at the top of `main`. */
@@ -44,26 +44,32 @@ const pageOf = (hash: string) => new URLSearchParams(hash.split('?')[1]).get('pa
 
 /** Waits until the screen is long enough. Returns how to give this up. */
 function restore(main: HTMLElement, { top, link }: Place): () => void {
+  let needsLink = link !== ''
   const end = () => {
     sizes.disconnect()
     clearTimeout(timer)
     removeEventListener('wheel', end)
     removeEventListener('keydown', end)
+    removeEventListener('pointerdown', end)
   }
   const go = () => {
     const found = link ? [...main.querySelectorAll('a')].find(({ hash }) => hash === link) : undefined
-    if ((link && !found) || document.documentElement.scrollHeight < top + innerHeight) return
+    if ((needsLink && !found) || document.documentElement.scrollHeight < top + innerHeight) return
     ;(found ?? main).focus({ preventScroll: true })
     scrollTo(0, top)
     end()
   }
   const sizes = new ResizeObserver(go)
   const timer = setTimeout(() => {
+    needsLink = false
+    // If the list has not come yet, it goes on to wait.
+    if (main.querySelector('[aria-busy]')) return
     scrollTo(0, top)
     end()
   }, PATIENCE)
   addEventListener('wheel', end, { passive: true })
   addEventListener('keydown', end)
+  addEventListener('pointerdown', end)
   sizes.observe(main)
   return end
 }
