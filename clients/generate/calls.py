@@ -10,7 +10,9 @@ from records import NAMES, Field, Reader, Syntax, described, reference, wrapped
 # The classes of the clients, with their calls: the name of each method, and the operation in the OpenAPI document.
 PARTS = {
     "Locks": "acquire=acquire_locks heartbeat=heartbeat_lock release=release_lock downgrade=downgrade_lock validate=validate_lock "
-    "get=get_lock find=query_locks follow=follow_locks force_release=force_release_lock facets=find_lock_facets",
+    "get=get_lock find=query_locks follow=follow_locks force_release=force_release_lock facets=find_lock_facets "
+    "chain=get_lock_chain",
+    "LockHistory": "find=query_lock_history",
     "Sessions": "create=create_session heartbeat=heartbeat_session end=end_session find=query_sessions",
     "Rules": "create=create_rule get=get_rule update=update_rule delete=delete_rule find=query_rules explain=explain_limits "
     "facets=find_rule_facets",
@@ -25,14 +27,15 @@ PARTS = {
     "enqueue=enqueue_item enqueue_batch=enqueue_items dequeue=dequeue_items settle=settle_items ack=ack_item ack_batch=ack_items "
     "nack=nack_item release=release_item extend=extend_item get_item=get_item explain_item=explain_item cancel_item=cancel_item "
     "find=query_items follow=follow_items cancel=cancel_items reschedule=reschedule_items "
-    "change_items=change_items facets=find_item_facets consumers=query_consumers when=estimate_start when_batch=estimate_starts",
+    "change_items=change_items facets=find_item_facets consumers=query_consumers when=estimate_start when_batch=estimate_starts "
+    "item_chain=get_item_chain",
     "Channels": "prepare=prepare_channel get=get_channel explain=explain_channel patch_metadata=patch_channel_metadata "
     "delete=delete_channel find=query_channels facets=find_channel_facets",
     "DeadLetters": "find=query_dead_letters redrive=redrive_dead_letters correct=correct_dead_letter purge=purge_dead_letters "
     "facets=find_dead_letter_facets",
     "History": "find=query_history count=count_history",
     "Schedules": "set=set_schedule delete=delete_schedule run=run_schedule find=query_schedules",
-    "Overview": "get=get_overview changes=query_changes",
+    "Overview": "get=get_overview changes=query_changes deadlocks=list_deadlocks",
     "Access": "list=list_access can=can create_identity=create_identity update_identity=update_identity "
     "delete_identity=delete_identity create_token=create_token put_issuer=put_issuer delete_issuer=delete_issuer",
     "Cluster": "get=get_cluster remove_node=remove_node transfer_leader=transfer_leader",

@@ -100,6 +100,28 @@ type ActivityMinute struct {
 	Worked Millis `json:"worked_ms"`
 }
 
+// AwaitedLimit is a limit that has no room for somebody.
+type AwaitedLimit struct {
+	// The values for which it counts.
+	KeyValues KV `json:"key_values"`
+	// What is allowed.
+	Limit uint64 `json:"limit"`
+	// The id of the rule.
+	Rule ID `json:"rule"`
+	// The name of the rule.
+	RuleName string `json:"rule_name"`
+	// What counts there now.
+	Used uint64 `json:"used"`
+}
+
+// AwaitedLock is a lock that somebody cannot have.
+type AwaitedLock struct {
+	// Its id.
+	ID ID `json:"id"`
+	// Its key values.
+	KeyValues KV `json:"key_values"`
+}
+
 // Backoff is exponential: the delay before attempt n + 1 is min(Max, Initial · Factor^(n-1)), then changed at random
 // by up to ± Jitter of itself. Parts that an item leaves out come from its queue.
 type Backoff struct {
@@ -281,6 +303,42 @@ const (
 	CauseKindEarlierItem CauseKind = "earlier_item"
 	CauseKindNoWorker    CauseKind = "no_worker"
 )
+
+// Chain says what somebody waits for, who has it, what this one waits for, and so on.
+type Chain struct {
+	// In a circle: the last party waits for what the link with this number names, from 0.
+	BackTo *uint32 `json:"back_to,omitzero"`
+	// Why the chain does not go on.
+	End ChainEnd `json:"end"`
+	// The party of each link waits for what the next link names. There are none if no lock and no limit is in the way.
+	Links []ChainLink `json:"links"`
+}
+
+// ChainEnd says why a chain does not go on.
+type ChainEnd string
+
+// The values of ChainEnd.
+const (
+	ChainEndWorks    ChainEnd = "works"
+	ChainEndCircle   ChainEnd = "circle"
+	ChainEndUnnamed  ChainEnd = "unnamed"
+	ChainEndUnlinked ChainEnd = "unlinked"
+	ChainEndNobody   ChainEnd = "nobody"
+	ChainEndTooLong  ChainEnd = "too_long"
+	ChainEndHidden   ChainEnd = "hidden"
+)
+
+// ChainLink is a limit or a lock that somebody waits for, and somebody who is in the way there.
+type ChainLink struct {
+	// The limit, unless it is a lock.
+	Limit *AwaitedLimit `json:"limit,omitzero"`
+	// The lock, unless it is a limit.
+	Lock *AwaitedLock `json:"lock,omitzero"`
+	// How many others have a part of it, and wait for ever, too.
+	OthersStuck uint64 `json:"others_stuck"`
+	// Who is in the way. It can only be absent in the last link.
+	Party *Party `json:"party,omitzero"`
+}
 
 // Change something that somebody has changed.
 type Change struct {
@@ -591,6 +649,14 @@ type DeadLetterActionRequest struct {
 	DryRun bool `json:"dry_run,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+}
+
+// Deadlocks calls that wait for each other.
+type Deadlocks struct {
+	// At most 20. Of the circles through the same locks and limits, there is only one.
+	Circles []Chain `json:"circles"`
+	// Whether there may be more.
+	IsCutShort bool `json:"is_cut_short"`
 }
 
 // Death says why an item is dead.
@@ -935,6 +1001,17 @@ type Grant struct {
 	// Only resources with these key values: up to 8 keys, joined by and, each with =, in, prefix or exists.
 	Where string `json:"where,omitzero"`
 }
+
+// GrantEnd says how a grant of a lock has ended.
+type GrantEnd string
+
+// The values of GrantEnd.
+const (
+	GrantEndHeld     GrantEnd = "held"
+	GrantEndReleased GrantEnd = "released"
+	GrantEndExpired  GrantEnd = "expired"
+	GrantEndForced   GrantEnd = "forced"
+)
 
 // HealthReply is the answer of /livez and /readyz.
 type HealthReply struct {
@@ -1807,6 +1884,56 @@ type ParseQueryReply struct {
 type ParseQueryRequest struct {
 	// The text, as on the command line.
 	Text string `json:"text"`
+}
+
+// Party is somebody who is in the way.
+type Party struct {
+	// For how long it has had the item or the lock, in ms.
+	For *Millis `json:"for_ms,omitzero"`
+	// The id of an item.
+	Item ID `json:"item,omitzero"`
+	// The key values of the item or the counter.
+	KeyValues KV `json:"key_values,omitzero"`
+	// How it is in the way.
+	Kind PartyKind `json:"kind"`
+	// The name that it gave itself, as consumer or owner.
+	Name string `json:"name,omitzero"`
+	// The queue of an item.
+	Queue string `json:"queue,omitzero"`
+}
+
+// PartyKind says how somebody is in the way.
+type PartyKind string
+
+// The values of PartyKind.
+const (
+	PartyKindItem        PartyKind = "item"
+	PartyKindHolder      PartyKind = "holder"
+	PartyKindHold        PartyKind = "hold"
+	PartyKindCounter     PartyKind = "counter"
+	PartyKindFirstInLine PartyKind = "first_in_line"
+)
+
+// PastHolder is somebody who has had a lock lately, or still has it.
+type PastHolder struct {
+	// When it got the lock, in ms before now.
+	BeganAgo Millis `json:"began_ago_ms"`
+	// How this ended.
+	End GrantEnd `json:"end"`
+	// When this ended, in ms before now. 0 if it still has the lock.
+	EndedAgo Millis `json:"ended_ago_ms"`
+	// For how long it had the lock, in ms.
+	HeldFor Millis `json:"held_for_ms"`
+	// The key values of the lock.
+	KeyValues KV `json:"key_values"`
+	// The id of the lock.
+	Lock ID `json:"lock"`
+	// How it held the lock.
+	Mode LockMode `json:"mode"`
+	// The name that the holder gave itself.
+	Owner string `json:"owner,omitzero"`
+	// Its fencing token.
+	Token uint64 `json:"token"`
 }
 
 // PatchMetadataReply is the channel after a change of its metadata.

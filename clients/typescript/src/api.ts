@@ -84,6 +84,26 @@ export class Locks extends Part {
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/locks/query/facets", [], request, options);
   }
+
+  /**
+   * Says who has the lock, which lock or limit this one waits for, who has that, and so on.
+   */
+  chain(lock: string, options: CallOptions = {}): Promise<t.Chain> {
+    return this.core.read("GET /v1/locks/{lock}/chain", [lock], undefined, options);
+  }
+}
+
+/** The calls for lock history. */
+export class LockHistory extends Part {
+  /**
+   * Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first. The
+   * keys of the query are those of the locks. It can also use `_willow_owner`, `_willow_token`,
+   * `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
+   * last 100 grants, and a space some ten thousand.
+   */
+  find(query: string | t.Query = "", options: CallOptions = {}): Results<t.PastHolder> {
+    return new Results<t.PastHolder>(this.core, query, "POST /v1/locks/history/query", [], options);
+  }
 }
 
 /** The calls for sessions. */
@@ -289,7 +309,7 @@ export class Holds extends Part {
 
   /**
    * Finds amounts that are held with a lease. The keys of the query are those of the counters. It can also use
-   * `_willow_amount`, `_willow_ttl_ms` and `_willow_expires_in_ms`.
+   * `_willow_amount`, `_willow_owner`, `_willow_ttl_ms` and `_willow_expires_in_ms`.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.ListedHold> {
     return new Results<t.ListedHold>(this.core, query, "POST /v1/limiter/holds/query", [], options);
@@ -605,6 +625,15 @@ export class Queue extends Part {
   whenBatch(request: t.ItemStartsRequest, options: CallOptions = {}): Promise<t.ItemStarts> {
     return this.core.read("POST /v1/queues/{queue}/items/when", [...this.scope], request, options);
   }
+
+  /**
+   * Says which limit has no room for the item, who uses it, which lock or limit this one waits for, and so on. If a
+   * worker has the item, the chain begins with what this worker waits for. It ends with somebody who works, or in a
+   * circle.
+   */
+  itemChain(item: string, options: CallOptions = {}): Promise<t.Chain> {
+    return this.core.read("GET /v1/queues/{queue}/items/{item}/chain", [...this.scope, item], undefined, options);
+  }
 }
 
 /** The calls for channels. */
@@ -757,8 +786,8 @@ export class Schedules extends Part {
 /** The calls for an overview. */
 export class Overview extends Part {
   /**
-   * Says what runs, waits and fails in the space, and which limits are the fullest. Callers who may see the same
-   * share an answer for some seconds, so it costs little to ask often. What you may not see is left out.
+   * Says what is in the way of the work that waits, and what runs and fails in the space. Callers who may see the
+   * same share an answer for some seconds, so it costs little to ask often. What you may not see is left out.
    */
   get(options: CallOptions = {}): Promise<t.Overview> {
     return this.core.read("GET /v1/overview", [], undefined, options);
@@ -771,6 +800,15 @@ export class Overview extends Part {
    */
   changes(request: t.QueryChangesRequest = {}, options: CallOptions = {}): Promise<t.Changes> {
     return this.core.read("POST /v1/changes/query", [], request, options);
+  }
+
+  /**
+   * Finds calls that wait for each other in a circle. A call that would close one is refused, but a circle can also
+   * come about if a limit is lowered, for example. Only calls with the header `Willow-Within` count. Circles of which
+   * you may not see a part are left out.
+   */
+  deadlocks(options: CallOptions = {}): Promise<t.Deadlocks> {
+    return this.core.read("GET /v1/deadlocks", [], undefined, options);
   }
 }
 

@@ -99,6 +99,9 @@ export class Willow {
   get buckets() {
     return new api.Buckets(this.core);
   }
+  get lockHistory() {
+    return new api.LockHistory(this.core);
+  }
   get queues() {
     return new Queues(this.core);
   }

@@ -88,6 +88,28 @@ export interface Activity {
   minutes: ActivityMinute[];
 }
 
+/** A limit that has no room for somebody. */
+export interface AwaitedLimit {
+  /** The values for which it counts. */
+  key_values: KeyValues;
+  /** What is allowed. */
+  limit: Integer;
+  /** The id of the rule. */
+  rule: Id;
+  /** The name of the rule. */
+  rule_name: string;
+  /** What counts there now. */
+  used: Integer;
+}
+
+/** A lock that somebody cannot have. */
+export interface AwaitedLock {
+  /** Its id. */
+  id: Id;
+  /** Its key values. */
+  key_values: KeyValues;
+}
+
 /**
  * Exponential backoff: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then changed at
  * random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the queue
@@ -256,6 +278,33 @@ export interface Cause {
 
 /** What keeps work from running. */
 export type CauseKind = "limit" | "lock" | "pause" | "taints" | "earlier_item" | "no_worker";
+
+/** What somebody waits for, who has it, what this one waits for, and so on. */
+export interface Chain {
+  /** In a circle: the last party waits for what the link with this number names, from 0. */
+  back_to?: number;
+  /** Why the chain does not go on. */
+  end: ChainEnd;
+  /**
+   * The party of each link waits for what the next link names. There are none if no lock and no limit is in the way.
+   */
+  links: ChainLink[];
+}
+
+/** Why a chain does not go on. */
+export type ChainEnd = "works" | "circle" | "unnamed" | "unlinked" | "nobody" | "too_long" | "hidden";
+
+/** A limit or a lock that somebody waits for, and somebody who is in the way there. */
+export interface ChainLink {
+  /** The limit, unless it is a lock. */
+  limit?: AwaitedLimit;
+  /** The lock, unless it is a limit. */
+  lock?: AwaitedLock;
+  /** How many others have a part of it, and wait for ever, too. */
+  others_stuck: number;
+  /** Who is in the way. It can only be absent in the last link. */
+  party?: Party;
+}
 
 /** Something that somebody has changed. */
 export interface Change {
@@ -588,6 +637,14 @@ export interface DeadLetterActionRequest {
    * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
    */
   request_id?: string;
+}
+
+/** Calls that wait for each other. */
+export interface Deadlocks {
+  /** At most 20. Of the circles through the same locks and limits, there is only one. */
+  circles: Chain[];
+  /** Whether there may be more. */
+  is_cut_short: boolean;
 }
 
 /** Why an item is dead. */
@@ -1088,6 +1145,11 @@ export interface Facts {
   available?: Integer;
   /** What the field may be, such as `1 to 1000`. */
   bounds?: string;
+  /**
+   * The call was refused without waiting, because it would wait for itself. The circle begins with what the call
+   * wants, and ends with its caller.
+   */
+  circle?: Chain;
   /** The current revision of the resource. */
   current_revision?: number;
   /** Every limit that does not have enough room. */
@@ -1166,6 +1228,9 @@ export interface Grant {
    */
   where?: string;
 }
+
+/** How a grant of a lock has ended. */
+export type GrantEnd = "held" | "released" | "expired" | "forced";
 
 /** A Raft group. */
 export interface ClusterGroup {
@@ -2099,6 +2164,47 @@ export interface ParseQueryReply {
 export interface ParseQueryRequest {
   /** The text, as on the command line. */
   text: string;
+}
+
+/** Somebody who is in the way. */
+export interface Party {
+  /** For how long it has had the item or the lock, in ms. */
+  for_ms?: number;
+  /** The id of an item. */
+  item?: Id;
+  /** The key values of the item or the counter. */
+  key_values?: KeyValues;
+  /** How it is in the way. */
+  kind: PartyKind;
+  /** The name that it gave itself, as `consumer` or `owner`. */
+  name?: string;
+  /** The queue of an item. */
+  queue?: string;
+}
+
+/** How somebody is in the way. */
+export type PartyKind = "item" | "holder" | "hold" | "counter" | "first_in_line";
+
+/** Somebody who has had a lock lately, or still has it. */
+export interface PastHolder {
+  /** When it got the lock, in ms before now. */
+  began_ago_ms: number;
+  /** How this ended. */
+  end: GrantEnd;
+  /** When this ended, in ms before now. 0 if it still has the lock. */
+  ended_ago_ms: number;
+  /** For how long it had the lock, in ms. */
+  held_for_ms: number;
+  /** The key values of the lock. */
+  key_values: KeyValues;
+  /** The id of the lock. */
+  lock: Id;
+  /** How it held the lock. */
+  mode: LockMode;
+  /** The name that the holder gave itself. */
+  owner?: string;
+  /** Its fencing token. */
+  token: number;
 }
 
 /** The channel after a change of its metadata. */
@@ -3284,4 +3390,4 @@ export const repeats: Record<string, string> = {
 };
 
 /** How the paths of calls about a part of a space begin. */
-export const inSpace = ["/v1/changes", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];
+export const inSpace = ["/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];

@@ -14,6 +14,7 @@
 
 pub mod access;
 pub mod cause;
+pub mod chain;
 pub mod changes;
 pub mod channel;
 pub mod cluster;
@@ -28,6 +29,7 @@ pub mod item;
 pub mod keys;
 pub mod limiter;
 pub mod lock;
+pub mod lock_history;
 mod new_item;
 mod object;
 mod options;

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::{
     ErrorCode,
+    chain::Chain,
     keys::{Id, IdSchema, Revision},
     limiter::Blocking,
     lock::Holder,
@@ -88,6 +89,11 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub denied_by: Option<Vec<Blocking>>,
+    /// The call was refused without waiting, because it would wait for itself. The circle begins with what the call wants, and
+    /// ends with its caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub circle: Option<Chain>,
     /// The item concerned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<IdSchema>)]

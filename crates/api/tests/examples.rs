@@ -12,8 +12,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use utoipa::{PartialSchema, ToSchema};
 use willow_api::{
-    access, cause, changes, channel, cluster, facets, history, item, limiter, lock, overview, page, problem,
-    query_text, queue, request, schedule, space,
+    access, cause, chain, changes, channel, cluster, facets, history, item, limiter, lock, lock_history, overview,
+    page, problem, query_text, queue, request, schedule, space,
 };
 
 /// The example of a type's schema.
@@ -149,6 +149,9 @@ fn replies() {
         queue::WaitingConsumer,
         overview::Overview,
         cause::Cause,
+        chain::Chain,
+        chain::Deadlocks,
+        lock_history::PastHolder,
         history::HistoryEntry,
         history::HistoryCounts,
         history::Activity,

@@ -14,7 +14,10 @@ use willow_client::{Client, is_signal_ignored};
 use willow_model::{KeyValues, Origin};
 use willow_server::LogFormat;
 
-use crate::{connection::DEFAULT_SERVER, contexts::Contexts, sample_work, server};
+use crate::{connection::DEFAULT_SERVER, contexts::Contexts, sample_chain, sample_work, server};
+
+/// The lock that somebody has for an hour.
+pub(crate) const LOCK: &str = "deploy=web env=prod";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -57,7 +60,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 return;
             }
             welcome(&url);
-            if let Err(error) = sample_work::run(client).await {
+            if let Err(error) = tokio::try_join!(sample_work::run(client.clone()), sample_chain::run(client)) {
                 eprintln!("the sample work has ended: {error:#}");
             }
         });
@@ -86,6 +89,7 @@ fn welcome(url: &str) {
   willow channel query builds 'os = \"linux\" order by branch'
   willow item dequeue builds --query 'os = \"linux\"' --wait 5s
   willow limit explain repo=willow branch=main os=windows
+  willow why rollouts app=web version=42
   willow lock list
   willow lock run deploy=web -- echo 'one at a time'
 
@@ -118,7 +122,7 @@ async fn fill(client: &Client) -> anyhow::Result<()> {
     client.queue("builds").items().enqueue_batch(&EnqueueBatchRequest { items, request_id: None }).await?;
     let session = CreateSessionRequest { ttl_ms: Some(3_600_000), owner: Some("deployer-7".into()), request_id: None };
     let session = client.sessions().create(&session).await?.session;
-    let key_values = KeyValues::parse(Origin::User, "deploy=web env=prod")?;
+    let key_values = KeyValues::parse(Origin::User, LOCK)?;
     let acquire =
         AcquireRequest { key_values: Some(key_values.into()), session: Some(session), ..AcquireRequest::default() };
     there(client.locks().acquire(&acquire).await)?;
@@ -132,7 +136,7 @@ async fn fill(client: &Client) -> anyhow::Result<()> {
         owner: None,
     };
     there(client.counters().increment(&increment).await)?;
-    Ok(())
+    sample_chain::fill(client).await
 }
 
 /// Something that exists already counts as created.

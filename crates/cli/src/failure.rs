@@ -159,6 +159,9 @@ fn explain(problem: &Problem) -> String {
     if let Some(option) = facts.field.as_deref().map(terms::option).filter(|option| !detail.contains(option)) {
         text += &format!("\n  at: {option}");
     }
+    if facts.circle.is_some() {
+        return output::printable(&text);
+    }
     if let Some(holders) = &facts.holders {
         text += &format!("\n{}", output::table_of(holders, output::HOLDERS));
     }

@@ -38,6 +38,7 @@ mod processes;
 mod promises;
 mod relay;
 mod run_command;
+mod sample_chain;
 mod sample_work;
 mod secret;
 mod server;
@@ -89,8 +90,13 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Show what runs, waits and fails
+    /// Show what is in the way, and what runs, waits and fails
     Overview,
+    /// Show why an item does not run: what it waits for, who has that, what this one waits for, and so on
+    Why(commands::find_item::WhichItem),
+    /// Calls that wait for each other
+    #[command(subcommand)]
+    Deadlock(commands::why::DeadlockVerb),
     /// Locks: exclusive, shared, semaphore
     #[command(subcommand)]
     Lock(commands::lock::Verb),
@@ -289,6 +295,8 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
         Command::Hold(commands::counter::HoldVerb::Run(run)) => return run_command::with_hold(client, run).await,
         Command::Item(commands::item::Verb::Borrow(arguments)) => return borrow::run(client, *arguments).await,
         Command::Overview => commands::overview::run(client, output).await?,
+        Command::Why(which) => commands::why::of_item(client, &which, output).await?,
+        Command::Deadlock(commands::why::DeadlockVerb::List) => commands::why::deadlocks(client, output).await?,
         Command::Bucket(verb) => commands::bucket::run(client, verb, output).await?,
         Command::Lock(verb) => commands::lock::run(client, verb, output).await?,
         Command::Session(verb) => commands::session::run(client, verb, output).await?,

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use willow_api::{
     Id, KeyValues, Revision,
+    chain::{Holding, WITHIN_VARIABLE},
     keys::SessionId,
     limiter::{Blocking, ExplainRequest, HeartbeatHoldRequest},
     lock::{HeldLockRequest, Holder, LockMode},
@@ -98,6 +99,11 @@ impl Outer {
             denied_by.into_iter().find(|limit| used_by(limit, &holds, item).is_some_and(|used| is_full(limit, used)));
         full.map(|limit| limit.rule_name)
     }
+}
+
+/// The variable by which the calls of a command tell the server what they run within: whatever we do, and this.
+pub(crate) fn within(more: &[Holding]) -> (String, String) {
+    (WITHIN_VARIABLE.to_owned(), Holding::write_list(&[&willow_client::holdings(), more].concat()))
 }
 
 /// Whether nobody can get the lock like this beside the holder.

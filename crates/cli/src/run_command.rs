@@ -35,7 +35,7 @@ use crate::{
     groups::Also,
     interrupt,
     job::{Change, Job},
-    outer::Outer,
+    outer::{Outer, within},
     signals::{PASSED_ON, Signals},
     supervisor::{self, Deadline},
     work,
@@ -191,7 +191,9 @@ impl Guard {
     fn environment(&self) -> Vec<(String, String)> {
         let lock = match self {
             Self::Lock(lock) => lock,
-            Self::Hold(hold) => return vec![("WILLOW_HOLD_ID".to_owned(), hold.id().to_string())],
+            Self::Hold(hold) => {
+                return vec![("WILLOW_HOLD_ID".to_owned(), hold.id().to_string()), within(&hold.holdings())];
+            }
             Self::Item(item, queue) => return work::environment(queue, item.delivery()),
         };
         let list = |of: fn(&Grant) -> String| lock.grants().iter().map(of).collect::<Vec<_>>().join(" ");
@@ -202,7 +204,7 @@ impl Guard {
             ("WILLOW_LOCK_ID", lock.grants().first().map(|grant| grant.lock.to_string()).unwrap_or_default()),
             ("WILLOW_LOCK_IDS", list(|grant| grant.lock.to_string())),
         ];
-        variables.map(|(name, value)| (name.to_owned(), value)).into()
+        variables.map(|(name, value)| (name.to_owned(), value)).into_iter().chain([within(&lock.holdings())]).collect()
     }
 }
 

@@ -11,18 +11,40 @@ use crate::failure::Failure;
 /// Reads a time such as `2026-12-24 08:00`, or `08:00` for the next time that a clock shows this. The answer has its distance from
 /// UTC, as the API wants it. Without a zone, it is that of this machine.
 pub(crate) fn read(text: &str, zone: Option<&str>) -> Result<String, Failure> {
-    let zone = match zone {
-        Some(name) => TimeZone::get(name).map_err(|_unknown| {
-            Failure::usage(format!("there is no time zone {name:?}; use a name such as Europe/Berlin or UTC"))
-        })?,
-        None => TimeZone::system(),
-    };
-    let now = ZonedDateTime::now().with_time_zone(zone);
+    let now = ZonedDateTime::now().with_time_zone(self::zone(zone)?);
     let time = read_at(text, &now)?;
     if time.parse::<Timestamp>().is_ok_and(|time| time < now.timestamp()) {
         eprintln!("note: {time} has passed, so this is due now");
     }
     Ok(time)
+}
+
+/// The zone with this name, or else that of this machine.
+pub(crate) fn zone(name: Option<&str>) -> Result<TimeZone, Failure> {
+    let Some(name) = name else { return Ok(TimeZone::system()) };
+    TimeZone::get(name).map_err(|_unknown| {
+        Failure::usage(format!("there is no time zone {name:?}; use a name such as Europe/Berlin or UTC"))
+    })
+}
+
+/// Reads a time that has passed, such as `15:00` for the last time that a clock showed this. It stands for a whole second, minute
+/// or day, as exactly as it was written. Returns how long ago this began and ended, in ms.
+pub(crate) fn read_past(text: &str, zone: &TimeZone) -> Result<(u64, u64), Failure> {
+    read_past_at(text.trim(), &ZonedDateTime::now().with_time_zone(zone.clone()))
+}
+
+fn read_past_at(text: &str, now: &ZonedDateTime) -> Result<(u64, u64), Failure> {
+    let read = |now: &ZonedDateTime| read_at(text, now)?.parse::<Timestamp>().map_err(Failure::usage);
+    let first = read(&now.checked_sub(1.day()).map_err(Failure::usage)?)?;
+    let ago_ms = u64::try_from(now.timestamp().as_millisecond() - first.as_millisecond())
+        .map_err(|_later| Failure::usage(format!("{text:?} is still to come; name a time that has passed")))?;
+    let clock = text.find(':').and_then(|colon| text[colon..].split(['+', '-', '[']).next());
+    let length_ms = match clock.map(|clock| clock.matches(':').count()) {
+        None => 24 * 60 * 60 * 1000,
+        Some(1) => 60 * 1000,
+        Some(_) => 1000,
+    };
+    Ok((ago_ms, ago_ms.saturating_sub(length_ms)))
 }
 
 fn read_at(text: &str, now: &ZonedDateTime) -> Result<String, Failure> {
@@ -46,6 +68,18 @@ fn read_at(text: &str, now: &ZonedDateTime) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_that_has_passed_is_as_exact_as_it_was_written() {
+        let now: ZonedDateTime = "2026-12-22T18:30[Europe/Berlin]".parse().expect("a time");
+        let seconds = |text| read_past_at(text, &now).ok().map(|(first, last)| (first / 1000, last / 1000));
+        assert_eq!(seconds("18:00"), Some((1800, 1740)));
+        assert_eq!(seconds("18:00:30"), Some((1770, 1769)));
+        assert_eq!(seconds("19:30"), Some((23 * 3600, 23 * 3600 - 60)));
+        assert_eq!(seconds("2026-12-22T17:00+00:00"), Some((1800, 1740)));
+        assert_eq!(seconds("2026-12-22"), Some((66_600, 0)));
+        assert_eq!(seconds("2026-12-22 19:00"), None);
+    }
 
     #[test]
     fn a_time_is_that_of_the_clock_on_the_wall() {

@@ -34,7 +34,7 @@ use tokio::{
 };
 use willow_api::item::{Delivery, DequeueRequest, RawJson, SettleStatus};
 use willow_client::{Client, DeliveryGuard, Error, WorkEnd, Worker};
-use willow_model::{ValueRef, limits::OUTPUT_BYTES};
+use willow_model::{Holding, ValueRef, limits::OUTPUT_BYTES};
 
 use crate::{
     args::{duration, ms, owner, read_query},
@@ -43,7 +43,7 @@ use crate::{
     exit_code::{ExitCode, codes},
     failure::{Failure, code},
     job::Job,
-    run_command,
+    outer, run_command,
     signals::{PASSED_ON, Signals},
     stderr_tail::StderrTail,
     supervisor::{self, Deadline},
@@ -458,6 +458,7 @@ pub(crate) fn environment(queue: &str, delivery: &Delivery) -> Vec<(String, Stri
         ("WILLOW_LEASE_TOKEN", delivery.lease_token.to_string()),
         ("WILLOW_FENCING_TOKEN", delivery.lease_token.revision.to_string()),
     ];
+    let within = outer::within(&[Holding::Item(delivery.item)]);
     let trace = delivery.traceparent.clone().map(|traceparent| (TRACEPARENT.to_owned(), traceparent));
-    keys.chain(facts.map(|(name, value)| (name.to_owned(), value))).chain(trace).collect()
+    keys.chain(facts.map(|(name, value)| (name.to_owned(), value))).chain(trace).chain([within]).collect()
 }

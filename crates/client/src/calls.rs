@@ -172,6 +172,7 @@ macro_rules! queries {
     };
 }
 
+mod chains;
 mod ended;
 mod ensure;
 mod facets;
@@ -179,6 +180,7 @@ mod forecast;
 mod in_use;
 mod items;
 mod result;
+pub use chains::LockHistory;
 pub use ended::History;
 pub use in_use::{Buckets, Consumers};
 
@@ -188,7 +190,7 @@ impl Locks {
     /// # Errors
     /// See [`Error`]. `LOCK_HELD` names the holders.
     pub async fn acquire(&self, request: &lock::AcquireRequest) -> Result<lock::AcquireReply, Error> {
-        let call = Call::new(Method::POST, "/v1/locks".into()).json(request)?.waits_ms(request.wait_ms);
+        let call = Call::new(Method::POST, "/v1/locks".into()).json(request)?.waits_ms(request.wait_ms).within();
         self.client.change(call, request.request_id.as_deref()).await
     }
 
@@ -378,7 +380,7 @@ impl Counters {
     /// See [`Error`]. `LIMIT_REACHED` names every rule that refuses.
     pub async fn increment(&self, request: &limiter::IncrementRequest) -> Result<limiter::IncrementReply, Error> {
         let path = "/v1/limiter/counters/increment".into();
-        let call = Call::new(Method::POST, path).json(request)?.waits_ms(request.wait_ms);
+        let call = Call::new(Method::POST, path).json(request)?.waits_ms(request.wait_ms).within();
         self.client.change(call, request.request_id.as_deref()).await
     }
 

@@ -54,6 +54,7 @@ mod stop_signal;
 mod tls;
 mod token;
 mod transport;
+mod within;
 mod worker;
 
 #[cfg(test)]
@@ -68,8 +69,8 @@ use tokio::time::Instant;
 
 pub use backup::{Backup, BackupError, BackupSpace};
 pub use calls::{
-    Buckets, Channels, Consumers, Counters, DeadLetters, History, Holds, Items, Locks, Overrides, QueueHandle, Queues,
-    Rules, Schedules, Sessions,
+    Buckets, Channels, Consumers, Counters, DeadLetters, History, Holds, Items, LockHistory, Locks, Overrides,
+    QueueHandle, Queues, Rules, Schedules, Sessions,
 };
 pub use error::Error;
 pub use events::Events;
@@ -86,6 +87,7 @@ pub use tls::{ClientCertificate, Pem};
 pub use tls::{config_with as tls_config, verifier as tls_verifier};
 pub use token::Token;
 pub use willow_api as api;
+pub use within::{holdings, within};
 pub use worker::{Item, WorkEnd, Worker};
 
 use cancel::{Background, CancelOnDrop};

@@ -17,6 +17,7 @@ use http::{
 use http_body_util::Full;
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
+use willow_api::chain::{Holding, WITHIN_HEADER};
 use willow_api::{
     ErrorCode, Problem,
     code::Retry,
@@ -99,6 +100,8 @@ pub(crate) struct Call {
     pub(crate) is_patient: bool,
     /// Where to continue a stream of events.
     pub(crate) last_event_id: Option<String>,
+    /// What the caller does not give back while the call waits, as text.
+    pub(crate) within: Option<String>,
 }
 
 impl Call {
@@ -114,7 +117,14 @@ impl Call {
             has_own_id: false,
             is_patient: false,
             last_event_id: None,
+            within: None,
         }
+    }
+
+    /// Says within which work the call waits, if it does.
+    pub(crate) fn within(self) -> Self {
+        let holdings = if self.wait.is_zero() { Vec::new() } else { crate::holdings() };
+        Self { within: (!holdings.is_empty()).then(|| Holding::write_list(&holdings)), ..self }
     }
 
     /// # Errors
@@ -324,6 +334,9 @@ impl Server {
         }
         if let Some(id) = &call.last_event_id {
             request = request.header("last-event-id", id);
+        }
+        if let Some(within) = &call.within {
+            request = request.header(WITHIN_HEADER, within);
         }
         if let Some(key) = call.idempotency_key {
             let key = HeaderValue::from_str(key.as_hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()));

@@ -72,7 +72,7 @@ fn key_values(pairs: &[(&str, u64)]) -> KeyValues {
 
 fn lock(pairs: &[(&str, u64)]) -> Command {
     let locks = vec![LockRequest { key_values: key_values(pairs), mode: Mode::Exclusive }];
-    Command::from(Acquire { locks, session: None, ttl_ms: None, wait_ms: 0, owner: None })
+    Command::from(Acquire { locks, session: None, ttl_ms: None, wait_ms: 0, owner: None, within: Box::default() })
 }
 
 fn create_rule() -> Command {
@@ -89,8 +89,14 @@ fn create_rule() -> Command {
 }
 
 fn counter(number: u64) -> Command {
-    let increment =
-        Increment { key_values: key_values(&[("n", number)]), amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None };
+    let increment = Increment {
+        key_values: key_values(&[("n", number)]),
+        amount: 1,
+        hold_ttl_ms: None,
+        wait_ms: 0,
+        owner: None,
+        within: Box::default(),
+    };
     Command::from(increment)
 }
 

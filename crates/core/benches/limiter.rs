@@ -61,6 +61,7 @@ fn increment(key_values: &KeyValues) -> limiter::Command {
         hold_ttl_ms: None,
         wait_ms: 0,
         owner: None,
+        within: Box::default(),
     })
 }
 

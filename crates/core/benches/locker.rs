@@ -64,7 +64,14 @@ impl Bench {
     fn acquire(&mut self, locks: &[KeyValues], session: Option<SessionId>, wait_ms: u64) -> (Reply, Vec<Effect>) {
         let request = |key_values: &KeyValues| LockRequest { key_values: key_values.clone(), mode: Mode::Exclusive };
         let locks = locks.iter().map(request).collect();
-        let command = Acquire { locks, session, ttl_ms: session.is_none().then_some(60_000), wait_ms, owner: None };
+        let command = Acquire {
+            locks,
+            session,
+            ttl_ms: session.is_none().then_some(60_000),
+            wait_ms,
+            owner: None,
+            within: Box::default(),
+        };
         self.apply("acquire", None, locker::Command::Acquire(command))
     }
 
@@ -132,7 +139,8 @@ fn repeats(what: &str, bench: &mut Bench) {
     for number in 0..ROUNDS {
         let lock = key_values(number);
         let locks = vec![LockRequest { key_values: lock.clone(), mode: Mode::Exclusive }];
-        let acquire = Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms: 0, owner: None };
+        let acquire =
+            Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms: 0, owner: None, within: Box::default() };
         let id = RequestId::new(&format!("request-{number}"));
         let first = bench.apply("acquire", id, locker::Command::Acquire(acquire.clone())).0;
         let again = bench.apply("repeated acquire", id, locker::Command::Acquire(acquire)).0;

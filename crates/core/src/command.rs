@@ -1,7 +1,7 @@
 //! The contents of the log: the commands in a [`Batch`].
 
 use serde::{Deserialize, Serialize};
-use willow_model::{KeyValues, reserved};
+use willow_model::{Holding, KeyValues, reserved};
 
 use crate::{
     LogVersion, SpaceNumber, access, catalogue, cursor,
@@ -162,34 +162,49 @@ impl Command {
         }
     }
 
-    /// The first version of the log that keeps everything of this command. An older one lacks the traces of new items, and who has a
-    /// hold.
+    /// The first version of the log that keeps everything of this command. An older one lacks the traces of new items, who has a
+    /// hold, or what a call waits within.
     #[must_use]
     pub fn complete_since(&self) -> LogVersion {
         match self.itself() {
+            _ if !self.within().is_empty() => LogVersion(7),
             Self::Limit(limiter::Command::Increment(increment)) if increment.owner.is_some() => LogVersion(6),
             _ if self.has_trace() => LogVersion(4),
             _ => self.since(),
         }
     }
 
-    /// The same command without what clients send by themselves, and older logs lack.
+    /// The same command without what clients send by themselves, and a log of this version lacks.
     #[must_use]
-    pub fn without_extras(mut self) -> Self {
+    pub fn without_extras(mut self, version: LogVersion) -> Self {
         let mut command = &mut self;
         while let Self::OnBehalf(on_behalf) = command {
             command = &mut on_behalf.command;
         }
-        if let Self::Limit(limiter::Command::Increment(increment)) = command {
-            increment.owner = None;
+        match command {
+            _ if version >= LogVersion(7) => {}
+            Self::Lock(locker::Command::Acquire(acquire)) => acquire.within = Box::default(),
+            Self::Limit(limiter::Command::Increment(increment)) => {
+                increment.within = Box::default();
+                increment.owner.take_if(|_| version < LogVersion(6));
+            }
+            _ if version >= LogVersion(4) => {}
+            Self::Queue(queue::Command::Enqueue(enqueue)) => {
+                enqueue.items.iter_mut().for_each(|item| item.trace = None)
+            }
+            Self::Queue(queue::Command::SetSchedule(set)) => set.item.trace = None,
+            _ => {}
         }
-        let items = match command {
-            Self::Queue(queue::Command::Enqueue(enqueue)) => &mut *enqueue.items,
-            Self::Queue(queue::Command::SetSchedule(set)) => std::slice::from_mut(&mut set.item),
-            _ => &mut [],
-        };
-        items.iter_mut().for_each(|item| item.trace = None);
         self
+    }
+
+    /// What its caller does not give back while it waits.
+    pub(crate) fn within(&self) -> &[Holding] {
+        match self.itself() {
+            Self::Lock(locker::Command::Acquire(acquire)) => &acquire.within,
+            Self::Limit(limiter::Command::Increment(increment)) => &increment.within,
+            _ => &[],
+        }
     }
 
     /// Whether it adds an item that belongs to a trace.

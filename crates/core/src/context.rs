@@ -3,8 +3,8 @@
 use willow_model::Revision;
 
 use crate::{
-    Effect, LogVersion, Reply, WaiterId, access::IdentityNumber, callers::Callers, jobs::Jobs, timer::Timers,
-    work::Work,
+    Effect, LogVersion, Reply, WaiterId, access::IdentityNumber, callers::Callers, chain::Links, jobs::Jobs,
+    timer::Timers, work::Work,
 };
 
 /// What the spaces of a machine share. A space has it only while it works.
@@ -50,6 +50,8 @@ pub(crate) struct Context {
     pub(crate) jobs: Jobs,
     /// All waits, and whether their callers are there.
     pub(crate) callers: Callers,
+    /// What the waits run within.
+    pub(crate) links: Links,
     pub(crate) revision: u64,
     /// Waits that ended while this entry was applied. They are recorded with their request ids.
     pub(crate) resolved: Vec<(WaiterId, Reply)>,
@@ -96,6 +98,7 @@ impl Context {
     /// Ends a wait with its final answer.
     pub(crate) fn resolve(&mut self, waiter: WaiterId, reply: Reply) {
         self.callers.remove(waiter, &mut self.timers);
+        self.links.remove(waiter);
         self.resolved.push((waiter, reply));
     }
 

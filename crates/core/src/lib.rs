@@ -31,6 +31,7 @@ pub mod access;
 pub mod all_spaces;
 mod callers;
 pub mod catalogue;
+pub mod chain;
 pub mod changes;
 mod chunked;
 pub mod command;

@@ -5,7 +5,7 @@ use willow_model::Revision;
 use willow_query::PageTokenError;
 
 use crate::{
-    LogVersion, SpaceNumber, access, catalogue, cursor, limiter, locker, queue,
+    LogVersion, SpaceNumber, access, catalogue, chain, cursor, limiter, locker, queue,
     space_list::{self, SpaceRecord},
 };
 
@@ -117,6 +117,9 @@ pub enum Refusal {
     /// The identity of the caller has lost rights, and its node did not know this yet.
     #[error("your rights have just changed; repeat the call")]
     RightsChanged,
+    /// The call would wait for itself.
+    #[error("this call would wait for ever, because it closes a circle")]
+    Circle(Box<chain::Circle>),
 }
 
 impl Outcome {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Machine, Refusal, Space, SpaceNumber,
     all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
+    chain::{FindDeadlocks, GetItemChain, GetLockChain},
     changes::{Changes, FindChanges, Followed},
     cursor::{AdvanceCursor, Advanced, Cursors},
     facets::FindFacets,
@@ -21,7 +22,7 @@ use crate::{
         QueryOverrides, QueryRules,
     },
     limits,
-    locker::{CheckSession, GetLock, QueryLocks, QuerySessions, ValidateLock},
+    locker::{CheckSession, GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
     queue::{
         self, CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
         GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
@@ -250,6 +251,14 @@ reads! {
     GetItemResult,
     /// What the consumers of a queue have asked for lately.
     GetRecentConsumers,
+    /// What an item waits for, who has it, and so on.
+    GetItemChain,
+    /// Who has a lock, what this one waits for, and so on.
+    GetLockChain,
+    /// The calls that wait for each other.
+    FindDeadlocks,
+    /// A page of those who have had locks.
+    QueryLockHistory,
 }
 
 impl Read {
@@ -269,6 +278,7 @@ impl Read {
             Self::QuerySchedules(read) => &read.queue,
             Self::CountItemsAhead(read) => &read.queue,
             Self::GetItemResult(read) => &read.queue,
+            Self::GetItemChain(read) => &read.queue,
             Self::CountItems(read) => &read.queue,
             Self::GetActivity(read) => &read.queue,
             Self::QueryHistory(read) => &read.queue,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use crate::{Command, access::IdentityNumber, limits, queue};
+use crate::{Command, LogVersion, access::IdentityNumber, limits, queue};
 
 /// Identifies a command in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,12 +120,13 @@ impl Fingerprint {
     /// The fingerprint of this command.
     #[must_use]
     pub fn of(command: &Command) -> Self {
-        // Times and traces may differ when a client repeats a request.
+        // Times, traces and what a call waits within may differ when a client repeats a request.
         let lasting = match command {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {
-                Some(Command::from(enqueue.clone().without_times()).without_extras())
+                Some(Command::from(enqueue.clone().without_times()).without_extras(LogVersion::FIRST))
             }
-            command => command.has_trace().then(|| command.clone().without_extras()),
+            command if !command.within().is_empty() => Some(command.clone().without_extras(LogVersion(6))),
+            command => command.has_trace().then(|| command.clone().without_extras(LogVersion::FIRST)),
         };
         let command = lasting.as_ref().unwrap_or(command);
         let encoded = willow_encoding::write(Layout::Fixed, Vec::new(), command).expect("commands have an encoding");

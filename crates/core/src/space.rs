@@ -228,6 +228,9 @@ impl Space {
                 RequestStatus::IdReused => Err(Refusal::RequestIdReused),
             },
         };
+        if let Ok(Outcome::Waiting(waiter)) = reply {
+            self.refuse_circle(waiter);
+        }
         self.follow_up();
         reply
     }

@@ -27,7 +27,8 @@ fn add(number: u64, after: u64) -> Command {
 /// Takes a lock. Returns its token.
 fn lock(logged: &mut Logged, space: u64, name: &str) -> u64 {
     let locks = vec![LockRequest { key_values: kv(name), mode: Mode::Exclusive }];
-    let command = Acquire { locks, session: None, ttl_ms: None, wait_ms: 0, owner: None }.into();
+    let command =
+        Acquire { locks, session: None, ttl_ms: None, wait_ms: 0, owner: None, within: Box::default() }.into();
     let envelope = Envelope { space: SpaceNumber(space), request_id: None, entropy: 7, command };
     match logged.batch(vec![envelope]).replies.pop() {
         Some(Ok(Outcome::Lock(locker::Outcome::Acquired(acquired)))) => acquired.locks[0].token.0,

@@ -24,7 +24,7 @@ const TTL_MS: u64 = 60 * 60 * 1000;
 
 fn lock(wait_ms: u64) -> Command {
     let locks = vec![LockRequest { key_values: kv("a=1"), mode: Mode::Exclusive }];
-    Command::from(Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None })
+    Command::from(Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None, within: Box::default() })
 }
 
 fn unlock(acquired: &Acquired) -> Command {
@@ -33,7 +33,8 @@ fn unlock(acquired: &Acquired) -> Command {
 }
 
 fn increment(wait_ms: u64) -> Command {
-    let increment = Increment { key_values: kv("a=1"), amount: 1, hold_ttl_ms: None, wait_ms, owner: None };
+    let increment =
+        Increment { key_values: kv("a=1"), amount: 1, hold_ttl_ms: None, wait_ms, owner: None, within: Box::default() };
     Command::from(increment)
 }
 
@@ -323,7 +324,7 @@ fn a_new_leader_begins_before_time_goes_on() {
         other => panic!("{other:?}"),
     };
     let locks = vec![LockRequest { key_values: kv("a=1"), mode: Mode::Exclusive }];
-    let held = Acquire { locks, session: Some(session), ttl_ms: None, wait_ms: 0, owner: None };
+    let held = Acquire { locks, session: Some(session), ttl_ms: None, wait_ms: 0, owner: None, within: Box::default() };
     logged.apply(held).expect("it is free");
     waits(&call(&mut logged, "first", lock(WAIT_MS)).1);
     logged.now_ms += 1000;
@@ -446,7 +447,8 @@ fn a_wait_that_became_impossible_ends_when_its_caller_is_back() {
     let semaphore = |wait_ms| {
         let mode = Mode::Semaphore { permits: 1, max_permits: 1 };
         let locks = vec![LockRequest { key_values: kv("a=1"), mode }];
-        let acquire = Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None };
+        let acquire =
+            Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None, within: Box::default() };
         Command::from(acquire)
     };
     let mut logged = Logged::default();

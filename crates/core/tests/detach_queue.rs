@@ -38,7 +38,9 @@ fn only_what_belongs_to_the_queue_goes_with_it() {
     bench.apply(CreateQueue { name: "other".into(), key_values: None, config: config() }).unwrap();
     bench.apply(Enqueue { queue: named("other"), items: vec![item("a=1", "stays")] }).unwrap();
     let locks = vec![LockRequest { key_values: support::kv("a=1"), mode: Mode::Exclusive }];
-    bench.apply(Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None }).unwrap();
+    bench
+        .apply(Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None, within: Box::default() })
+        .unwrap();
     for (name, key_values) in [("a", "a=*"), ("q", "_willow_queue_name=q"), ("other", "_willow_queue_name=other")] {
         bench.rule(name, key_values, 5);
     }

@@ -14,7 +14,7 @@ const OLD: Right = Right { identity: IdentityNumber(7), epoch: 0 };
 fn acquire(wait_ms: u64) -> Command {
     let key_values = KeyValues::parse(Origin::User, "a=1").unwrap();
     let locks = vec![LockRequest { key_values, mode: Mode::Exclusive }];
-    Acquire { locks, session: None, ttl_ms: None, wait_ms, owner: None }.into()
+    Acquire { locks, session: None, ttl_ms: None, wait_ms, owner: None, within: Box::default() }.into()
 }
 
 /// Applies a command like a node that has checked the rights of the caller.

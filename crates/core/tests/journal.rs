@@ -136,7 +136,14 @@ fn normal_work_and_refused_commands_leave_nothing() {
     let taken = bench.take_one("");
     bench.ack(&taken);
     bench.apply(SetCounter { key_values: kv("a=1"), amount: 1, only_begun: false }).unwrap();
-    let increment = Increment { key_values: kv("a=1"), amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None };
+    let increment = Increment {
+        key_values: kv("a=1"),
+        amount: 1,
+        hold_ttl_ms: None,
+        wait_ms: 0,
+        owner: None,
+        within: Box::default(),
+    };
     bench.apply(increment).unwrap();
     bench.apply(DeleteRule { rule: named("none"), if_match: None }).unwrap_err();
     bench.apply(CreateRule { name: "".into(), ..create_rule("a", 1) }).unwrap_err();
@@ -272,7 +279,9 @@ fn overrides_and_forced_locks_are_there() {
     assert_eq!(logged.look(&of_rule).iter().map(short).collect::<Vec<_>>(), expected);
 
     let locks = vec![LockRequest { key_values: kv("a=1"), mode: Mode::Exclusive }];
-    logged.apply(Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None }).unwrap();
+    logged
+        .apply(Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None, within: Box::default() })
+        .unwrap();
     let lock = locker::id(&kv("a=1"));
     logged.apply(ForceRelease { lock, by: Some("ann".into()), reason: Some("stuck".into()) }).unwrap();
     let of_lock = logged.look(&QueryJournal { thing: Some(Selector::Id(lock)), ..ALL });

@@ -34,7 +34,8 @@ fn per_minute(key_values: &str, limit: u64) -> CreateRule {
 }
 
 fn increment(wait_ms: u64) -> Command {
-    Increment { key_values: kv("team=a"), amount: 1, hold_ttl_ms: None, wait_ms, owner: None }.into()
+    Increment { key_values: kv("team=a"), amount: 1, hold_ttl_ms: None, wait_ms, owner: None, within: Box::default() }
+        .into()
 }
 
 /// Callers that want more than the limit allows. Each makes its next call a moment after it got something.

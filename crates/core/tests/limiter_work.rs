@@ -101,7 +101,14 @@ fn rule(name: &str, key_values: KeyValues, limit: u64) -> Command {
 }
 
 fn increment(key_values: KeyValues, amount: u64, wait_ms: u64) -> Command {
-    Command::Increment(Increment { key_values, amount, hold_ttl_ms: None, wait_ms, owner: None })
+    Command::Increment(Increment {
+        key_values,
+        amount,
+        hold_ttl_ms: None,
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+    })
 }
 
 /// Counters of ten kinds. Each has a number of its own.

@@ -26,7 +26,14 @@ fn request(key_values: &str) -> LockRequest {
 
 fn acquire(locks: &[&str], session: Option<SessionId>, wait_ms: u64) -> Acquire {
     let ttl_ms = session.is_none().then_some(TTL_MS);
-    Acquire { locks: locks.iter().map(|lock| request(lock)).collect(), session, ttl_ms, wait_ms, owner: None }
+    Acquire {
+        locks: locks.iter().map(|lock| request(lock)).collect(),
+        session,
+        ttl_ms,
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+    }
 }
 
 fn lock(logged: &mut Logged, locks: &[&str], session: Option<SessionId>) -> Acquired {

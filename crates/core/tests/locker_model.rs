@@ -253,6 +253,7 @@ impl Run {
             ttl_ms: session.is_none().then_some(TTL_MS),
             wait_ms,
             owner: None,
+            within: Box::default(),
         };
         let owns = |lock: usize, mode: Mode| {
             let own = self.naive.grants.iter().find(|grant| grant.lock == lock && Some(grant.session) == session);

@@ -101,7 +101,8 @@ fn advance(logged: &mut Logged, cursor: &str) -> Option<Id> {
 
 fn acquire(logged: &mut Logged, key_values: &str) -> Id {
     let locks = vec![LockRequest { key_values: kv(key_values), mode: Mode::Exclusive }];
-    let acquire = Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms: 0, owner: None };
+    let acquire =
+        Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms: 0, owner: None, within: Box::default() };
     logged.apply(acquire).expect("it is free");
     locker::id(&kv(key_values))
 }

@@ -41,8 +41,14 @@ fn machine() -> Machine {
     let Logged { mut machine, .. } = bench.logged;
     for n in 0..CHANNELS {
         let key_values = kv(&format!("n={n} tenth={}", n % 10));
-        let increment =
-            Increment { key_values, amount: 1 + n as u64 % 4, hold_ttl_ms: Some(60_000), wait_ms: 0, owner: None };
+        let increment = Increment {
+            key_values,
+            amount: 1 + n as u64 % 4,
+            hold_ttl_ms: Some(60_000),
+            wait_ms: 0,
+            owner: None,
+            within: Box::default(),
+        };
         let command = Command::from(increment);
         let envelope = willow_core::Envelope {
             space: willow_core::SpaceNumber::DEFAULT,

@@ -86,7 +86,17 @@ fn spaces() -> (String, Vec<Batch>) {
     }
     apply(CreateQueue { name: "builds".into(), key_values: Some(kv("a=1")), config: config() }.into());
     let locks = vec![LockRequest { key_values: kv("a=1 b=2"), mode: Mode::Shared }];
-    apply(Acquire { locks, session: None, ttl_ms: Some(5_000), wait_ms: 0, owner: Some("me".into()) }.into());
+    apply(
+        Acquire {
+            locks,
+            session: None,
+            ttl_ms: Some(5_000),
+            wait_ms: 0,
+            owner: Some("me".into()),
+            within: Box::default(),
+        }
+        .into(),
+    );
     apply(machine::Command::DetachSpace { space: SpaceNumber(5), group: 9 }.into());
     apply(machine::Command::RemoveSpace { space: SpaceNumber(6) }.into());
     ("spaces".to_owned(), logged.log)

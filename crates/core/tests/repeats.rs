@@ -21,7 +21,14 @@ const DEADLINES: usize = limits::DEADLINE_ROWS / limits::DEADLINE_COST;
 const TTL_MS: u64 = 1000;
 
 fn hold(wait_ms: u64) -> Command {
-    let increment = Increment { key_values: kv("a=1"), amount: 1, hold_ttl_ms: Some(TTL_MS), wait_ms, owner: None };
+    let increment = Increment {
+        key_values: kv("a=1"),
+        amount: 1,
+        hold_ttl_ms: Some(TTL_MS),
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+    };
     Command::from(increment)
 }
 
@@ -129,7 +136,14 @@ fn key_values_are_not_remembered_with_answers() {
         willow_model::KeyValues::user((0..30).map(value)).expect("within bounds")
     };
     let increment = |number| {
-        let increment = Increment { key_values: large(number), amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None };
+        let increment = Increment {
+            key_values: large(number),
+            amount: 1,
+            hold_ttl_ms: None,
+            wait_ms: 0,
+            owner: None,
+            within: Box::default(),
+        };
         Command::from(increment)
     };
     let decrement = |number| Command::from(limiter::Decrement { key_values: large(number), amount: 1 });

@@ -21,13 +21,13 @@ const VERSION: LogVersion = LogVersion(2);
 
 fn lock(key_values: &str) -> Acquire {
     let locks = vec![LockRequest { key_values: kv(key_values), mode: Mode::Exclusive }];
-    Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None }
+    Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None, within: Box::default() }
 }
 
 /// Takes a slot of the queue `q` from outside of the queue.
 fn outside(hold_ttl_ms: Option<u64>) -> Increment {
     let key_values = KeyValues::parse(Origin::Counter, "_willow_queue_name=q").expect("a counter can have it");
-    Increment { key_values, amount: 1, hold_ttl_ms, wait_ms: 0, owner: None }
+    Increment { key_values, amount: 1, hold_ttl_ms, wait_ms: 0, owner: None, within: Box::default() }
 }
 
 fn raise(logged: &mut Logged) {

@@ -30,7 +30,7 @@ fn remove(number: u64) -> Command {
 
 fn lock(key_values: &str, wait_ms: u64) -> Command {
     let locks = vec![LockRequest { key_values: kv(key_values), mode: Mode::Exclusive }];
-    Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None }.into()
+    Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None, within: Box::default() }.into()
 }
 
 fn envelope(space: u64, command: Command) -> Envelope {

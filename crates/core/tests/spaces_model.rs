@@ -38,11 +38,20 @@ impl Op {
         match *self {
             Self::Acquire { lock, ttl_ms, wait_ms } => {
                 let locks = vec![LockRequest { key_values: kv(&format!("lock={lock}")), mode: Mode::Exclusive }];
-                Acquire { locks, session: None, ttl_ms: Some(ttl_ms), wait_ms, owner: None }.into()
+                Acquire { locks, session: None, ttl_ms: Some(ttl_ms), wait_ms, owner: None, within: Box::default() }
+                    .into()
             }
             Self::Increment { counter, wait_ms } => {
                 let key_values = kv(&format!("counter={counter}"));
-                Increment { key_values, amount: 1, hold_ttl_ms: Some(700), wait_ms, owner: None }.into()
+                Increment {
+                    key_values,
+                    amount: 1,
+                    hold_ttl_ms: Some(700),
+                    wait_ms,
+                    owner: None,
+                    within: Box::default(),
+                }
+                .into()
             }
             Self::Session { ttl_ms } => CreateSession { ttl_ms, owner: None }.into(),
         }

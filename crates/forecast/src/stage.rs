@@ -126,7 +126,14 @@ impl Stage {
 
     /// Counts something as begun now, under the rules that are there.
     pub(crate) fn begin(&mut self, key_values: KeyValues, amount: u64) {
-        self.ask(Increment { key_values, amount, hold_ttl_ms: Some(LEASE_MIN_MS), wait_ms: 0, owner: None });
+        self.ask(Increment {
+            key_values,
+            amount,
+            hold_ttl_ms: Some(LEASE_MIN_MS),
+            wait_ms: 0,
+            owner: None,
+            within: Box::default(),
+        });
     }
 
     /// Adds what has begun under windows, but is not in the history: older work, and that of other programs.

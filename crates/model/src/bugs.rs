@@ -100,6 +100,8 @@ pub enum Bug {
     WaitOutlivesRights,
     /// Addresses: a node tells the others where it is only if it has a leader. But without them, it never gets one.
     MovedNodeSilent,
+    /// Chains: a call that closes a circle waits like any other, and so do all others in the circle.
+    CircleNotSeen,
 }
 
 impl Bug {
@@ -152,6 +154,7 @@ impl Bug {
         Self::LostRightsCount,
         Self::WaitOutlivesRights,
         Self::MovedNodeSilent,
+        Self::CircleNotSeen,
     ];
 
     /// The bug with this name, as [`Debug`](std::fmt::Debug) writes it.

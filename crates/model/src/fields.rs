@@ -137,7 +137,25 @@ pub const BUCKETS: Fields = Fields {
 /// The fields of holds.
 pub const HOLDS: Fields = Fields {
     of: "holds",
-    all: &[("amount", Takes::Number), ("ttl_ms", Takes::Number), ("expires_in_ms", Takes::Number)],
+    all: &[
+        ("amount", Takes::Number),
+        ("owner", Takes::Text),
+        ("ttl_ms", Takes::Number),
+        ("expires_in_ms", Takes::Number),
+    ],
+};
+
+/// The fields of those who have had a lock.
+pub const PAST_HOLDERS: Fields = Fields {
+    of: "past holders",
+    all: &[
+        ("owner", Takes::Text),
+        ("token", Takes::Number),
+        ("began_ago_ms", Takes::Number),
+        ("ended_ago_ms", Takes::Number),
+        ("held_for_ms", Takes::Number),
+        ("end", Takes::OneOf(&["held", "released", "expired", "forced"])),
+    ],
 };
 
 /// The fields of sessions.

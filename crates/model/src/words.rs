@@ -218,3 +218,31 @@ pub enum Role {
     /// It follows a leader, and does not vote yet.
     Learner,
 }
+
+/// How a grant of a lock has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum GrantEnd {
+    /// It has not: the holder still has the lock.
+    Held,
+    /// The holder has released the lock, or ended its session.
+    Released,
+    /// The lease has ended.
+    Expired,
+    /// Somebody took the lock away.
+    Forced,
+}
+
+impl GrantEnd {
+    /// Its value in queries.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Held => "held",
+            Self::Released => "released",
+            Self::Expired => "expired",
+            Self::Forced => "forced",
+        }
+    }
+}

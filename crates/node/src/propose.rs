@@ -180,7 +180,7 @@ impl Group {
             return Err(ProposeError::Refused(Refusal::NodeTooOld { version: since }));
         }
         // Clients may send traces with every call, without knowing it. So these are left out, not refused.
-        Ok(if self.has_version(command.complete_since()) { command } else { command.without_extras() })
+        Ok(if self.has_version(command.complete_since()) { command } else { command.without_extras(self.version()) })
     }
 
     /// Whether the log has this version, as far as this node knows.

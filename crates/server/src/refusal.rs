@@ -1,7 +1,7 @@
 //! Converts errors of the core and the node to problems. Each variant has one code.
 
 use willow_api::{ErrorCode, Problem, limiter::Blocking};
-use willow_core::{Refusal, access, catalogue, limiter, locker, queue, space_list};
+use willow_core::{Refusal, access, catalogue, chain, limiter, locker, queue, space_list};
 use willow_node::{BackupError, ClusterError, ProposeError, ReadError, SnapshotError, Unavailable};
 
 use crate::{convert, reply::Failure, space::no_such_space};
@@ -128,6 +128,7 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
         }
         Refusal::Lock(error) => lock(error, detail),
         Refusal::Limit(error) => limit(error, detail),
+        Refusal::Circle(refused) => circle(*refused, detail),
         Refusal::Queue(error) => queue(error, detail),
         Refusal::Catalogue(error) => catalogue(&error, detail),
         Refusal::Group(error) => Problem::new(group(&error), detail),
@@ -147,6 +148,18 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
         Refusal::NoSuchSpace => Problem::new(ErrorCode::SpaceNotFound, "the space of this call was deleted"),
         Refusal::NodeTooOld { .. } => Problem::new(ErrorCode::ChangePending, detail),
     }
+}
+
+/// The error is the one at the end of a wait, so that programs which give up then, and try again later, do so now.
+fn circle(chain::Circle { denial, chain }: chain::Circle, detail: String) -> Problem {
+    let denied = match denial {
+        chain::Denial::Lock(error) => problem(error.into()),
+        chain::Denial::Limit(error) => problem(error.into()),
+    };
+    Problem { detail, ..denied }.with(|facts| {
+        (facts.reason, facts.advice, facts.retry_after_ms) = (None, None, None);
+        facts.circle = Some(convert::chain::chain(chain));
+    })
 }
 
 fn access(error: &access::Error) -> ErrorCode {

@@ -329,7 +329,7 @@ impl InSpace {
         }
         if let Some(denied_by) = &mut facts.denied_by {
             let hidden = self.hide_rules(denied_by, |limit| limit.rule).await?;
-            if hidden > 0 {
+            if hidden > 0 && facts.circle.is_none() {
                 let others = if denied_by.is_empty() { "limits that you may not see" } else { "others" };
                 let advice =
                     format!("`denied_by` lists every rule that you may see, and {hidden} {others} refuse, too");

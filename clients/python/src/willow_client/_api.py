@@ -119,6 +119,23 @@ class Locks(Part[R]):
         """
         return await self._core.read("POST /v1/locks/query/facets", body=request)
 
+    @both
+    async def chain(self, lock: str, /) -> t.Chain:
+        """Says who has the lock, which lock or limit this one waits for, who has that, and so on."""
+        return await self._core.read("GET /v1/locks/{lock}/chain", lock)
+
+
+class LockHistory(Part[R]):
+    """The calls for lock history."""
+
+    def find(self, query: str | t.Query = "") -> Results[R, t.PastHolder]:
+        """Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first.
+        The keys of the query are those of the locks. It can also use `_willow_owner`, `_willow_token`,
+        `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
+        last 100 grants, and a space some ten thousand.
+        """
+        return Results(self, query, "POST /v1/locks/history/query")
+
 
 class Sessions(Part[R]):
     """The calls for sessions."""
@@ -411,7 +428,7 @@ class Holds(Part[R]):
 
     def find(self, query: str | t.Query = "") -> Results[R, t.ListedHold]:
         """Finds amounts that are held with a lease. The keys of the query are those of the counters. It can also use
-        `_willow_amount`, `_willow_ttl_ms` and `_willow_expires_in_ms`.
+        `_willow_amount`, `_willow_owner`, `_willow_ttl_ms` and `_willow_expires_in_ms`.
         """
         return Results(self, query, "POST /v1/limiter/holds/query")
 
@@ -874,6 +891,14 @@ class Queue(Part[R]):
         """
         return await self._core.read("POST /v1/queues/{queue}/items/when", *self._scope, body=request)
 
+    @both
+    async def item_chain(self, item: str, /) -> t.Chain:
+        """Says which limit has no room for the item, who uses it, which lock or limit this one waits for, and so on. If
+        a worker has the item, the chain begins with what this worker waits for. It ends with somebody who works, or
+        in a circle.
+        """
+        return await self._core.read("GET /v1/queues/{queue}/items/{item}/chain", *self._scope, item)
+
 
 class Channels(Part[R]):
     """The calls for channels."""
@@ -1071,8 +1096,8 @@ class Overview(Part[R]):
 
     @both
     async def get(self) -> t.Overview:
-        """Says what runs, waits and fails in the space, and which limits are the fullest. Callers who may see the same
-        share an answer for some seconds, so it costs little to ask often. What you may not see is left out.
+        """Says what is in the way of the work that waits, and what runs and fails in the space. Callers who may see the
+        same share an answer for some seconds, so it costs little to ask often. What you may not see is left out.
         """
         return await self._core.read("GET /v1/overview")
 
@@ -1090,6 +1115,14 @@ class Overview(Part[R]):
             queue (str): Only changes in the queue with this id or name.
         """
         return await self._core.read("POST /v1/changes/query", body=request)
+
+    @both
+    async def deadlocks(self) -> t.Deadlocks:
+        """Finds calls that wait for each other in a circle. A call that would close one is refused, but a circle can
+        also come about if a limit is lowered, for example. Only calls with the header `Willow-Within` count. Circles
+        of which you may not see a part are left out.
+        """
+        return await self._core.read("GET /v1/deadlocks")
 
 
 class Access(Part[R]):

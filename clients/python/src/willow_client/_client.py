@@ -55,6 +55,7 @@ class Calls(Part[R]):
         self.counters = api.Counters[R](core)
         self.holds = api.Holds[R](core)
         self.buckets = api.Buckets[R](core)
+        self.lock_history = api.LockHistory[R](core)
         self.queues = api.Queues[R](core)
         self.overview = api.Overview[R](core)
         self.access = api.Access[R](core)

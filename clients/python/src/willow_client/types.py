@@ -112,6 +112,35 @@ class Activity(TypedDict):
     """60 minutes, the oldest first. The last one is the current minute, which is not over yet."""
 
 
+class AwaitedLimit(TypedDict):
+    """A limit that has no room for somebody."""
+
+    key_values: KeyValues
+    """The values for which it counts."""
+
+    limit: int
+    """What is allowed."""
+
+    rule: Id
+    """The id of the rule."""
+
+    rule_name: str
+    """The name of the rule."""
+
+    used: int
+    """What counts there now."""
+
+
+class AwaitedLock(TypedDict):
+    """A lock that somebody cannot have."""
+
+    id: Id
+    """Its id."""
+
+    key_values: KeyValues
+    """Its key values."""
+
+
 class Backoff(TypedDict):
     """Exponential backoff: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then changed at
     random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the queue
@@ -331,6 +360,39 @@ class Cause(TypedDict):
 
 CauseKind: TypeAlias = Literal["limit", "lock", "pause", "taints", "earlier_item", "no_worker"]
 """What keeps work from running."""
+
+
+class Chain(TypedDict):
+    """What somebody waits for, who has it, what this one waits for, and so on."""
+
+    back_to: NotRequired[int]
+    """In a circle: the last party waits for what the link with this number names, from 0."""
+
+    end: ChainEnd
+    """Why the chain does not go on."""
+
+    links: list[ChainLink]
+    """The party of each link waits for what the next link names. There are none if no lock and no limit is in the way."""
+
+
+ChainEnd: TypeAlias = Literal["works", "circle", "unnamed", "unlinked", "nobody", "too_long", "hidden"]
+"""Why a chain does not go on."""
+
+
+class ChainLink(TypedDict):
+    """A limit or a lock that somebody waits for, and somebody who is in the way there."""
+
+    limit: NotRequired[AwaitedLimit]
+    """The limit, unless it is a lock."""
+
+    lock: NotRequired[AwaitedLock]
+    """The lock, unless it is a limit."""
+
+    others_stuck: int
+    """How many others have a part of it, and wait for ever, too."""
+
+    party: NotRequired[Party]
+    """Who is in the way. It can only be absent in the last link."""
 
 
 class Change(TypedDict):
@@ -733,6 +795,16 @@ class DeadLetterActionRequest(TypedDict):
 
     request_id: NotRequired[str]
     """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+
+
+class Deadlocks(TypedDict):
+    """Calls that wait for each other."""
+
+    circles: list[Chain]
+    """At most 20. Of the circles through the same locks and limits, there is only one."""
+
+    is_cut_short: bool
+    """Whether there may be more."""
 
 
 Death: TypeAlias = Literal["attempts_exhausted", "expired", "given_up"]
@@ -1299,6 +1371,11 @@ class Facts(TypedDict):
     bounds: NotRequired[str]
     """What the field may be, such as `1 to 1000`."""
 
+    circle: NotRequired[Chain]
+    """The call was refused without waiting, because it would wait for itself. The circle begins with what the call
+    wants, and ends with its caller.
+    """
+
     current_revision: NotRequired[int]
     """The current revision of the resource."""
 
@@ -1397,6 +1474,10 @@ class Grant(TypedDict):
 
     where: NotRequired[str]
     """Only resources with these key values: up to 8 keys, joined by `and`, each with `=`, `in`, `prefix` or `exists`."""
+
+
+GrantEnd: TypeAlias = Literal["held", "released", "expired", "forced"]
+"""How a grant of a lock has ended."""
 
 
 class ClusterGroup(TypedDict):
@@ -2590,6 +2671,63 @@ class ParseQueryRequest(TypedDict):
 
     text: str
     """The text, as on the command line."""
+
+
+class Party(TypedDict):
+    """Somebody who is in the way."""
+
+    for_ms: NotRequired[int]
+    """For how long it has had the item or the lock, in ms."""
+
+    item: NotRequired[Id]
+    """The id of an item."""
+
+    key_values: NotRequired[KeyValues]
+    """The key values of the item or the counter."""
+
+    kind: PartyKind
+    """How it is in the way."""
+
+    name: NotRequired[str]
+    """The name that it gave itself, as `consumer` or `owner`."""
+
+    queue: NotRequired[str]
+    """The queue of an item."""
+
+
+PartyKind: TypeAlias = Literal["item", "holder", "hold", "counter", "first_in_line"]
+"""How somebody is in the way."""
+
+
+class PastHolder(TypedDict):
+    """Somebody who has had a lock lately, or still has it."""
+
+    began_ago_ms: int
+    """When it got the lock, in ms before now."""
+
+    end: GrantEnd
+    """How this ended."""
+
+    ended_ago_ms: int
+    """When this ended, in ms before now. 0 if it still has the lock."""
+
+    held_for_ms: int
+    """For how long it had the lock, in ms."""
+
+    key_values: KeyValues
+    """The key values of the lock."""
+
+    lock: Id
+    """The id of the lock."""
+
+    mode: LockMode
+    """How it held the lock."""
+
+    owner: NotRequired[str]
+    """The name that the holder gave itself."""
+
+    token: int
+    """Its fencing token."""
 
 
 class PatchMetadataReply(TypedDict):
@@ -4031,5 +4169,5 @@ REPEATS: Final[dict[str, str]] = {
 """When a refused call may succeed if it is sent again."""
 
 
-IN_SPACE: Final = ("/v1/changes", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
+IN_SPACE: Final = ("/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
 """How the paths of calls about a part of a space begin."""

@@ -332,8 +332,8 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             output.one(&items.extend(id, &request).await?)
         }
         Verb::Get(which) => output.one(&items(&which.queue).get(which.find(client).await?).await?),
-        Verb::Explain(which) => explain_item(client, &which, output).await,
         Verb::When(which) => when::show(client, &which, output).await,
+        Verb::Explain(which) => explain_found(client, &which.queue, which.find_next(client).await?, output).await,
         Verb::Keys { queue, keys } => {
             keys.show(async |request| client.queue(&queue).items().facets(request).await, output).await
         }
@@ -435,8 +435,8 @@ async fn progress(client: &Client, text: String) -> Result<(), Failure> {
     }
 }
 
-async fn explain_item(client: &Client, which: &WhichItem, output: &Output) -> Result<(), Failure> {
-    let explanation = client.queue(&which.queue).items().explain(which.find_next(client).await?).await?;
+pub(super) async fn explain_found(client: &Client, queue: &str, item: Id, output: &Output) -> Result<(), Failure> {
+    let explanation = client.queue(queue).items().explain(item).await?;
     if output.format() != Format::Table {
         return output.one(&explanation);
     }
@@ -446,7 +446,7 @@ async fn explain_item(client: &Client, which: &WhichItem, output: &Output) -> Re
         (ItemState::Dead, _) => {
             eprintln!(
                 "it is a dead letter; to try it again, use `willow dead-letter redrive {} {}`",
-                word(&which.queue),
+                word(queue),
                 item.id
             );
         }
@@ -455,7 +455,7 @@ async fn explain_item(client: &Client, which: &WhichItem, output: &Output) -> Re
         }
         (ItemState::InFlight, _) => eprintln!("a worker has it"),
         (ItemState::Waiting | ItemState::Delayed, Some(channel)) => {
-            explain::print(client, &channel, &which.queue, output).await?;
+            explain::print(client, &channel, queue, output).await?;
         }
         (ItemState::Waiting | ItemState::Delayed, None) => {}
     }

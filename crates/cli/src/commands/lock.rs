@@ -39,6 +39,10 @@ pub(crate) enum Verb {
     },
     /// Show who holds a lock, and who waits for it
     Get(Which),
+    /// Show who has a lock, what this one waits for, and so on
+    Why(Which),
+    /// List who has had locks lately, the latest first
+    History(super::lock_history::Arguments),
     /// List locks in use
     #[command(visible_alias = "list")]
     Query(QueryArguments),
@@ -164,6 +168,8 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             output.one(&locks.validate(lock.id(client).await?, &request).await?)
         }
         Verb::Get(lock) => output.one(&locks.get(lock.id(client).await?).await?),
+        Verb::Why(lock) => super::why::of_lock(client, lock.id(client).await?, output).await,
+        Verb::History(arguments) => super::lock_history::run(client, arguments, output).await,
         Verb::Query(query) => answer(&query, |query| locks.query_all(query), output, ("lock", &NO_FIELDS), LOCKS).await,
         Verb::Keys(keys) => keys.show(async |request| locks.facets(request).await, output).await,
         Verb::Watch { query } => watch(locks.follow(&read_query(&query)?), output).await,

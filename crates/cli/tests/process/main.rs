@@ -1,6 +1,7 @@
 //! The real program, real processes, real sockets: `kill -9` under load loses nothing acknowledged.
 
 mod borrow;
+mod chains;
 mod launch;
 mod lock_run;
 

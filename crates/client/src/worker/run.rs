@@ -181,11 +181,12 @@ where
     E: Display + 'static,
 {
     let (given, kept) = (Arc::clone(item), Arc::clone(item));
+    let holdings = item.holdings();
     // The function and its error can panic, too, so they belong into the task.
     let mut task = AbortOnDropHandle::new(tokio::spawn(async move {
         // With the causes, if the error has such a form.
         let failed = |error: E| WorkEnd::Failed { delay: None, reason: Some(format!("{error:#}")) };
-        let ended = while_valid(kept.lease(), work(given)).await;
+        let ended = while_valid(kept.lease(), crate::within(holdings, async { work(given).await })).await;
         ended.map_or(WorkEnd::Returned, |ended| ended.unwrap_or_else(failed))
     }));
     let ended = tokio::select! {

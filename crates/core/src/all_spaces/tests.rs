@@ -75,7 +75,11 @@ impl World {
             return self.apply(space, Decrement { key_values, amount: 1 }.into());
         }
         self.counters.get_mut(&space).unwrap().insert(id, key_values.clone());
-        self.apply(space, Increment { key_values, amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None }.into());
+        self.apply(
+            space,
+            Increment { key_values, amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None, within: Box::default() }
+                .into(),
+        );
     }
 
     /// Changes anything, as two numbers say.

@@ -98,7 +98,14 @@ impl World {
         }
         let mode = if self.below(2) == 0 { Mode::Shared } else { Mode::Exclusive };
         let locks = vec![LockRequest { key_values: self.key_values(), mode }];
-        let acquire = Acquire { locks, session: None, ttl_ms: Some(100), wait_ms: self.below(2) * 50, owner: None };
+        let acquire = Acquire {
+            locks,
+            session: None,
+            ttl_ms: Some(100),
+            wait_ms: self.below(2) * 50,
+            owner: None,
+            within: Box::default(),
+        };
         if let Ok(Outcome::Lock(locker::Outcome::Acquired(acquired))) = self.apply(acquire) {
             self.acquired.push(acquired);
         }
@@ -287,7 +294,16 @@ fn a_caller_waits_until_something_matches() {
     assert_eq!(step(&world), Step::Wait { ms: 100 });
     let lock = |world: &mut World, text| {
         let locks = vec![LockRequest { key_values: KeyValues::parse(Origin::User, text).unwrap(), mode: Mode::Shared }];
-        world.apply(Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: None }).unwrap();
+        world
+            .apply(Acquire {
+                locks,
+                session: None,
+                ttl_ms: Some(1000),
+                wait_ms: 0,
+                owner: None,
+                within: Box::default(),
+            })
+            .unwrap();
     };
     assert!(!world.machine.take_has_changes());
     lock(&mut world, "n=2");

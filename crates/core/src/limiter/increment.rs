@@ -1,7 +1,7 @@
 //! Adds to a counter if every limit allows it. Otherwise it is refused, or waits.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues};
+use willow_model::{Holding, Id, KeyValues};
 
 use super::{Blocking, CounterView, Error, Limiter, Outcome, admission::PendingIncrement, fairness::NEWCOMER};
 use crate::{Context, LogVersion, Reply, limits};
@@ -21,6 +21,9 @@ pub struct Increment {
     /// Who has the hold, for others. At most [`limits::LABEL_BYTES`].
     #[serde(rename = "+6 owner")]
     pub owner: Option<Box<str>>,
+    /// What the caller does not give back while it waits. At most [`Holding::MOST`].
+    #[serde(rename = "+7 within")]
+    pub within: Box<[Holding]>,
 }
 
 /// A successful increment.
@@ -54,6 +57,9 @@ impl Limiter {
         command.hold_ttl_ms.map_or(Ok(()), |ttl_ms| check_ttl(ttl_ms, cx.version))?;
         check_concrete(&command.key_values)?;
         check_owner(command.owner.as_deref())?;
+        if command.within.len() > Holding::MOST {
+            return Err(out_of_bounds("within", &format!("at most {}", Holding::MOST)).into());
+        }
         let target = self.target(&command.key_values, cx.now_ms);
         match self.first_blocking(&target, command.amount, NEWCOMER) {
             None => {

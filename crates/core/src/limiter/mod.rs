@@ -43,6 +43,7 @@ mod gather;
 mod give_back;
 mod heartbeat_hold;
 mod increment;
+mod needs;
 mod query_buckets;
 mod query_holds;
 mod recheck;
@@ -81,6 +82,7 @@ pub use explain::{EXPLAINED_RULES, ExplainLimits, Explanation, LimitExplanation,
 pub(crate) use give_back::NextItem;
 pub use heartbeat_hold::{HeartbeatHold, Renewal};
 pub use increment::{HoldView, Increment, Incremented};
+pub(crate) use needs::{BucketNumber, LimitNeed};
 pub use query_buckets::{BucketView, QueryBuckets};
 pub use query_holds::{ListedHold, QueryHolds};
 pub use release_hold::ReleaseHold;
@@ -88,6 +90,7 @@ pub use set_counter::SetCounter;
 pub use update_override::UpdateOverride;
 pub use update_rule::UpdateRule;
 pub use users::NamedBucket;
+pub(crate) use users::UsersHold;
 pub use views::{
     CounterView, GetCounter, GetOverride, GetRule, OverrideView, QueryCounters, QueryOverrides, QueryRules, RuleView,
     State,

@@ -1,7 +1,7 @@
 //! What the Limiter stores. Everything else it knows is derived from these rows.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Kind, Revision};
+use willow_model::{Holding, Id, KeyValues, Kind, Revision};
 
 use super::{BucketId, Error, Limit, RuleMode, calendar::Zone, stage::Stage, starts::Starts};
 use crate::{
@@ -215,6 +215,9 @@ pub(super) enum WaiterKind {
         deadline_ms: u64,
         #[serde(rename = "+6 owner")]
         owner: Option<Box<str>>,
+        /// What its caller does not give back while it waits.
+        #[serde(rename = "+7 within")]
+        within: Box<[Holding]>,
     },
     /// The queue with a claim. It is told when nothing blocks the claim any more.
     Claim,

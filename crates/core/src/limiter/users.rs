@@ -27,8 +27,18 @@ pub(crate) struct User {
     pub(crate) key_values: KeyValues,
     /// The amount that belongs to no hold and to no item in flight.
     pub(crate) free: u64,
-    /// The first of its holds: the amount of each, the end of its lease, and who has it.
-    pub(crate) holds: Vec<(u64, u64, Option<Box<str>>)>,
+    /// The first of its holds.
+    pub(crate) holds: Vec<UsersHold>,
+}
+
+/// A hold of such a counter.
+#[derive(Clone, Debug)]
+pub(crate) struct UsersHold {
+    /// A secret.
+    pub(crate) id: Id,
+    pub(crate) amount: u64,
+    pub(crate) expires_ms: u64,
+    pub(crate) owner: Option<Box<str>>,
 }
 
 /// Some of the counters that use up a limit.
@@ -44,12 +54,24 @@ impl Limiter {
     /// finds. If the limit has a window, there are none: it counts what has begun, and not what is in use.
     pub(crate) fn users_of(&self, bucket: &NamedBucket, from: u32, rows: usize, holds: usize) -> Users {
         let Some(wanted) = self.find_bucket(bucket) else { return Users::default() };
+        self.users_in(wanted, &bucket.values, from, rows, holds)
+    }
+
+    /// The same for a bucket with these values.
+    pub(super) fn users_in(
+        &self,
+        wanted: Slot<Bucket>,
+        values: &KeyValues,
+        from: u32,
+        rows: usize,
+        holds: usize,
+    ) -> Users {
         let index = &self.counters.index;
-        let few = index.rows_to_match(&bucket.values);
+        let few = index.rows_to_match(values);
         let (counters, next) = if from == 0 && few <= rows {
-            (index.matched_by(&bucket.values, few).unwrap_or_default(), None)
+            (index.matched_by(values, few).unwrap_or_default(), None)
         } else {
-            let found = index.matched_from(&bucket.values, from, rows);
+            let found = index.matched_from(values, from, rows);
             (found.docs, found.next)
         };
         let counters = counters.into_iter().map(Slot::of_doc);
@@ -76,7 +98,7 @@ impl Limiter {
         let ends = self.counters.holds_by_end.range((slot, 0, Slot::MIN)..=(slot, u64::MAX, Slot::MAX)).take(holds);
         let holds = ends.filter_map(|(_, at_ms, hold)| {
             let hold = self.counters.holds.get(*hold)?;
-            Some((hold.amount, *at_ms, hold.owner.clone()))
+            Some(UsersHold { id: hold.id, amount: hold.amount, expires_ms: *at_ms, owner: hold.owner.clone() })
         });
         User { key_values: counter.key_values.clone(), free: counter.free, holds: holds.collect() }
     }

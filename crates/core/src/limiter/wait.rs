@@ -46,8 +46,9 @@ impl Limiter {
     pub(super) fn wait(&mut self, command: Increment, cx: &mut Context) -> Reply {
         let Some(id) = cx.new_waiter() else { return Err(Refusal::TooManyWaiters) };
         let deadline_ms = cx.after(command.wait_ms);
-        let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner } = command;
-        let kind = WaiterKind::Increment { hold_ttl_ms, entropy: cx.entropy, deadline_ms, owner };
+        let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner, within } = command;
+        cx.links.add(id, &within);
+        let kind = WaiterKind::Increment { hold_ttl_ms, entropy: cx.entropy, deadline_ms, owner, within };
         let slot = self.waiters.insert(Waiter { id, key_values, amount, kind, lines: None });
         self.waiters_by_age.insert(id, slot);
         cx.timers.set(deadline_ms, Timer::IncrementWait(slot));
@@ -280,7 +281,15 @@ impl Limiter {
 
     /// Ends the wait of an increment whose deadline has come.
     pub(crate) fn wait_expired(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
-        let Some(waiter) = self.waiters.get(slot).cloned() else { return };
+        if let Some(waiter) = self.waiters.get(slot) {
+            self.refuse_wait(waiter.id, Refusal::from, cx);
+        }
+    }
+
+    /// Ends a wait because a limit is reached. Does nothing if it is not a waiter of the Limiter.
+    pub(crate) fn refuse_wait(&mut self, id: WaiterId, refusal: impl FnOnce(Error) -> Refusal, cx: &mut Context) {
+        let Some(slot) = self.waiters.slot(&id) else { return };
+        let waiter = self.waiter(slot).clone();
         self.leave_lines(slot);
         let target = self.target(&waiter.key_values, cx.now_ms);
         let mut denial = self.denial(&target, waiter.amount, cx);
@@ -295,7 +304,7 @@ impl Limiter {
             let amount = waiter.amount;
             denied_by.push(self.describe_blocking(*applied, &target, amount, cx.now_ms, &mut budget));
         }
-        self.end_wait(slot, Err(denial.into()), cx);
+        self.end_wait(slot, Err(refusal(denial)), cx);
         self.serve_due(Vec::new(), cx);
     }
 
@@ -353,7 +362,8 @@ impl Limiter {
         for slot in slots {
             let Waiter { id, key_values, amount, kind, lines } = self.waiter(slot).clone();
             self.waiters_by_age.insert(id, slot);
-            if let WaiterKind::Increment { deadline_ms, .. } = kind {
+            if let WaiterKind::Increment { deadline_ms, within, .. } = kind {
+                cx.links.add(id, &within);
                 cx.callers.add(id);
                 cx.timers.set(deadline_ms, Timer::IncrementWait(slot));
             }

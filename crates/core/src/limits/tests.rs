@@ -109,11 +109,18 @@ fn kv(text: &str) -> KeyValues {
 
 fn acquire(lock: &str, session: Option<SessionId>, wait_ms: u64) -> Command {
     let locks = vec![LockRequest { key_values: kv(lock), mode: Mode::Exclusive }];
-    Command::from(Acquire { locks, session, ttl_ms: Some(TTL_MS), wait_ms, owner: None })
+    Command::from(Acquire { locks, session, ttl_ms: Some(TTL_MS), wait_ms, owner: None, within: Box::default() })
 }
 
 fn increment(key_values: &str, wait_ms: u64) -> Command {
-    let increment = Increment { key_values: kv(key_values), amount: 1, hold_ttl_ms: None, wait_ms, owner: None };
+    let increment = Increment {
+        key_values: kv(key_values),
+        amount: 1,
+        hold_ttl_ms: None,
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+    };
     Command::from(increment)
 }
 

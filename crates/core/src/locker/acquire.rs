@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Origin};
+use willow_model::{Holding, Id, KeyValues, Origin};
 
 use super::{
     Error, Grant, Locker, Mode, Outcome, SessionId,
@@ -34,6 +34,9 @@ pub struct Acquire {
     pub wait_ms: u64,
     /// The name of the holder, shown to people. Only for a new session.
     pub owner: Option<Box<str>>,
+    /// What the caller does not give back while it waits. At most [`Holding::MOST`].
+    #[serde(rename = "+7 within")]
+    pub within: Box<[Holding]>,
 }
 
 /// A lock in an acquire.
@@ -143,6 +146,7 @@ impl Locker {
             since_ms: cx.now_ms,
             deadline_ms: cx.after(command.wait_ms),
             starts_session,
+            within: command.within,
         });
         self.link_waiter(slot, cx);
         Ok(crate::Outcome::Waiting(waiter))
@@ -166,6 +170,9 @@ fn check(command: &Acquire, version: LogVersion) -> Result<Vec<Id>, Error> {
     }
     command.ttl_ms.map_or(Ok(()), |ttl_ms| check_ttl(ttl_ms, version))?;
     check_label("owner", command.owner.as_deref())?;
+    if command.within.len() > Holding::MOST {
+        return Err(out_of_bounds("within", format!("at most {}", Holding::MOST)));
+    }
     // Before version 2, no lock had a reserved key, like metadata now.
     let origin = if version >= LogVersion(2) { Origin::User } else { Origin::Metadata };
     for LockRequest { key_values, mode } in &command.locks {

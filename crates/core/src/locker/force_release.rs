@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use super::{Error, Locker, Outcome, serve::Changes, session::check_label};
-use crate::{Context, Effect, Reply, effect::Audit};
+use super::{Error, GrantEnd, Locker, Outcome, serve::Changes, session::check_label};
+use crate::{Context, Effect, Reply, effect::Audit, limits};
 
 /// Takes a lock away from all its holders. This is written to the audit log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +27,9 @@ impl Locker {
         let slot = self.locks.slot(&lock).ok_or(Error::NoSuchLock { lock })?;
         let holders = std::mem::take(&mut self.lock_mut(slot).holders);
         cx.work.spend(holders.len());
+        for holder in holders.iter().skip(holders.len().saturating_sub(limits::PAST_HOLDERS)) {
+            self.remember(slot, holder, GrantEnd::Forced, cx);
+        }
         for holder in holders.iter() {
             if let Some(session) = self.sessions.slot(&holder.session) {
                 self.session_mut(session).held.remove(&slot);

@@ -7,7 +7,7 @@ use willow_model::{
 };
 
 use super::{
-    Error, Locker, SessionId,
+    Error, GrantEnd, Locker, SessionId,
     holders::{Holder, Shared},
     rows::{Lock, SessionRow, Waiter, Want},
     serve::Changes,
@@ -171,7 +171,7 @@ impl Locker {
     }
 
     /// Subtracts one acquire. Returns how many are left.
-    pub(super) fn take_back(&mut self, lock: Slot<Lock>, token: Revision) -> u32 {
+    pub(super) fn take_back(&mut self, lock: Slot<Lock>, token: Revision, cx: &Context) -> u32 {
         let held = self.lock_mut(lock).holders.get_mut(token).expect("the caller's grant is stored");
         held.depth = held.depth.saturating_sub(1);
         held.upgraded = held.upgraded.and_then(|shared| {
@@ -180,24 +180,25 @@ impl Locker {
         });
         let depth = held.depth;
         if depth == 0 {
-            self.end_grant(lock, token);
+            self.end_grant(lock, token, GrantEnd::Released, cx);
         }
         depth
     }
 
     /// Removes a grant, however often the session acquired it.
-    pub(super) fn end_grant(&mut self, lock: Slot<Lock>, token: Revision) {
+    pub(super) fn end_grant(&mut self, lock: Slot<Lock>, token: Revision, end: GrantEnd, cx: &Context) {
         let holders = &mut self.lock_mut(lock).holders;
-        let Some(Holder { session, .. }) = holders.remove(token) else { return };
-        let holds_more = holders.of(session).is_some();
-        if let Some(session) = self.sessions.slot(&session).filter(|_| !holds_more) {
+        let Some(holder) = holders.remove(token) else { return };
+        let holds_more = holders.of(holder.session).is_some();
+        self.remember(lock, &holder, end, cx);
+        if let Some(session) = self.sessions.slot(&holder.session).filter(|_| !holds_more) {
             self.session_mut(session).held.remove(&lock);
         }
     }
 
     /// Undoes one acquire whose answer did not reach the caller. If it had upgraded a shared grant, the shared grant
     /// remains with its old token, which is the only one that the caller knows. The newest token stays.
-    pub(super) fn undo_grant(&mut self, lock: Slot<Lock>, token: Revision) {
+    pub(super) fn undo_grant(&mut self, lock: Slot<Lock>, token: Revision, cx: &Context) {
         let holders = &mut self.lock_mut(lock).holders;
         let held = holders.get_mut(token).expect("the caller's grant is stored");
         match held.upgraded {
@@ -210,7 +211,7 @@ impl Locker {
                 }
             }
             _ => {
-                self.take_back(lock, token);
+                self.take_back(lock, token, cx);
             }
         }
     }
@@ -234,7 +235,7 @@ impl Locker {
 }
 
 /// Whether the current holders allow this mode. Ignores the line.
-fn compatible(lock: &Lock, mode: Mode, session: Option<SessionId>) -> Verdict {
+pub(super) fn compatible(lock: &Lock, mode: Mode, session: Option<SessionId>) -> Verdict {
     let holders = &lock.holders;
     let is_full = holders.len() >= limits::HOLDERS_PER_LOCK;
     if let Mode::Semaphore { permits, max_permits } = mode {

@@ -22,7 +22,9 @@ mod error;
 mod force_release;
 mod grant;
 mod heartbeat;
+mod history;
 mod holders;
+mod needs;
 mod query_sessions;
 mod release;
 mod repeat;
@@ -42,6 +44,8 @@ pub use error::Error;
 pub use force_release::ForceRelease;
 pub use grant::{Grant, Mode};
 pub use heartbeat::{HeartbeatLock, HeartbeatSession};
+pub use history::{GrantEnd, PastHolder, QueryLockHistory};
+pub(crate) use needs::LockNeed;
 pub use query_sessions::{ListedSession, QuerySessions};
 pub use release::Release;
 pub use session::SessionId;
@@ -73,6 +77,7 @@ pub struct Locker {
     sessions: Table<SessionRow>,
     locks: Table<Lock>,
     waiters: Table<Waiter>,
+    histories: history::Histories,
     /// Derived: locks by their key values.
     index: LockIndex,
     /// Derived: the locks that somebody waits for.
@@ -135,7 +140,7 @@ impl Locker {
 
     /// The tables with their tags in snapshots.
     pub(crate) fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
-        vec![(10, &mut self.sessions), (11, &mut self.locks), (12, &mut self.waiters)]
+        vec![(10, &mut self.sessions), (11, &mut self.locks), (12, &mut self.waiters), (13, &mut self.histories.rows)]
     }
 
     /// Rebuilds the lines, the locks of sessions, the deadlines and the index.
@@ -170,6 +175,7 @@ impl Locker {
             self.link_waiter(slot, cx);
             cx.callers.add(self.waiter(slot).id);
         }
+        self.histories.rebuild();
         self.changes.clear();
     }
 

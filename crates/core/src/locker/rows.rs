@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Revision};
+use willow_model::{Holding, Id, KeyValues, Revision};
 
 use super::{
     Mode, SessionId,
@@ -35,6 +35,9 @@ pub(crate) struct SessionRow {
     /// The locks that it waits for, with the waiters.
     #[serde(skip)]
     pub(super) wanted: BTreeSet<(Slot<Lock>, Slot<Waiter>)>,
+    /// Whether it ends because its lease has.
+    #[serde(rename = "+7 has_expired")]
+    pub(super) has_expired: bool,
 }
 
 impl SessionRow {
@@ -106,6 +109,9 @@ pub(crate) struct Waiter {
     pub(super) deadline_ms: u64,
     /// Whether the session was started for this waiter. It ends with the wait, unless the locks are granted.
     pub(super) starts_session: bool,
+    /// What its caller does not give back while it waits.
+    #[serde(rename = "+7 within")]
+    pub(super) within: Box<[Holding]>,
 }
 
 impl Row for Waiter {

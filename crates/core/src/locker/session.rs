@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
-use super::{Acquire, Error, Locker, rows::SessionRow, serve::Changes};
+use super::{Acquire, Error, GrantEnd, Locker, rows::SessionRow, serve::Changes};
 use crate::{Context, LogVersion, jobs::Job, limits, table::Slot, timer::Timer};
 
 /// The secret id of a session. Whoever knows it can use the session's locks. It never appears in lists.
@@ -25,6 +25,7 @@ impl Locker {
         if bugs::is_on(Bug::GrantToDeadSession) && !self.session(slot).wanted.is_empty() {
             return;
         }
+        self.session_mut(slot).has_expired = cx.version >= LogVersion(7);
         self.end(slot, cx);
     }
 
@@ -108,7 +109,8 @@ impl Locker {
                 let lock = held.expect("it has no waits, so it holds something");
                 cx.work.spend(limits::LOCK_COST);
                 let token = self.lock(lock).holder(id, None).expect("what a session holds has it as a holder").token;
-                self.end_grant(lock, token);
+                let end = if self.session(slot).has_expired { GrantEnd::Expired } else { GrantEnd::Released };
+                self.end_grant(lock, token, end, cx);
                 Changes::of([lock])
             };
             self.serve(changes, cx);
@@ -156,6 +158,7 @@ impl Locker {
             owner,
             implicit,
             ending: false,
+            has_expired: false,
             held_anew: BTreeSet::new(),
             held: BTreeSet::new(),
             wanted: BTreeSet::new(),

@@ -18,6 +18,7 @@ impl Locker {
         let waiter = self.waiter(slot);
         let id = waiter.id;
         cx.timers.set(waiter.deadline_ms, Timer::LockWait(slot));
+        cx.links.add(id, &waiter.within);
         let locks: Vec<_> = waiter.wants.iter().map(|want| want.lock).collect();
         let session = self.sessions.slot(&waiter.session).expect("a waiter's session is stored");
         self.session_mut(session).wanted.extend(locks.iter().map(|lock| (*lock, slot)));
@@ -118,12 +119,17 @@ impl Locker {
 
     /// Ends the wait of a caller whose deadline has come.
     pub(crate) fn wait_expired(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
+        self.refuse_wait(self.waiter(slot).id, Refusal::from, cx);
+    }
+
+    /// Ends a wait because the lock is held. Does nothing if it is not a waiter of the Locker.
+    pub(crate) fn refuse_wait(&mut self, id: WaiterId, refusal: impl FnOnce(Error) -> Refusal, cx: &mut Context) {
+        let Some(slot) = self.waiters.slot(&id) else { return };
         let waiter = self.waiter(slot);
-        let id = waiter.id;
         // All are available only if the session ends at this very moment, too.
         let missing = waiter.wants.iter().find(|want| !self.is_available(slot, want));
         let lock = self.lock(missing.unwrap_or(&waiter.wants[0]).lock).id;
-        let why = self.held(lock, Some(id), cx).into();
+        let why = refusal(self.held(lock, Some(id), cx));
         let changes = self.give_up(slot, why, cx);
         self.serve(changes, cx);
     }
@@ -153,7 +159,7 @@ impl Locker {
         for grant in &acquired.locks {
             // Whatever has already ended needs no undoing.
             if let Ok((lock, token)) = self.find_grant(grant.lock, acquired.session, Some(grant.token), cx.now_ms) {
-                self.undo_grant(lock, token);
+                self.undo_grant(lock, token, cx);
                 self.serve(Changes::of([lock]), cx);
             }
         }

@@ -3,10 +3,13 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Kind, Origin, ValueRef, reserved};
 
-use super::{Queues, queue_id, rows::State};
+use super::{
+    Queues, queue_id,
+    rows::{Channel, State},
+};
 use crate::{
     Space,
-    limiter::NamedBucket,
+    limiter::{NamedBucket, UsersHold},
     read::{Answer, Answered, Lookup, Step},
 };
 
@@ -80,8 +83,8 @@ impl Answer for FindHolders {
             let held = |amount, kind| Holder { key_values: user.key_values.clone(), amount, kind };
             search.holders.extend(space.queues.in_flight_under(&user.key_values, lookup.now_ms));
             let expires_in_ms = |ends_ms: u64| ends_ms.saturating_sub(lookup.now_ms);
-            let hold = |(amount, ends_ms, owner)| {
-                held(amount, HolderKind::Hold { expires_in_ms: expires_in_ms(ends_ms), owner })
+            let hold = |UsersHold { amount, expires_ms, owner, .. }| {
+                held(amount, HolderKind::Hold { expires_in_ms: expires_in_ms(expires_ms), owner })
             };
             search.holders.extend(user.holds.into_iter().map(hold));
             search.holders.extend((user.free > 0).then(|| held(user.free, HolderKind::Counter)));
@@ -104,14 +107,18 @@ impl Answer for FindHolders {
 }
 
 impl Queues {
+    /// The channel whose items in flight a counter counts.
+    pub(super) fn channel_of_counter(&self, counter: &KeyValues) -> Option<&Channel> {
+        let ValueRef::String(queue) = counter.get(reserved::QUEUE_NAME)? else { return None };
+        let pairs = counter.iter().filter(|(key, _)| *key != reserved::QUEUE_NAME);
+        let key_values = KeyValues::collect(Origin::Willow, pairs.map(|(key, value)| (key, value.to_value()))).ok()?;
+        self.channels.by_key(&Id::derive(Kind::Channel, Some(queue_id(queue)), key_values.as_bytes()))
+    }
+
     /// The first items in flight that this counter counts.
     fn in_flight_under(&self, counter: &KeyValues, now_ms: u64) -> Vec<Holder> {
-        let Some(ValueRef::String(queue)) = counter.get(reserved::QUEUE_NAME) else { return Vec::new() };
-        let pairs = counter.iter().filter(|(key, _)| *key != reserved::QUEUE_NAME);
-        let pairs = pairs.map(|(key, value)| (key, value.to_value()));
-        let Ok(key_values) = KeyValues::collect(Origin::Willow, pairs) else { return Vec::new() };
-        let id = Id::derive(Kind::Channel, Some(queue_id(queue)), key_values.as_bytes());
-        let Some(channel) = self.channels.by_key(&id) else { return Vec::new() };
+        let Some(channel) = self.channel_of_counter(counter) else { return Vec::new() };
+        let (queue, key_values) = (&*self.queue_row(channel.queue).name, &channel.key_values);
         let holder = |item: &super::rows::Item| {
             let State::InFlight(lease) = &item.state else { return None };
             let is_last = lease.token.revision == channel.delivered;

@@ -64,6 +64,7 @@ mod lookup_items;
 mod match_cache;
 mod moved;
 mod nack;
+mod needs;
 mod once_per_period;
 mod options;
 mod overview;

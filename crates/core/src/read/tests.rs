@@ -46,9 +46,23 @@ fn machine() -> Machine {
         limit: Limit::At(3),
         guarantee: None,
     };
-    let increment = Increment { key_values: kv("job=a"), amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None };
+    let increment = Increment {
+        key_values: kv("job=a"),
+        amount: 1,
+        hold_ttl_ms: None,
+        wait_ms: 0,
+        owner: None,
+        within: Box::default(),
+    };
     let locks = vec![LockRequest { key_values: kv("a=1"), mode: Mode::Exclusive }];
-    let acquire = Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms: 0, owner: Some("me".into()) };
+    let acquire = Acquire {
+        locks,
+        session: None,
+        ttl_ms: Some(1000),
+        wait_ms: 0,
+        owner: Some("me".into()),
+        within: Box::default(),
+    };
     let defaults = ItemOptions {
         updatable: false,
         max_attempts: None,
@@ -141,6 +155,10 @@ fn every_read_and_its_reply_come_through_unchanged() {
         ExplainChannel { queue: queue.clone(), channel }.into(),
         GetItem { queue: queue.clone(), item }.into(),
         GetItemResult { queue: queue.clone(), item, wait_ms: 0, within: Filter::all() }.into(),
+        crate::chain::GetItemChain { queue: queue.clone(), item }.into(),
+        crate::chain::GetLockChain { lock }.into(),
+        crate::chain::FindDeadlocks.into(),
+        locker::QueryLockHistory { query: query() }.into(),
         items.into(),
         crate::queue::GetRecentConsumers { queue: queue.clone() }.into(),
         QueryDeadLetters { queue: queue.clone(), query: query(), with_data: false }.into(),

@@ -100,6 +100,7 @@ impl Vocabulary {
                 hold_ttl_ms: words.number("hold")?,
                 wait_ms: words.number("wait")?.unwrap_or(0),
                 owner: None,
+                within: Box::default(),
             }),
             "dec" => limiter::Command::Decrement(Decrement { key_values: kv(words.text()), amount }),
             "set" => {

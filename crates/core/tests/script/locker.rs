@@ -112,6 +112,7 @@ impl Vocabulary {
                 ttl_ms: words.number("ttl")?,
                 wait_ms: words.number("wait")?.unwrap_or(0),
                 owner: label("owner"),
+                within: Box::default(),
             }),
             "release" => locker::Command::Release(Release { lock, session: named()?, token }),
             "downgrade" => locker::Command::Downgrade(Downgrade { lock, session: named()?, token }),

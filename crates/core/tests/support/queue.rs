@@ -147,10 +147,14 @@ impl Bench {
     }
 
     pub(crate) fn rule(&mut self, name: &str, key_values: &str, limit: u64) {
+        self.rule_with(name, key_values, Limit::At(limit));
+    }
+
+    pub(crate) fn rule_with(&mut self, name: &str, key_values: &str, limit: Limit) {
         let rule = CreateRule {
             name: name.into(),
             key_values: pattern(key_values),
-            limit: Limit::At(limit),
+            limit,
             mode: RuleMode::Enforce,
             beside: false,
             zone: None,

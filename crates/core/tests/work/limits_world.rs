@@ -55,6 +55,7 @@ fn increment(key_values: &str, hold_ttl_ms: Option<u64>, wait_ms: u64) -> Comman
         hold_ttl_ms,
         wait_ms,
         owner: None,
+        within: Box::default(),
     }))
 }
 
@@ -106,8 +107,14 @@ fn crowds_that_wait_for_room() {
 
     world.fill([rule("s", "slot=*", CROWD as u64)]);
     world.fill((0..CROWD).map(|number| increment(&format!("slot=1 job={number}"), Some(60_000), 0)));
-    let big =
-        Increment { key_values: kv("slot=1"), amount: CROWD as u64, hold_ttl_ms: None, wait_ms: 120_000, owner: None };
+    let big = Increment {
+        key_values: kv("slot=1"),
+        amount: CROWD as u64,
+        hold_ttl_ms: None,
+        wait_ms: 120_000,
+        owner: None,
+        within: Box::default(),
+    };
     world.fill([limit(limiter::Command::Increment(big))]);
     world.pass("20,000 holds end", 60_000);
     let clear = SetCounter { key_values: kv("slot=1"), amount: 0, only_begun: false };

@@ -13,7 +13,14 @@ const CROWD: usize = limits::HOLDERS_PER_LOCK;
 
 fn acquire(locks: &[&str], mode: Mode, session: Option<SessionId>, wait_ms: u64) -> Acquire {
     let locks = locks.iter().map(|lock| LockRequest { key_values: kv(lock), mode }).collect();
-    Acquire { locks, session, ttl_ms: session.is_none().then_some(TTL_MS), wait_ms, owner: None }
+    Acquire {
+        locks,
+        session,
+        ttl_ms: session.is_none().then_some(TTL_MS),
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+    }
 }
 
 fn take(lock: &str, mode: Mode, wait_ms: u64) -> Command {

@@ -18,7 +18,8 @@ const LATE_MS: u128 = 15_000;
 async fn take_lock(node: &Node) -> Outcome {
     let key_values = KeyValues::user([("name", "quiet")]).expect("valid key values");
     let locks = vec![LockRequest { key_values, mode: Mode::Exclusive }];
-    let acquire = Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms: 0, owner: None };
+    let acquire =
+        Acquire { locks, session: None, ttl_ms: Some(TTL_MS), wait_ms: 0, owner: None, within: Box::default() };
     node.propose(acquire.into(), None).await.expect("it is free")
 }
 

@@ -10,7 +10,14 @@ const TTL_MS: u64 = 3_600_000;
 fn acquire(name: &str, wait_ms: u64) -> Command {
     let key_values = KeyValues::user([("name", name)]).expect("valid key values");
     let lock = LockRequest { key_values, mode: Mode::Exclusive };
-    let acquire = Acquire { locks: vec![lock], session: None, ttl_ms: Some(TTL_MS), wait_ms, owner: None };
+    let acquire = Acquire {
+        locks: vec![lock],
+        session: None,
+        ttl_ms: Some(TTL_MS),
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+    };
     Command::from(acquire)
 }
 

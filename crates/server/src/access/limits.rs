@@ -15,6 +15,7 @@ use willow_api::{ErrorCode, Id, Problem};
 use willow_core::{
     Listing, ReadOperation,
     access::{Scope, can_choose},
+    chain::{FindDeadlocks, GetLockChain},
     changes::{FindChanges, Followed},
     command::CancelRequest,
     journal::{AddEntry, QueryJournal},
@@ -25,7 +26,7 @@ use willow_core::{
     },
     locker::{
         Acquire, CreateSession, Downgrade, EndSession, ForceRelease, GetLock, HeartbeatLock, HeartbeatSession,
-        QueryLocks, Release, SessionId, ValidateLock,
+        QueryLockHistory, QueryLocks, Release, SessionId, ValidateLock,
     },
     queue::{
         Cancel, ConfigureQueue, CountHistory, CountItems, CountItemsAhead, CreateQueue, DeleteChannel, DeleteQueue,
@@ -185,6 +186,8 @@ macro_rules! free {
 }
 
 free!(CancelRequest, CreateSession, EndSession, ReleaseHold, AddEntry);
+// Its handler leaves out what the caller may not see.
+free!(FindDeadlocks);
 
 /// Operations on key values.
 macro_rules! with_key_values {
@@ -262,7 +265,7 @@ impl Limited for HeartbeatLock {
 
 with_id! {
     HeartbeatHold: Hold(hold), Release: Lock(lock), Downgrade: Lock(lock), ForceRelease: Lock(lock), GetLock: Lock(lock),
-    ValidateLock: Lock(lock), GetCounter: Counter(counter),
+    ValidateLock: Lock(lock), GetLockChain: Lock(lock), GetCounter: Counter(counter),
 }
 
 /// Operations on a rule, or on something that belongs to it. If they have key values, these must be in the scope, too.
@@ -336,7 +339,7 @@ macro_rules! with_query {
     };
 }
 
-with_query!(QueryLocks, QueryRules, QueryCounters, QueryHolds);
+with_query!(QueryLocks, QueryLockHistory, QueryRules, QueryCounters, QueryHolds);
 
 /// Queries in a queue.
 macro_rules! with_query_in_queue {

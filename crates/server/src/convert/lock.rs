@@ -6,12 +6,13 @@ use willow_api::{
     lock::{
         AcquireReply, AcquireRequest, Grant, Holder, ListedSession, Lock, LockMode, LockWaiter, Session, ValidateReply,
     },
+    lock_history::PastHolder,
 };
 use willow_core::{limits, locker};
 use willow_model::Origin;
 
 use super::{key_values, label, misplaced, out_of_bounds, owned};
-use crate::reply::Failure;
+use crate::{extract::Within, reply::Failure};
 
 pub(crate) fn session(id: SessionId) -> locker::SessionId {
     locker::SessionId(id.0.to_u128())
@@ -27,7 +28,7 @@ pub(crate) fn listed(session: locker::ListedSession) -> ListedSession {
 }
 
 /// The command for an acquire.
-pub(crate) fn acquire(request: AcquireRequest) -> Result<locker::Acquire, Failure> {
+pub(crate) fn acquire(request: AcquireRequest, within: Within) -> Result<locker::Acquire, Failure> {
     let AcquireRequest { key_values, locks, mode, permits, max_permits, .. } = &request;
     let locks = match (key_values, locks) {
         (Some(key_values), None) => {
@@ -54,6 +55,7 @@ pub(crate) fn acquire(request: AcquireRequest) -> Result<locker::Acquire, Failur
         ttl_ms: request.ttl_ms,
         wait_ms: request.wait_ms.unwrap_or(0),
         owner: label(request.owner, "owner")?,
+        within: within.of_wait(request.wait_ms.unwrap_or(0)),
     })
 }
 
@@ -130,6 +132,12 @@ pub(crate) fn holder(holder: locker::HolderView) -> Holder {
         held_for_ms: holder.held_for_ms,
         expires_in_ms: holder.expires_in_ms,
     }
+}
+
+pub(crate) fn past_holder(holder: locker::PastHolder) -> PastHolder {
+    let locker::PastHolder { lock, key_values, token, began_ago_ms, held_for_ms, end, .. } = holder;
+    let (owner, mode, ended_ago_ms) = (owned(holder.owner), mode(holder.mode).0, began_ago_ms - held_for_ms);
+    PastHolder { lock, key_values, owner, mode, token, began_ago_ms, ended_ago_ms, held_for_ms, end }
 }
 
 fn waiter(waiter: locker::WaiterView) -> LockWaiter {

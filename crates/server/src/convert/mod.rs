@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod cause;
+pub(crate) mod chain;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod facets;

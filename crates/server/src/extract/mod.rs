@@ -5,7 +5,9 @@ mod body;
 mod json;
 mod params;
 mod subject;
+mod within;
 
 pub(crate) use body::Body;
 pub(crate) use json::check_depth;
 pub(crate) use params::{Args, Commas, IfMatch, Named, Parameters};
+pub(crate) use within::Within;

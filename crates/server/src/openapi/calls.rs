@@ -95,6 +95,9 @@ fn argument(name: &str) -> Value {
     json!({"name": name, "in": "path", "required": true, "description": description, "schema": schema})
 }
 
+/// The pattern of a [`willow_model::Holding`].
+const HOLDING: &str = "((item|hold):[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|lock:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}:[0-9]{1,19})";
+
 fn add_headers(operation: &mut Value, endpoint: &Endpoint, may_wait: bool) {
     let mut added = Vec::new();
     if !endpoint.effect.is_read() {
@@ -120,6 +123,16 @@ fn add_headers(operation: &mut Value, endpoint: &Endpoint, may_wait: bool) {
                 `request_id`: it keeps its place in line.",
             "schema": {"type": "string"},
             "example": "wait=25",
+        }));
+    }
+    if ["/v1/locks", "/v1/limiter/counters/increment"].contains(&endpoint.path) {
+        added.push(json!({
+            "name": "Willow-Within", "in": "header", "required": false,
+            "description": "What the caller has, and does not give back before this call has ended: `item:ID`, `lock:ID:TOKEN` or \
+                `hold:ID`, with commas between them. Of more than 16, the last ones count. If waiting would then close a circle, \
+                the call is refused at once, with `circle` in its answer.",
+            "schema": {"type": "string", "pattern": format!("^{HOLDING}(,{HOLDING})*$")},
+            "example": "item:0190163d-8694-739b-aea5-966c26f8ad99",
         }));
     }
     if endpoint.effect == Effect::Edits {

@@ -19,16 +19,16 @@ use willow_core::{
 use willow_model::{Origin, fields};
 use willow_query::Filter;
 
-use super::{ReadParams, explain::add_holders};
+use super::{ReadParams, chains::with_circle, explain::add_holders};
 use crate::{
     access::{Allowed, LimitsManage, LimitsRead, LimitsUse},
     convert::{self, limiter as to},
-    extract::{Args, Body, Parameters},
+    extract::{Args, Body, Parameters, Within},
     reply::{self, Answer},
     space::InSpaces,
 };
 
-pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, body: Body<IncrementRequest>) -> Answer {
+pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, within: Within, body: Body<IncrementRequest>) -> Answer {
     let request = body.value;
     let increment = Increment {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
@@ -36,8 +36,12 @@ pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, body: Body<Increm
         hold_ttl_ms: request.hold.map(|hold| hold.ttl_ms),
         wait_ms: request.wait_ms.unwrap_or(0),
         owner: request.owner.map(Into::into),
+        within: within.of_wait(request.wait_ms.unwrap_or(0)),
     };
-    let mut incremented = app.propose(increment, body.caller).await?;
+    let mut incremented = match app.propose(increment, body.caller).await {
+        Ok(incremented) => incremented,
+        Err(failure) => return Err(with_circle(&app, failure).await),
+    };
     app.hide_rules(&mut incremented.shadow_denied_by, |limit| Some(limit.rule)).await?;
     Ok(reply::json(&to::incremented(incremented)))
 }

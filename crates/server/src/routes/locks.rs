@@ -9,23 +9,27 @@ use willow_api::{
         ValidateRequest,
     },
 };
-use willow_core::locker::{Downgrade, ForceRelease, GetLock, HeartbeatLock, QueryLocks, Release, ValidateLock};
+use willow_core::locker::{
+    Downgrade, ForceRelease, GetLock, HeartbeatLock, QueryLockHistory, QueryLocks, Release, ValidateLock,
+};
+use willow_model::fields;
 
-use super::ReadParams;
+use super::{ReadParams, chains::with_circle};
 use crate::{
     access::{Allowed, LocksForce, LocksRead, LocksUse},
     caller::Caller,
     convert,
-    extract::{Args, Body, Parameters},
+    extract::{Args, Body, Parameters, Within},
     other_values,
     reply::{self, Answer, Failure},
     space::{InSpace, InSpaces},
 };
 
-pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, body: Body<AcquireRequest>) -> Answer {
+pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: Body<AcquireRequest>) -> Answer {
     let has_waited = body.value.wait_ms.is_some_and(|ms| ms > 0);
-    match app.propose(convert::lock::acquire(body.value)?, body.caller).await {
+    match app.propose(convert::lock::acquire(body.value, within)?, body.caller).await {
         Ok(acquired) => Ok(reply::json(&convert::lock::acquired(acquired))),
+        Err(failure) if failure.0.facts.circle.is_some() => Err(with_circle(&app, failure).await),
         Err(Failure(problem)) if has_waited && problem.code == ErrorCode::LockHeld => {
             Err(problem.advise_instead("retry later").into())
         }
@@ -73,6 +77,16 @@ pub(crate) async fn query_locks(
     let other_values = other_values::find(&query, &locks, first).await;
     let lock = |(space, view)| Lock { space, ..convert::lock::lock(view) };
     Ok(reply::page_with_hint(app.is_restricted(), locks, other_values, lock))
+}
+
+pub(crate) async fn query_lock_history(
+    app: Allowed<LocksRead>,
+    Parameters(params): Parameters<ReadParams>,
+    body: Body<QueryInput>,
+) -> Answer {
+    let query = convert::query_without_cursor(&body.value, &fields::PAST_HOLDERS)?;
+    let holders = app.read(QueryLockHistory { query }, params.consistency).await?;
+    Ok(reply::page(app.is_restricted(), holders, convert::lock::past_holder))
 }
 
 pub(crate) async fn get_lock(

@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 mod bulk;
+mod chains;
 mod changes;
 pub(crate) mod channels;
 pub(crate) mod cluster;

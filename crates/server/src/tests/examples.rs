@@ -133,6 +133,9 @@ async fn locks(walk: &mut Walk) {
     walk.call("query_sessions", &[], as_it_is).await;
     walk.call("find_lock_facets", &[], as_it_is).await;
     walk.call("get_lock", &[&lock], as_it_is).await;
+    walk.call("get_lock_chain", &[&lock], as_it_is).await;
+    walk.call("query_lock_history", &[], as_it_is).await;
+    walk.call("list_deadlocks", &[], as_it_is).await;
     let valid = walk.call("validate_lock", &[&lock], |body| body["token"] = token.clone()).await;
     assert_eq!(valid["valid"], true);
     walk.call("heartbeat_lock", &[&lock], held).await;
@@ -185,6 +188,7 @@ async fn queues(walk: &mut Walk) {
     walk.call("get_item", &["builds", &item], as_it_is).await;
     walk.call("get_item_result", &["builds", &item], as_it_is).await;
     walk.call("change_items", &["builds"], |body| body["delay_ms"] = json!(0)).await;
+    walk.call("get_item_chain", &["builds", &item], as_it_is).await;
     walk.call("explain_item", &["builds", &item], as_it_is).await;
     walk.call("estimate_start", &["builds", &item], as_it_is).await;
     walk.call("estimate_starts", &["builds"], as_it_is).await;

@@ -2,6 +2,7 @@
 
 mod access;
 mod bounds;
+mod chains;
 mod changes;
 mod codes;
 mod cross_origin;

@@ -50,6 +50,9 @@ pub(super) async fn settle(world: &World, recorder: &Recorder, load: LoadOptions
     let mut prober = Caller::new(PROBER, recorder.clone(), endpoint, 7, load);
     locks_are_free(&mut prober, recorder).await;
     lent_room_comes_back(&mut prober, recorder).await;
+    if let Err(why) = super::circle::one_gives_way(world).await {
+        recorder.facts(|facts| facts.stuck.push(why));
+    }
     work_is_handed_out(&mut prober, recorder).await;
     take_census(world, &mut prober, recorder).await;
     level(world, recorder).await;

@@ -9,6 +9,7 @@
 //! ```
 
 mod addresses;
+mod circle;
 mod clock;
 mod disks;
 mod endpoint;

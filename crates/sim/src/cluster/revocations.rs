@@ -127,7 +127,7 @@ async fn change(world: &World, rng: &mut StdRng, command: access::Command) -> Op
 fn acquire(name: &str, wait_ms: u64) -> Command {
     let key_values = KeyValues::user([("guest", name)]).expect("a short name is a valid key value");
     let locks = vec![LockRequest { key_values, mode: Mode::Exclusive }];
-    Acquire { locks, session: None, ttl_ms: Some(GATE_MS), wait_ms, owner: None }.into()
+    Acquire { locks, session: None, ttl_ms: Some(GATE_MS), wait_ms, owner: None, within: Box::default() }.into()
 }
 
 /// Takes the lock for somebody else.

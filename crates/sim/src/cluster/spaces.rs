@@ -58,7 +58,7 @@ async fn delete(world: &World, name: &'static str) -> bool {
 pub(super) fn acquire(wait_ms: u64) -> Acquire {
     let key_values = KeyValues::user([("name", "lock")]).expect("a short name is a valid key value");
     let locks = vec![LockRequest { key_values, mode: Mode::Exclusive }];
-    Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms, owner: None }
+    Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms, owner: None, within: Box::default() }
 }
 
 /// Takes the lock in the space. Returns its fencing token, or `None` if somebody holds it or nobody answers.

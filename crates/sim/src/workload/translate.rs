@@ -59,6 +59,7 @@ fn lock_command(action: &Action) -> Option<locker::Command> {
                 ttl_ms: Some(*ttl_ms),
                 wait_ms: *wait_ms,
                 owner: Some(owner.as_str().into()),
+                within: Box::default(),
             })
         }
         Action::Release { lock, session, token } => locker::Command::Release(Release {
@@ -86,6 +87,7 @@ fn limit_command(action: &Action) -> Option<limiter::Command> {
             hold_ttl_ms: *hold_ttl_ms,
             wait_ms: *wait_ms,
             owner: None,
+            within: Box::default(),
         }),
         Action::Decrement { counter, amount } => {
             limiter::Command::Decrement(Decrement { key_values: key_values(counter), amount: *amount })

@@ -157,7 +157,14 @@ impl World {
 
     fn increment(&mut self, key_values: &KeyValues, amount: u64, hold_ttl_ms: Option<u64>, wait_ms: u64) -> Reply {
         let key_values = key_values.clone();
-        self.run(Command::Increment(Increment { key_values, amount, hold_ttl_ms, wait_ms, owner: None }))
+        self.run(Command::Increment(Increment {
+            key_values,
+            amount,
+            hold_ttl_ms,
+            wait_ms,
+            owner: None,
+            within: Box::default(),
+        }))
     }
 
     fn decrement(&mut self, key_values: &KeyValues, amount: u64) -> Reply {

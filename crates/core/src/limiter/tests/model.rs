@@ -217,7 +217,14 @@ impl Run {
         let wait_ms = if self.random.below(2) == 0 { 0 } else { 1 + self.random.below(3_000) };
         let standing = self.naive.standing(&key_values);
         let explained = self.world.explain(&key_values, amount, &[]).unwrap();
-        let command = Increment { key_values: key_values.clone(), amount, hold_ttl_ms: hold, wait_ms, owner: None };
+        let command = Increment {
+            key_values: key_values.clone(),
+            amount,
+            hold_ttl_ms: hold,
+            wait_ms,
+            owner: None,
+            within: Box::default(),
+        };
         match self.both(&Command::Increment(command), context) {
             Ok(Answer::Limit(Outcome::Incremented(done))) => {
                 assert!(explained.allowed, "{context}: explain said no: {:?}", explained.denied_by);

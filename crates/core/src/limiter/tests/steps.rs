@@ -236,7 +236,14 @@ impl Run {
     fn increment(&mut self) {
         let (key_values, amount) = (self.random.counter(), 1 + self.random.below(3));
         let wait_ms = self.random.below(2) * 60_000;
-        let increment = Increment { key_values: key_values.clone(), amount, hold_ttl_ms: None, wait_ms, owner: None };
+        let increment = Increment {
+            key_values: key_values.clone(),
+            amount,
+            hold_ttl_ms: None,
+            wait_ms,
+            owner: None,
+            within: Box::default(),
+        };
         match self.run(Command::Increment(increment)) {
             Ok(Answer::Limit(Outcome::Incremented(_))) => self.naive.add(&key_values, amount, 0),
             Ok(Answer::Waiting(waiter)) => {

@@ -1,6 +1,9 @@
 //! Limits of operations on single items.
 
-use willow_core::queue::{Ack, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle};
+use willow_core::{
+    chain::GetItemChain,
+    queue::{Ack, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle},
+};
 
 use super::{Limited, Limits, NOWHERE, Target};
 use crate::reply::Failure;
@@ -24,6 +27,7 @@ macro_rules! with_item {
     };
 }
 
+with_item!(GetItemChain: item);
 with_item!(GetItem: item, CancelItem: item, Nack: delivered.item, Release: delivered.item, Extend: delivered.item);
 
 impl Limited for Reschedule {

@@ -1,6 +1,7 @@
 //! What restricted callers see of replies.
 
 use willow_core::{
+    chain::{FindDeadlocks, GetItemChain, GetLockChain},
     changes::FindChanges,
     facets::FindFacets,
     journal::QueryJournal,
@@ -8,7 +9,7 @@ use willow_core::{
         ExplainLimits, Explanation, GetCounter, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds,
         QueryOverrides, QueryRules,
     },
-    locker::{GetLock, QueryLocks, QuerySessions, ValidateLock},
+    locker::{GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
     queue::{
         CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel, GetItem,
         GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetSchedule, QueryChannels, QueryConsumers,
@@ -38,6 +39,9 @@ macro_rules! plain_reads {
 }
 
 plain_reads!(
+    GetItemChain,
+    GetLockChain,
+    FindDeadlocks,
     GetLock,
     ValidateLock,
     GetRule,
@@ -89,6 +93,7 @@ macro_rules! pages {
 
 pages!(
     QueryLocks,
+    QueryLockHistory,
     QueryRules,
     QueryOverrides,
     QueryCounters,

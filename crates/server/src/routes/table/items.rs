@@ -2,6 +2,7 @@
 
 use willow_api::{
     Page,
+    chain::Chain,
     channel::ItemExplanation,
     event::Event,
     facets::{FacetsReply, FacetsRequest},
@@ -325,6 +326,17 @@ endpoints! { "queue"
         parameters: [], body: [ExtendRequest],
         answers: [200 "The lease was renewed" RenewedReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
+    }
+
+    /// Get the chain of an item
+    ///
+    /// Says which limit has no room for the item, who uses it, which lock or limit this one waits for, and so on. If a worker has the
+    /// item, the chain begins with what this worker waits for. It ends with somebody who works, or in a circle.
+    get "/v1/queues/{queue}/items/{item}/chain" chains::get_item_chain {
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        parameters: [ReadParams], body: [],
+        answers: [200 "The chain" Chain],
+        errors: [QueueNotFound, ItemNotFound],
     }
 
     /// Explain an item

@@ -221,7 +221,7 @@ endpoints! { "limiter"
     /// Query holds
     ///
     /// Finds amounts that are held with a lease. The keys of the query are those of the counters. It can also use `_willow_amount`,
-    /// `_willow_ttl_ms` and `_willow_expires_in_ms`.
+    /// `_willow_owner`, `_willow_ttl_ms` and `_willow_expires_in_ms`.
     post "/v1/limiter/holds/query" counters::query_holds {
         allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],

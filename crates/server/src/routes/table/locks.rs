@@ -2,12 +2,14 @@
 
 use willow_api::{
     Page,
+    chain::Chain,
     event::Event,
     facets::{FacetsReply, FacetsRequest},
     lock::{
         AcquireReply, AcquireRequest, CreateSessionRequest, EndSessionReply, ForceReleaseReply, Grant, HeldLockRequest,
         ListedSession, Lock, ReleaseReply, RenewedReply, Session, SessionRequest, ValidateReply, ValidateRequest,
     },
+    lock_history::PastHolder,
     page::QuerySchema,
 };
 
@@ -42,6 +44,18 @@ endpoints! { "locks"
         errors: [InvalidQuery, PageTokenMismatch],
     }
 
+    /// Query the history of locks
+    ///
+    /// Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first. The keys of the
+    /// query are those of the locks. It can also use `_willow_owner`, `_willow_token`, `_willow_began_ago_ms`, `_willow_ended_ago_ms`,
+    /// `_willow_held_for_ms` and `_willow_end`. A lock remembers its last 100 grants, and a space some ten thousand.
+    post "/v1/locks/history/query" locks::query_lock_history {
+        allowed: LocksRead, effect: Queries, time: Long, reply: Large,
+        parameters: [ReadParams], body: [Option<QuerySchema>],
+        answers: [200 "One page" Page<PastHolder>],
+        errors: [InvalidQuery, PageTokenMismatch],
+    }
+
     /// Find the keys of locks
     ///
     /// Says which keys the locks have that match a query, and the most frequent values of each key.
@@ -72,6 +86,16 @@ endpoints! { "locks"
         allowed: LocksRead, effect: Reads, time: Short, reply: Small,
         parameters: [ReadParams], body: [],
         answers: [200 "The lock" Lock],
+        errors: [LockNotFound],
+    }
+
+    /// Get the chain of a lock
+    ///
+    /// Says who has the lock, which lock or limit this one waits for, who has that, and so on.
+    get "/v1/locks/{lock}/chain" chains::get_lock_chain {
+        allowed: LocksRead, effect: Reads, time: Long, reply: Small,
+        parameters: [ReadParams], body: [],
+        answers: [200 "The chain" Chain],
         errors: [LockNotFound],
     }
 

@@ -1,6 +1,7 @@
 //! The cluster, and what concerns everything.
 
 use willow_api::{
+    chain::Deadlocks,
     changes::{Changes, QueryChangesRequest},
     cluster::{Cluster, HealthReply, LeaderReply, LeavingReply, TransferLeaderRequest},
     overview::Overview,
@@ -19,12 +20,24 @@ use crate::{
 endpoints! { "operations"
     /// Get an overview
     ///
-    /// Says what runs, waits and fails in the space, and which limits are the fullest. Callers who may see the same share an answer for
-    /// some seconds, so it costs little to ask often. What you may not see is left out.
+    /// Says what is in the way of the work that waits, and what runs and fails in the space. Callers who may see the same share an answer
+    /// for some seconds, so it costs little to ask often. What you may not see is left out.
     get "/v1/overview" overview::get_overview {
         allowed: Nothing, effect: Reads, time: Short, reply: Small,
         parameters: [ReadParams], body: [],
         answers: [200 "The overview" Overview],
+        errors: [],
+    }
+
+    /// List deadlocks
+    ///
+    /// Finds calls that wait for each other in a circle. A call that would close one is refused, but a circle can also come about if a
+    /// limit is lowered, for example. Only calls with the header `Willow-Within` count. Circles of which you may not see a part are left
+    /// out.
+    get "/v1/deadlocks" chains::list_deadlocks {
+        allowed: Nothing, effect: Reads, time: Long, reply: Small,
+        parameters: [ReadParams], body: [],
+        answers: [200 "The circles" Deadlocks],
         errors: [],
     }
 

@@ -1,0 +1,209 @@
+//! Who waits for whom, across locks, limits and the queue.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+pub use willow_model::Holding;
+
+use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
+
+/// The header in which a call that waits names the [`Holding`]s that it runs within.
+pub const WITHIN_HEADER: &str = "willow-within";
+/// The environment variable in which a program passes them on to its commands.
+pub const WITHIN_VARIABLE: &str = "WILLOW_WITHIN";
+
+/// What somebody waits for, who has it, what this one waits for, and so on.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({
+    "links": [
+        {
+            "limit": {"rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "gpu", "key_values": {"pool": "a100"},
+                      "used": 1, "limit": 1},
+            "party": {"kind": "item", "name": "worker-3", "queue": "builds", "item": "0190163d-8694-739b-aea5-966c26f8ad99",
+                      "key_values": {"pool": "a100"}, "for_ms": 95000},
+            "others_stuck": 0
+        },
+        {
+            "lock": {"id": "0190163d-8694-739b-aea5-966c26f8ad91", "key_values": {"deploy": "prod"}},
+            "party": {"kind": "holder", "name": "ci-7", "for_ms": 120000},
+            "others_stuck": 0
+        }
+    ],
+    "end": "circle", "back_to": 0
+}))]
+pub struct Chain {
+    /// The party of each link waits for what the next link names. There are none if no lock and no limit is in the way.
+    pub links: Vec<ChainLink>,
+    /// Why the chain does not go on.
+    pub end: ChainEnd,
+    /// In a circle: the last party waits for what the link with this number names, from 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub back_to: Option<u32>,
+}
+
+/// A limit or a lock that somebody waits for, and somebody who is in the way there.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ChainLink {
+    /// The limit, unless it is a lock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub limit: Option<AwaitedLimit>,
+    /// The lock, unless it is a limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub lock: Option<AwaitedLock>,
+    /// Who is in the way. It can only be absent in the last link.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub party: Option<Party>,
+    /// How many others have a part of it, and wait for ever, too.
+    pub others_stuck: u64,
+}
+
+/// A limit that has no room for somebody.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AwaitedLimit {
+    /// The id of the rule.
+    #[schema(value_type = IdSchema)]
+    pub rule: Id,
+    /// The name of the rule.
+    pub rule_name: String,
+    /// The values for which it counts.
+    #[schema(value_type = KeyValuesSchema)]
+    pub key_values: KeyValues,
+    /// What counts there now.
+    pub used: u64,
+    /// What is allowed.
+    pub limit: u64,
+}
+
+/// A lock that somebody cannot have.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AwaitedLock {
+    /// Its id.
+    #[schema(value_type = IdSchema)]
+    pub id: Id,
+    /// Its key values.
+    #[schema(value_type = KeyValuesSchema)]
+    pub key_values: KeyValues,
+}
+
+/// Somebody who is in the way.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Party {
+    /// How it is in the way.
+    pub kind: PartyKind,
+    /// The name that it gave itself, as `consumer` or `owner`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub name: Option<String>,
+    /// The queue of an item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub queue: Option<String>,
+    /// The id of an item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    pub item: Option<Id>,
+    /// The key values of the item or the counter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    pub key_values: Option<KeyValues>,
+    /// For how long it has had the item or the lock, in ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub for_ms: Option<u64>,
+}
+
+/// How somebody is in the way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PartyKind {
+    /// It works on an item that counts under the limit.
+    Item,
+    /// It has the lock.
+    Holder,
+    /// It has a hold under the limit.
+    Hold,
+    /// It has incremented a counter without a hold.
+    Counter,
+    /// It is first in the line of the lock.
+    FirstInLine,
+}
+
+/// Why a chain does not go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChainEnd {
+    /// The last party waits for no lock and no limit.
+    Works,
+    /// The last party waits for something earlier in the chain. Nobody in this circle can go on.
+    Circle,
+    /// The last party does not say who it is, so nobody knows whether it waits.
+    Unnamed,
+    /// A call with the name of the last party waits, but does not say within which work it runs.
+    Unlinked,
+    /// Nobody is in the way who could give something back: the limit has a window, allows too little, or keeps its room for others.
+    Nobody,
+    /// There is more than one answer can look at.
+    TooLong,
+    /// You may not see the rest.
+    Hidden,
+}
+
+/// Calls that wait for each other.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"circles": [], "is_cut_short": false}))]
+pub struct Deadlocks {
+    /// At most 20. Of the circles through the same locks and limits, there is only one.
+    pub circles: Vec<Chain>,
+    /// Whether there may be more.
+    pub is_cut_short: bool,
+}
+
+impl ChainLink {
+    /// What is waited for, such as `the lock deploy=prod`.
+    #[must_use]
+    pub fn awaited(&self) -> String {
+        match (&self.limit, &self.lock) {
+            (Some(AwaitedLimit { rule_name, key_values, .. }), _) if *key_values == KeyValues::none() => {
+                format!("the limit {rule_name}")
+            }
+            (Some(AwaitedLimit { rule_name, key_values, .. }), _) => format!("the limit {rule_name} for {key_values}"),
+            (None, Some(lock)) => format!("the lock {}", lock.key_values),
+            (None, None) => "something".to_owned(),
+        }
+    }
+}
+
+impl Display for Party {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let name = self.name.as_deref().unwrap_or("somebody");
+        let key_values = self.key_values.as_ref().map(ToString::to_string).unwrap_or_default();
+        match self.kind {
+            PartyKind::Item => {
+                write!(f, "{name} with the item {key_values} of {}", self.queue.as_deref().unwrap_or("a queue"))
+            }
+            PartyKind::Holder => f.write_str(name),
+            PartyKind::Hold => write!(f, "{name} with a hold on {key_values}"),
+            PartyKind::Counter => write!(f, "the counter {key_values}"),
+            PartyKind::FirstInLine => write!(f, "{name}, first in line"),
+        }
+    }
+}
+
+/// One line, such as `the lock a=1 ← anna ← waits for the lock b=1 ← ben`.
+impl Display for Chain {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        for (at, link) in self.links.iter().enumerate() {
+            write!(f, "{}{}", if at == 0 { "" } else { " ← waits for " }, link.awaited())?;
+            link.party.iter().try_for_each(|party| write!(f, " ← {party}"))?;
+        }
+        if self.end == ChainEnd::Hidden {
+            f.write_str(if self.links.is_empty() { "you may not see it" } else { " ← others that you may not see" })?;
+        }
+        Ok(())
+    }
+}

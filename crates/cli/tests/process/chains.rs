@@ -1,0 +1,70 @@
+//! Commands pass on what they run within, so that the server sees who waits for whom.
+
+use std::{
+    process::{Child, Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+use willow_harness::Server;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
+
+fn shell(server: &Server, script: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", script]).env("willow", PROGRAM).env("WILLOW_SERVER", server.url()).current_dir(server.dir());
+    command
+}
+
+fn said(server: &Server, script: &str) -> String {
+    String::from_utf8_lossy(&shell(server, script).output().expect("a shell").stdout).into_owned()
+}
+
+fn wait_for(server: &Server, script: &str, text: &str) -> String {
+    let end = Instant::now() + Duration::from_secs(120);
+    loop {
+        let said = said(server, script);
+        if said.contains(text) {
+            return said;
+        }
+        assert!(Instant::now() < end, "`{script}` never says {text:?}, but:\n{said}");
+        sleep(Duration::from_millis(50));
+    }
+}
+
+/// Ends with the test, also if that fails.
+struct Job(Child);
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        let _ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_script_that_closes_a_circle_is_refused_and_the_others_go_on() {
+    let server = Server::willow(PROGRAM).expect("a server");
+    let start = |script| Job(shell(&server, script).stdout(Stdio::null()).spawn().expect("a shell"));
+    said(&server, "$willow rule create gpu 'pool=*' --limit 1; $willow queue create builds");
+    said(&server, "$willow item enqueue builds pool=a job=1; $willow item enqueue builds pool=a job=2");
+    let mut ci = start(
+        "exec $willow lock run deploy=prod --owner ci-7 -- \
+         sh -c 'until [ -e go ]; do sleep 0.05; done; $willow hold run pool=a --wait 1h -- true 2> refusal'",
+    );
+    wait_for(&server, "$willow lock list", "ci-7");
+    let _worker =
+        start("exec $willow item work builds --consumer worker-3 -- $willow lock run deploy=prod --wait 1h -- true");
+    let chain = wait_for(&server, "$willow why builds pool=a job=2", "ci-7");
+    assert!(
+        chain.contains("worker-3 with the item job=1 pool=a") && chain.contains("waits for the lock deploy=prod"),
+        "{chain}"
+    );
+
+    said(&server, "touch go");
+    assert_eq!(ci.0.wait().expect("it ends").code(), Some(3));
+    let refusal = said(&server, "cat refusal");
+    assert!(refusal.contains("closes a circle") && refusal.contains("← ci-7 (that is you)"), "{refusal}");
+    wait_for(&server, "$willow history list builds", "job=2");
+    let history = said(&server, "$willow lock history deploy=prod");
+    assert!(history.contains("ci-7") && history.contains("released"), "{history}");
+}

@@ -1,0 +1,54 @@
+//! Ends a wait that would close a circle.
+
+use serde::{Deserialize, Serialize};
+use willow_model::bugs::{self, Bug};
+
+use super::{Chain, End, Holding, search::Search};
+use crate::{Refusal, Space, WaiterId, limiter, limits, locker};
+
+/// The refusal of a call that would wait for itself.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Circle {
+    /// What the call would have heard at the end of its wait.
+    pub denial: Denial,
+    /// Begins with what the call wants, and ends with its caller.
+    pub chain: Chain,
+}
+
+/// Why a wait has ended without a grant.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Denial {
+    /// The lock is held.
+    Lock(locker::Error),
+    /// The limit is reached.
+    Limit(limiter::Error),
+}
+
+impl Space {
+    /// Refuses a wait that has just begun, or whose caller has just come back, if it closes a circle.
+    pub(crate) fn refuse_circle(&mut self, waiter: WaiterId) {
+        if !self.cx.links.around(waiter).iter().any(|holding| self.is_awaited(*holding)) {
+            return;
+        }
+        let rows = self.cx.work.left().clamp(limits::CIRCLE_ROWS_MIN, limits::CIRCLE_ROWS);
+        let mut search = Search::new(self, self.cx.now_ms, rows);
+        search.look_at(waiter);
+        let circle = search.circle_of(waiter).filter(|_| !bugs::is_on(Bug::CircleNotSeen));
+        let links = circle.map(|edges| edges.iter().map(|edge| search.link(edge)).collect());
+        let spent = rows - search.rows;
+        self.cx.work.spend(spent);
+        let Some(links) = links else { return };
+        let chain = Chain { links, end: End::Circle(0) };
+        let refusal = |denial| Refusal::Circle(Box::new(Circle { denial, chain: chain.clone() }));
+        self.locker.refuse_wait(waiter, |error| refusal(Denial::Lock(error)), &mut self.cx);
+        self.limiter.refuse_wait(waiter, |error| refusal(Denial::Limit(error)), &mut self.cx);
+    }
+
+    /// Whether somebody waits for a part of what a holding uses. If nobody does, no circle goes through it.
+    fn is_awaited(&self, holding: Holding) -> bool {
+        match holding {
+            Holding::Lock { lock, .. } => self.locker.has_line(lock),
+            _ => self.counted(holding).is_some_and(|(counter, _)| self.limiter.has_line_over(counter)),
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Finds the waits that can never be granted, because they wait for each other.
+//!
+//! A holding is *stuck* if a stuck call waits within it. A call is stuck if stuck holdings alone leave it no room, or if the first
+//! in the line of its lock is stuck. The search begins by calling every wait stuck that it reaches, and then clears those for which this is
+//! not true, until nothing changes. (This is the reduction of a wait-for graph: Holt, "Some Deadlock Properties of Computer
+//! Systems", 1972.)
+//!
+//! What the search does not know counts as not stuck. So it can miss a circle, but never makes one up.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
+
+use super::{Awaited, Holding, Link, Party, PartyKind};
+use crate::{
+    Space, WaiterId,
+    limiter::{BucketNumber, LimitNeed},
+    locker::LockNeed,
+};
+
+/// What it costs to find out what a wait needs, in rows.
+const COST_OF_WAIT: usize = 16;
+/// What it costs to find out what a holding uses, in rows.
+const COST_OF_HOLDING: usize = 4;
+
+/// Something that a wait needs, and cannot have now.
+#[derive(Debug)]
+pub(crate) struct Need {
+    pub(crate) resource: Resource,
+    /// How much others may keep, so that there is room for the wait. `None` if room does not depend on what others give back.
+    pub(crate) others_may_keep: Option<u128>,
+    /// Whether only the line is in the way.
+    pub(crate) has_room: bool,
+    /// Who must get a lock before it. Only the first in line counts, so that long lines cost nothing.
+    pub(crate) first_in_line: Option<WaiterId>,
+}
+
+/// A lock or a limit, as a wait needs it.
+#[derive(Debug)]
+pub(crate) enum Resource {
+    Lock(LockNeed),
+    Limit(LimitNeed),
+}
+
+/// A holding within which somebody waits, and how much it uses of a lock or limit.
+#[derive(Clone, Copy, Debug)]
+struct User {
+    holding: Holding,
+    amount: u64,
+}
+
+/// Those who use a lock or limit, as far as somebody waits within them. All waits for the same bucket share one list.
+#[derive(Debug, Default)]
+struct Users {
+    all: Vec<User>,
+    /// What they use together.
+    amount: u128,
+    /// Whether the waits within them belong to the search.
+    are_followed: bool,
+    /// What the stuck ones use together.
+    stuck_amount: u128,
+}
+
+/// How a stuck wait depends on another one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Edge {
+    from: WaiterId,
+    /// The place in the needs of `from`.
+    need: usize,
+    /// What `to` waits within. `None` if it is first in line.
+    holding: Option<Holding>,
+    pub(super) to: WaiterId,
+}
+
+/// A search through one state of a space.
+#[derive(Debug)]
+pub(super) struct Search<'a> {
+    pub(super) space: &'a Space,
+    pub(super) now_ms: u64,
+    /// Rows that it may still read.
+    pub(super) rows: usize,
+    /// Each need with its place in `users`.
+    waits: BTreeMap<WaiterId, Vec<(Need, usize)>>,
+    /// The first list is empty, for whatever nobody uses.
+    users: Vec<Users>,
+    /// Places in `users`. `None` until a wait needs a limit.
+    users_of_buckets: Option<BTreeMap<BucketNumber, usize>>,
+    stuck: BTreeSet<WaiterId>,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(space: &'a Space, now_ms: u64, rows: usize) -> Self {
+        let (waits, stuck, users) = (BTreeMap::new(), BTreeSet::new(), vec![Users::default()]);
+        Self { space, now_ms, rows, waits, users, users_of_buckets: None, stuck }
+    }
+
+    /// Returns whether rows are left after that.
+    pub(super) fn spend(&mut self, rows: usize) -> bool {
+        self.rows = self.rows.saturating_sub(rows);
+        self.rows > 0
+    }
+
+    /// Finds out whether a wait is stuck.
+    pub(super) fn look_at(&mut self, waiter: WaiterId) {
+        if !self.waits.contains_key(&waiter) {
+            self.look_at_needs(waiter, self.needs_of(waiter));
+        }
+    }
+
+    /// The same for somebody with these needs.
+    pub(super) fn look_at_needs(&mut self, waiter: WaiterId, needs: Vec<Need>) {
+        let mut open = Vec::new();
+        self.add(waiter, needs, &mut open);
+        while let Some(waiter) = open.pop() {
+            if !self.waits.contains_key(&waiter) && self.spend(COST_OF_WAIT) {
+                self.add(waiter, self.needs_of(waiter), &mut open);
+            }
+        }
+        self.find_stuck();
+    }
+
+    fn needs_of(&self, waiter: WaiterId) -> Vec<Need> {
+        let Space { cx, locker, limiter, .. } = self.space;
+        // Its caller may be gone for good.
+        if cx.callers.is_away(waiter) {
+            return Vec::new();
+        }
+        locker.needs_of(waiter).unwrap_or_else(|| limiter.needs_of(waiter, self.now_ms))
+    }
+
+    /// Notes a wait, and adds those to `open` that could make it stuck.
+    fn add(&mut self, waiter: WaiterId, needs: Vec<Need>, open: &mut Vec<WaiterId>) {
+        let mut with_users = Vec::with_capacity(needs.len());
+        for need in needs {
+            self.spend(COST_OF_HOLDING);
+            open.extend(need.first_in_line);
+            let at = if need.others_may_keep.is_some() { self.users_of(&need.resource) } else { 0 };
+            let users = &mut self.users[at];
+            if need.others_may_keep.is_some_and(|most| users.amount > most) && !users.are_followed {
+                users.are_followed = true;
+                let (links, before) = (&self.space.cx.links, open.len());
+                open.extend(users.all.iter().flat_map(|user| links.within(user.holding)).take(self.rows));
+                self.spend(open.len() - before);
+            }
+            with_users.push((need, at));
+        }
+        self.waits.insert(waiter, with_users);
+    }
+
+    /// The place in `users` of those who use a resource.
+    fn users_of(&mut self, resource: &Resource) -> usize {
+        let space = self.space;
+        match resource {
+            Resource::Lock(need) => {
+                let mut users = Users::default();
+                for holding in space.cx.links.of_lock(need.lock) {
+                    if !self.spend(1) {
+                        break;
+                    }
+                    users.add(holding, space.locker.in_the_way_of(need, holding));
+                }
+                self.users.push(users);
+                self.users.len() - 1
+            }
+            Resource::Limit(need) => {
+                let buckets = self.users_of_buckets.take().unwrap_or_else(|| self.find_users_of_buckets());
+                let buckets = self.users_of_buckets.insert(buckets);
+                need.number.and_then(|bucket| buckets.get(&bucket).copied()).unwrap_or(0)
+            }
+        }
+    }
+
+    fn find_users_of_buckets(&mut self) -> BTreeMap<BucketNumber, usize> {
+        let (space, mut places) = (self.space, BTreeMap::new());
+        for holding in space.cx.links.under_limits() {
+            if !self.spend(COST_OF_HOLDING) {
+                break;
+            }
+            let Some((counter, amount)) = space.counted(holding) else { continue };
+            for bucket in space.limiter.buckets_of_counter(counter) {
+                self.spend(1);
+                let at = *places.entry(bucket).or_insert_with(|| {
+                    self.users.push(Users::default());
+                    self.users.len() - 1
+                });
+                self.users[at].add(holding, amount);
+            }
+        }
+        places
+    }
+
+    fn find_stuck(&mut self) {
+        self.stuck = self.waits.keys().copied().collect();
+        loop {
+            let links = &self.space.cx.links;
+            let holdings: BTreeSet<_> = self.stuck.iter().flat_map(|waiter| links.around(*waiter)).collect();
+            let mut rows = holdings.len() + self.users.len();
+            for users in self.users.iter_mut().filter(|users| users.are_followed) {
+                let stuck = users.all.iter().filter(|user| holdings.contains(&user.holding));
+                users.stuck_amount = stuck.map(|user| u128::from(user.amount)).sum();
+                rows += users.all.len();
+            }
+            let has_no_way = |(need, at): &(Need, usize)| self.is_full(need, *at) || self.stuck_first(need).is_some();
+            let still = self.stuck.iter().filter(|waiter| self.waits[waiter].iter().any(has_no_way));
+            let still: BTreeSet<_> = still.copied().collect();
+            rows += self.stuck.iter().map(|waiter| 1 + self.waits[waiter].len()).sum::<usize>();
+            let has_rows = self.spend(rows);
+            if still.len() == self.stuck.len() {
+                return;
+            }
+            self.stuck = if has_rows { still } else { BTreeSet::new() };
+        }
+    }
+
+    /// Whether stuck holdings alone leave no room.
+    fn is_full(&self, need: &Need, users: usize) -> bool {
+        need.others_may_keep.is_some_and(|most| self.users[users].stuck_amount > most)
+    }
+
+    fn stuck_first(&self, need: &Need) -> Option<WaiterId> {
+        need.first_in_line.filter(|first| self.stuck.contains(first))
+    }
+
+    pub(super) fn is_stuck(&self, waiter: WaiterId) -> bool {
+        self.stuck.contains(&waiter)
+    }
+
+    /// The stuck calls that wait within a holding.
+    pub(super) fn stuck_within(&self, holding: Holding) -> impl Iterator<Item = WaiterId> {
+        self.space.cx.links.within(holding).take(crate::limits::CIRCLE_ROWS).filter(|waiter| self.is_stuck(*waiter))
+    }
+
+    /// The first thing that a wait needs.
+    pub(super) fn first_need(&self, waiter: WaiterId) -> Option<&Need> {
+        self.waits.get(&waiter)?.first().map(|(need, _)| need)
+    }
+
+    /// The stuck waits on which a stuck wait depends. Leaves out the lists of users that are in `seen`, and adds the others to it.
+    pub(super) fn edges(&self, from: WaiterId, seen: &mut BTreeSet<usize>) -> Vec<Edge> {
+        let mut edges = Vec::new();
+        for (at, (need, users)) in self.waits.get(&from).into_iter().flatten().enumerate() {
+            if self.is_full(need, *users) && seen.insert(*users) {
+                for User { holding, .. } in &self.users[*users].all {
+                    edges.extend(self.stuck_within(*holding).map(|to| Edge {
+                        from,
+                        need: at,
+                        holding: Some(*holding),
+                        to,
+                    }));
+                }
+            }
+            edges.extend(self.stuck_first(need).map(|to| Edge { from, need: at, holding: None, to }));
+        }
+        edges
+    }
+
+    /// The shortest circle that begins with this wait, and comes back to it.
+    pub(super) fn circle_of(&self, start: WaiterId) -> Option<Vec<Edge>> {
+        let (mut reached, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        let mut open: VecDeque<_> = self.is_stuck(start).then_some(start).into_iter().collect();
+        while !reached.contains_key(&start) {
+            for edge in self.edges(open.pop_front()?, &mut seen) {
+                if let Entry::Vacant(entry) = reached.entry(edge.to) {
+                    open.push_back(entry.insert(edge).to);
+                }
+            }
+        }
+        let before = |edge: &Edge| (edge.from != start).then(|| reached[&edge.from]);
+        let mut circle: Vec<_> = std::iter::successors(Some(reached[&start]), before).collect();
+        circle.reverse();
+        Some(circle)
+    }
+
+    /// An edge as people see it.
+    pub(super) fn link(&self, edge: &Edge) -> Link {
+        let (need, users) = &self.waits[&edge.from][edge.need];
+        let Some(holding) = edge.holding else {
+            return Link { awaited: self.awaited(need), party: Some(self.first_in_line(edge.to)), others_stuck: 0 };
+        };
+        let is_stuck = |user: &&User| user.holding != holding && self.stuck_within(user.holding).next().is_some();
+        let others_stuck = self.users[*users].all.iter().filter(is_stuck).count() as u64;
+        Link { awaited: self.awaited(need), party: self.party(holding), others_stuck }
+    }
+
+    pub(super) fn awaited(&self, need: &Need) -> Awaited {
+        match &need.resource {
+            Resource::Lock(need) => self.space.locker.awaited_lock(need),
+            Resource::Limit(need) => self.space.limiter.awaited_limit(need),
+        }
+    }
+
+    /// Who has a holding. `None` if it was given back.
+    pub(super) fn party(&self, holding: Holding) -> Option<Party> {
+        match holding {
+            Holding::Item(item) => self.space.queues.worker_of(item, self.now_ms),
+            Holding::Hold(hold) => self.space.limiter.owner_of(hold),
+            Holding::Lock { lock, token } => self.space.locker.holder_of(lock, token, self.now_ms),
+        }
+    }
+
+    pub(super) fn first_in_line(&self, waiter: WaiterId) -> Party {
+        Party {
+            kind: PartyKind::FirstInLine,
+            name: self.space.locker.name_of_waiter(waiter).map(Into::into),
+            for_ms: None,
+        }
+    }
+}
+
+impl Users {
+    fn add(&mut self, holding: Holding, amount: u64) {
+        if amount > 0 {
+            self.all.push(User { holding, amount });
+            self.amount += u128::from(amount);
+        }
+    }
+}
+
+impl Space {
+    /// The id of the counter of an item in flight or of a hold, and how much it counts there.
+    pub(super) fn counted(&self, holding: Holding) -> Option<(willow_model::Id, u64)> {
+        match holding {
+            Holding::Item(item) => self.queues.counted(item),
+            Holding::Hold(hold) => self.limiter.counted(hold),
+            Holding::Lock { .. } => None,
+        }
+    }
+}

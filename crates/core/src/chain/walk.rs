@@ -1,0 +1,166 @@
+//! Follows a chain from an item or a lock, as far as it goes.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+
+use super::{Chain, End, Holding, Link, Need, Party, PartyKind, Resource, search::Search};
+use crate::{
+    Space, WaiterId,
+    limiter::Selector,
+    limits,
+    read::{Answer, Answered, Lookup, Step},
+};
+
+/// Stands for the item or the lock that a chain begins with. No wait has this id.
+const ASKED: WaiterId = WaiterId(u64::MAX);
+/// The most links before a circle.
+const LINKS: usize = 20;
+/// Those who use a lock or limit, of which a chain chooses one.
+const USERS: usize = 32;
+
+/// Asks what an item waits for: before it begins, or in a call of its worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetItemChain {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the item.
+    pub item: Id,
+}
+
+/// Asks who has a lock, and what this one waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetLockChain {
+    /// The id of the lock.
+    pub lock: Id,
+}
+
+impl Answer for GetItemChain {
+    type Reply = Chain;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Chain> {
+        let mut walk = Walk::new(space, lookup);
+        let start = match space.queues.needs_of(&self.queue, self.item, &space.limiter, lookup.now_ms)? {
+            Some(needs) => Ok(walk.begin_with(needs)),
+            None => walk.wait_within(Holding::Item(self.item)),
+        };
+        Ok(Step::Done(walk.follow(start)))
+    }
+}
+
+impl Answer for GetLockChain {
+    type Reply = Chain;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Chain> {
+        let mut walk = Walk::new(space, lookup);
+        let start = walk.begin_with(vec![space.locker.need_of_newcomer(self.lock)?]);
+        Ok(Step::Done(walk.follow(Ok(start))))
+    }
+}
+
+struct Walk<'a> {
+    search: Search<'a>,
+    links: Vec<Link>,
+    visited: BTreeSet<WaiterId>,
+}
+
+impl<'a> Walk<'a> {
+    fn new(space: &'a Space, lookup: Lookup<'_>) -> Self {
+        let search = Search::new(space, lookup.now_ms, limits::CIRCLE_ROWS);
+        Self { search, links: Vec::new(), visited: BTreeSet::new() }
+    }
+
+    fn begin_with(&mut self, needs: Vec<Need>) -> WaiterId {
+        self.search.look_at_needs(ASKED, needs);
+        ASKED
+    }
+
+    fn follow(mut self, mut next: Result<WaiterId, End>) -> Chain {
+        loop {
+            next = match next {
+                Ok(waiter) => self.step(waiter),
+                Err(end) => return Chain { links: self.links, end },
+            };
+        }
+    }
+
+    /// Adds what a wait waits for. Returns the wait of whoever is in its way.
+    fn step(&mut self, waiter: WaiterId) -> Result<WaiterId, End> {
+        self.search.look_at(waiter);
+        if self.search.rows == 0 || self.links.len() == LINKS || !self.visited.insert(waiter) {
+            return Err(End::TooLong);
+        }
+        if let Some(circle) = self.search.circle_of(waiter) {
+            let mut circle: Vec<_> = circle.iter().map(|edge| self.search.link(edge)).collect();
+            // The way into the circle may be a part of it already.
+            let is_in_it = self.links.last() == circle.last();
+            let back_to = self.links.len() - usize::from(is_in_it);
+            circle.truncate(circle.len() - usize::from(is_in_it));
+            self.links.extend(circle);
+            return Err(End::Circle(back_to as u32));
+        }
+        if let Some(edge) = self.search.edges(waiter, &mut BTreeSet::new()).first() {
+            self.links.push(self.search.link(edge));
+            return Ok(edge.to);
+        }
+        let need = self.search.first_need(waiter).ok_or(End::Works)?;
+        let awaited = self.search.awaited(need);
+        let (party, next) = match need.first_in_line.filter(|_| need.has_room) {
+            Some(first) => (Some(self.search.first_in_line(first)), Ok(first)),
+            None => match self.user_in_the_way(need) {
+                Ok(holding) => (self.search.party(holding), self.wait_within(holding)),
+                Err(Some(counter)) => (Some(counter), Err(End::Unnamed)),
+                Err(None) => (None, Err(End::Nobody)),
+            },
+        };
+        self.links.push(Link { awaited, party, others_stuck: 0 });
+        next
+    }
+
+    /// The user that is most likely to make room: one that works, or else one that is not stuck. Without any, there may be a counter.
+    fn user_in_the_way(&self, need: &Need) -> Result<Holding, Option<Party>> {
+        let space = self.search.space;
+        let (holdings, counter) = match &need.resource {
+            _ if need.has_room => (Vec::new(), None),
+            Resource::Lock(need) => (space.locker.holders_in_the_way(need).take(USERS).collect(), None),
+            Resource::Limit(need) => {
+                let users = space.limiter.users_in_the_way(need, USERS);
+                let counter = users.iter().find(|user| user.free > 0).map(|user| user.key_values.clone());
+                let holds = users.iter().flat_map(|user| &user.holds).map(|hold| Holding::Hold(hold.id));
+                let items = users.iter().flat_map(|user| space.queues.items_under(&user.key_values));
+                (items.map(Holding::Item).chain(holds).take(USERS).collect::<Vec<_>>(), counter)
+            }
+        };
+        let counter = counter.map(|of| Party { kind: PartyKind::Counter(of), name: None, for_ms: None });
+        let is_stuck = |holding: &Holding| self.search.stuck_within(*holding).next().is_some();
+        let rank = |holding: &Holding| {
+            let first = self.waits_within(*holding).next();
+            (is_stuck(holding), first.map(|waiter| self.visited.contains(&waiter)))
+        };
+        holdings.into_iter().min_by_key(rank).filter(|best| !is_stuck(best) || counter.is_none()).ok_or(counter)
+    }
+
+    fn waits_within(&self, holding: Holding) -> impl Iterator<Item = WaiterId> + use<'a> {
+        let cx = &self.search.space.cx;
+        cx.links.within(holding).take(USERS).filter(|waiter| cx.callers.is_in_line(*waiter))
+    }
+
+    /// A call that waits within a holding, a stuck one if there is any. Otherwise, the chain ends here.
+    fn wait_within(&mut self, holding: Holding) -> Result<WaiterId, End> {
+        let waits: Vec<_> = self.waits_within(holding).collect();
+        waits.iter().for_each(|waiter| self.search.look_at(*waiter));
+        if let Some(waiter) = waits.iter().find(|waiter| self.search.is_stuck(**waiter)).or(waits.first()) {
+            return Ok(*waiter);
+        }
+        let Some(party) = self.search.party(holding) else { return Err(End::Works) };
+        let name = party.name.ok_or(End::Unnamed)?;
+        let Space { cx, locker, limiter, .. } = self.search.space;
+        let others = cx.callers.here().take(limits::CIRCLE_ROWS / 4);
+        let mut unlinked = others.filter(|waiter| cx.links.around(*waiter).is_empty());
+        let has_name = |waiter| locker.name_of_waiter(waiter).or_else(|| limiter.name_of_waiter(waiter)) == Some(&name);
+        Err(if unlinked.any(has_name) { End::Unlinked } else { End::Works })
+    }
+}

@@ -1,0 +1,100 @@
+//! What waiters need, and who is in their way, for [`crate::chain`].
+
+use willow_model::{Id, Revision};
+
+use super::{
+    Error, Locker, Mode, SessionId,
+    grant::{Verdict, compatible},
+    holders::Holder,
+    rows::Lock,
+};
+use crate::{
+    WaiterId,
+    chain::{Awaited, Holding, Need, Party, PartyKind, Resource},
+};
+
+/// A lock, as somebody wants it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LockNeed {
+    pub(crate) lock: Id,
+    mode: Mode,
+    session: Option<SessionId>,
+}
+
+impl LockNeed {
+    /// How much a holder takes of what is needed: its permits, or 1 if it excludes the one who needs it.
+    fn taken_by(&self, holder: &Holder) -> u64 {
+        match (self.mode, holder.mode) {
+            (_, Mode::Semaphore { permits, .. }) => permits.into(),
+            (Mode::Shared, Mode::Shared) => 0,
+            _ => u64::from(Some(holder.session) != self.session),
+        }
+    }
+}
+
+impl Locker {
+    /// The locks that a waiter cannot have now. `None` if it is not a waiter of the Locker.
+    pub(crate) fn needs_of(&self, waiter: WaiterId) -> Option<Vec<Need>> {
+        let slot = self.waiters.slot(&waiter)?;
+        let row = self.waiter(slot);
+        let missing = row.wants.iter().filter(|want| !self.is_available(slot, want));
+        Some(missing.map(|want| need(self.lock(want.lock), want.mode, Some(row.session), Some(waiter))).collect())
+    }
+
+    /// What somebody would need who came now: one permit of a semaphore, or else the whole lock.
+    pub(crate) fn need_of_newcomer(&self, lock: Id) -> Result<Need, Error> {
+        let row = self.locks.by_key(&lock).ok_or(Error::NoSuchLock { lock })?;
+        let mode = match row.holders.first().map(|holder| holder.mode) {
+            Some(Mode::Semaphore { max_permits, .. }) => Mode::Semaphore { permits: 1, max_permits },
+            _ => Mode::Exclusive,
+        };
+        let need = need(row, mode, None, None);
+        // Whoever asks about a lock wants to hear of its holders, even if there are permits left.
+        Ok(Need { has_room: row.holders.is_empty(), ..need })
+    }
+
+    /// How much a grant takes of what somebody needs.
+    pub(crate) fn in_the_way_of(&self, need: &LockNeed, holding: Holding) -> u64 {
+        let Holding::Lock { lock, token } = holding else { return 0 };
+        self.locks.by_key(&lock).and_then(|lock| lock.holders.get(token)).map_or(0, |holder| need.taken_by(holder))
+    }
+
+    /// The grants that take a part of what somebody needs, the oldest first.
+    pub(crate) fn holders_in_the_way(&self, need: &LockNeed) -> impl Iterator<Item = Holding> {
+        let holders = self.locks.by_key(&need.lock).into_iter().flat_map(|lock| lock.holders.iter());
+        let holders = holders.filter(|holder| need.taken_by(holder) > 0);
+        holders.map(|holder| Holding::Lock { lock: need.lock, token: holder.token })
+    }
+
+    pub(crate) fn has_line(&self, lock: Id) -> bool {
+        self.locks.by_key(&lock).is_some_and(|lock| !lock.line.is_empty())
+    }
+
+    pub(crate) fn awaited_lock(&self, need: &LockNeed) -> Awaited {
+        let key_values = self.key_values_of(need.lock).expect("a lock that is needed is stored").clone();
+        Awaited::Lock { lock: need.lock, key_values }
+    }
+
+    pub(crate) fn holder_of(&self, lock: Id, token: Revision, now_ms: u64) -> Option<Party> {
+        let holder = self.locks.by_key(&lock)?.holders.get(token)?;
+        let name = self.sessions.by_key(&holder.session)?.owner.clone();
+        Some(Party { kind: PartyKind::Holder, name, for_ms: Some(now_ms.saturating_sub(holder.since_ms)) })
+    }
+
+    pub(crate) fn name_of_waiter(&self, waiter: WaiterId) -> Option<&str> {
+        self.sessions.by_key(&self.waiters.by_key(&waiter)?.session)?.owner.as_deref()
+    }
+}
+
+fn need(lock: &Lock, mode: Mode, session: Option<SessionId>, waiter: Option<WaiterId>) -> Need {
+    let others_may_keep = match mode {
+        Mode::Semaphore { permits, max_permits } => max_permits.saturating_sub(permits),
+        Mode::Exclusive | Mode::Shared => 0,
+    };
+    Need {
+        resource: Resource::Lock(LockNeed { lock: lock.id, mode, session }),
+        others_may_keep: Some(others_may_keep.into()),
+        has_room: compatible(lock, mode, session) != Verdict::Blocked,
+        first_in_line: lock.line.first().map(|place| place.waiter).filter(|first| Some(*first) != waiter),
+    }
+}

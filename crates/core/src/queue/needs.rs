@@ -1,0 +1,56 @@
+//! What items need, and who works on them, for [`crate::chain`].
+
+use willow_model::{Id, KeyValues};
+
+use super::{Error, Queues, rows::State};
+use crate::{
+    Refusal,
+    chain::{Need, Party, PartyKind},
+    limiter::{Limiter, Selector},
+};
+
+impl Queues {
+    /// The limits that have no room for an item. `None` if it is in flight.
+    pub(crate) fn needs_of(
+        &self,
+        queue: &Selector,
+        item: Id,
+        limiter: &Limiter,
+        now_ms: u64,
+    ) -> Result<Option<Vec<Need>>, Refusal> {
+        let queue = self.queue_to_read(queue)?;
+        let item = self.items.by_key(&item).filter(|item| self.channel_row(item.channel).queue == queue);
+        let item = item.ok_or(Error::NoSuchItem)?;
+        let waiter = self.channel_row(item.channel).limit_history.as_ref().and_then(|history| history.waiter);
+        Ok(match item.state {
+            State::Waiting => {
+                Some(limiter.needs(&self.counter_of(item.channel), item.options.weight.into(), waiter, now_ms))
+            }
+            State::Delayed { .. } => Some(Vec::new()),
+            State::InFlight(_) => None,
+        })
+    }
+
+    /// The id of the counter of an item in flight, and the weight of the item.
+    pub(crate) fn counted(&self, item: Id) -> Option<(Id, u64)> {
+        let item = self.items.by_key(&item).filter(|item| matches!(item.state, State::InFlight(_)))?;
+        Some((Limiter::counter_id(&self.counter_of(item.channel)), item.options.weight.into()))
+    }
+
+    /// The items in flight that a counter counts.
+    pub(crate) fn items_under(&self, counter: &KeyValues) -> impl Iterator<Item = Id> {
+        let in_flight = self.channel_of_counter(counter).into_iter().flat_map(|channel| channel.state.in_flight.iter());
+        in_flight.map(|entry| self.item_row(entry.item).id)
+    }
+
+    /// Who works on an item.
+    pub(crate) fn worker_of(&self, item: Id, now_ms: u64) -> Option<Party> {
+        let slot = self.items.slot(&item)?;
+        let row = self.item_row(slot);
+        let State::InFlight(lease) = &row.state else { return None };
+        let channel = self.channel_row(row.channel);
+        let (queue, key_values) = (self.queue_row(channel.queue).name.clone(), channel.key_values.clone());
+        let for_ms = self.started_ms(slot).map(|started_ms| now_ms.saturating_sub(started_ms));
+        Some(Party { kind: PartyKind::Item { queue, item, key_values }, name: lease.consumer.clone(), for_ms })
+    }
+}
