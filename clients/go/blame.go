@@ -17,6 +17,10 @@ const waitAdvice = "wait with `wait_ms`, or retry later"
 // blame says in the Reason and the Advice of a refusal who or which is in the way. The server does not repeat what the
 // call was about.
 func (c *call) blame(refusal *Error, space string) {
+	if refusal.Circle != nil {
+		// To wait longer would not help, and the server names everybody in the circle.
+		return
+	}
 	switch refusal.Code {
 	case ErrLockHeld:
 		refusal.Reason = heldLock(refusal, c.request)

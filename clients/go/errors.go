@@ -36,6 +36,9 @@ type Error struct {
 	Position *uint32 `json:"position,omitzero"`
 	// Every limit that does not have enough room.
 	DeniedBy []Blocking `json:"denied_by,omitzero"`
+	// The call was refused without waiting, because it would wait for itself. The circle begins with what the call wants,
+	// and ends with its caller.
+	Circle *Chain `json:"circle,omitzero"`
 	// The item concerned.
 	Item ID `json:"item,omitzero"`
 	// The resource that is in the way.
@@ -74,6 +77,8 @@ type LockHeldError struct {
 	Holders []Holder
 	// Your place in line, or the one that you would have had.
 	Position uint32
+	// Who waits for whom, if the call was refused at once because it would wait for itself.
+	Circle *Chain
 
 	refusal *Error
 }
@@ -88,6 +93,8 @@ func (e *LockHeldError) Unwrap() error { return e.refusal }
 type LimitReachedError struct {
 	// The limits, with their rules and with who uses them.
 	DeniedBy []Blocking
+	// Who waits for whom, if the call was refused at once because it would wait for itself.
+	Circle *Chain
 
 	refusal *Error
 }
@@ -102,13 +109,13 @@ func (e *LimitReachedError) Unwrap() error { return e.refusal }
 func refusalOf(refusal *Error) error {
 	switch refusal.Code {
 	case ErrLockHeld:
-		held := &LockHeldError{Lock: refusal.Lock, Holders: refusal.Holders, refusal: refusal}
+		held := &LockHeldError{Lock: refusal.Lock, Holders: refusal.Holders, Circle: refusal.Circle, refusal: refusal}
 		if refusal.Position != nil {
 			held.Position = *refusal.Position
 		}
 		return held
 	case ErrLimitReached, ErrBacklogFull:
-		return &LimitReachedError{DeniedBy: refusal.DeniedBy, refusal: refusal}
+		return &LimitReachedError{DeniedBy: refusal.DeniedBy, Circle: refusal.Circle, refusal: refusal}
 	default:
 		return refusal
 	}

@@ -4,15 +4,17 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"sync/atomic"
 	"time"
 )
 
 // A Hold is a share of the limits that is yours until you release it. The client renews its lease.
 type Hold struct {
-	client *Client
-	id     ID
-	lease  *lease
+	client    *Client
+	id        ID
+	keyValues KV
+	lease     *lease
 	// Whether others need it.
 	wantedBack atomic.Bool
 }
@@ -46,7 +48,7 @@ func (c *Client) holdOnce(ctx context.Context, request IncrementRequest) (*Hold,
 	if reply.Hold == nil {
 		return nil, &ReplyError{Server: c.core.current().url, Err: errors.New("it has no hold")}
 	}
-	hold := &Hold{client: c, id: reply.Hold.ID}
+	hold := &Hold{client: c, id: reply.Hold.ID, keyValues: maps.Clone(request.KeyValues)}
 	beating := c.withAttemptTimeout(request.Hold.TTL.Duration() / triesPerLease)
 	renew := func(ctx context.Context) (time.Duration, error) {
 		reply, err := beating.Holds().Heartbeat(ctx, HeartbeatHoldRequest{Hold: hold.id})

@@ -42,7 +42,9 @@ type lease struct {
 	// Ends when the lease is lost. Its cause says why.
 	lost context.Context
 	lose context.CancelCauseFunc
-	stop context.CancelFunc
+	// Ends when the lease is stopped or lost.
+	running context.Context
+	stop    context.CancelFunc
 	// Sends a heartbeat, and returns how long the lease lasts from then on.
 	renew func(ctx context.Context) (time.Duration, error)
 
@@ -80,7 +82,7 @@ func beginLease(
 func startLease(sent moment, left time.Duration, renew func(ctx context.Context) (time.Duration, error)) *lease {
 	running, stop := context.WithCancel(context.Background())
 	lost, lose := context.WithCancelCause(context.Background())
-	l := &lease{lost: lost, lose: lose, stop: stop, renew: renew, sent: sent, left: left}
+	l := &lease{lost: lost, lose: lose, running: running, stop: stop, renew: renew, sent: sent, left: left}
 	go l.keep(running, left/3)
 	go l.watch(running)
 	return l

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 )
@@ -13,10 +14,11 @@ const defaultLease = 30 * time.Second
 
 // A Lock is held until you release it. The client renews its lease.
 type Lock struct {
-	client  *Client
-	session SessionID
-	grants  []LockGrant
-	lease   *lease
+	client    *Client
+	session   SessionID
+	grants    []LockGrant
+	keyValues []KV
+	lease     *lease
 }
 
 // Lock acquires a lock. If others hold it, even after the time of [Wait], the error is a [LockHeldError].
@@ -64,6 +66,9 @@ func (c *Client) lockOnce(ctx context.Context, request AcquireRequest) (*Lock, e
 	if len(lock.grants) != len(request.Locks) || len(request.Locks) == 0 {
 		c.inBackground("release a lock", lock.end)
 		return nil, &ReplyError{Server: c.core.current().url, Err: errors.New("it has not the locks of the request")}
+	}
+	for _, spec := range request.Locks {
+		lock.keyValues = append(lock.keyValues, maps.Clone(spec.KeyValues))
 	}
 	beating := c.withAttemptTimeout(request.TTL.Duration() / triesPerLease)
 	renew := func(ctx context.Context) (time.Duration, error) { return renewLocks(ctx, beating, lock) }
@@ -136,7 +141,7 @@ func (c *Client) WithLock(
 		// If this fails, the work was protected until its end all the same.
 		_ = lock.Release(ctx)
 	}()
-	if err := work(working, lock); err != nil {
+	if err := work(surroundingsOf(ctx).enter(working, lock.scope()), lock); err != nil {
 		return err
 	}
 	return lock.lease.check()

@@ -64,6 +64,19 @@ import (
 
 EXAMPLE
 `
+	aroundChain = `package main
+
+import (
+	"context"
+	"errors"
+	"log"
+	"time"
+
+	willow "github.com/willow-project/willow/clients/go"
+)
+
+EXAMPLE
+`
 	aroundTest = `package main
 
 import (
@@ -86,8 +99,8 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 		example, _, _ := strings.Cut(part, "```")
 		examples = append(examples, example)
 	}
-	if len(examples) != 6 {
-		t.Fatalf("the README has %d examples, and this test knows six", len(examples))
+	if len(examples) != 7 {
+		t.Fatalf("the README has %d examples, and this test knows seven", len(examples))
 	}
 	here, err := filepath.Abs(".")
 	if err != nil {
@@ -95,7 +108,7 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 	}
 	module := "module readme\n\ngo 1.26\n\nrequire github.com/willow-project/willow/clients/go v0.0.0\n\n" +
 		"replace github.com/willow-project/willow/clients/go => " + here + "\n"
-	test := strings.ReplaceAll(examples[5], "…", "_ = client")
+	test := strings.ReplaceAll(examples[6], "…", "_ = client")
 	files := map[string]string{
 		"go.mod":       module,
 		"main.go":      examples[0],
@@ -103,6 +116,7 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 		"kinds.go":     strings.ReplaceAll(aroundKinds, "EXAMPLE", examples[2]),
 		"result.go":    strings.ReplaceAll(aroundResult, "EXAMPLE", examples[3]),
 		"order.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", examples[4]),
+		"chain.go":     strings.ReplaceAll(aroundChain, "EXAMPLE", examples[5]),
 		"main_test.go": strings.ReplaceAll(aroundTest, "EXAMPLE", test),
 	}
 	folder := t.TempDir()

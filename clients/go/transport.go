@@ -146,6 +146,8 @@ type call struct {
 	stream   *stream
 	// How long the call asks the server to wait.
 	wait time.Duration
+	// What its caller runs within, at the latest try.
+	within string
 	// The call goes on with a wait that a server knows.
 	isInLine bool
 	// The call may be granted something, which must be given back if the answer is lost.
@@ -228,6 +230,10 @@ type failure struct {
 func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) ([]byte, *failure) {
 	index := c.core.index.Load()
 	server := c.core.servers[index]
+	if call.wait > 0 {
+		// Only the context of the caller shows whether the call ends with the work around it.
+		call.within = c.within(ctx, call.request)
+	}
 	limited, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(ErrNoAnswer) })
 	defer timer.Stop()
@@ -290,6 +296,7 @@ func (c *Client) request(ctx context.Context, server server, call *call) (*http.
 	set("Last-Event-ID", call.lastEventID)
 	if call.wait > 0 {
 		set("Prefer", fmt.Sprintf("wait=%.0f", c.core.waitPart.Seconds()))
+		set("Willow-Within", call.within)
 	}
 	name := c.core.name
 	if name == "" && !call.hasOwnID {

@@ -369,7 +369,7 @@ func (w *Worker) workOn(turns turns, item *Item) (settlement Settlement) {
 		}
 	}()
 	item.reporter = &reporter{working: ctx, send: func(ctx context.Context, progress string) { w.tell(ctx, item, progress) }}
-	err := w.work(ctx, item)
+	err := w.work(workingOn(ctx, w.queue.client, item), item)
 	if err == nil {
 		settlement.Output = w.output(item)
 		return settlement

@@ -42,9 +42,9 @@ def test_the_readme_is_a_program(
     exec(compile(program, "README.md", "exec"), names)
     said = capsys.readouterr().out.splitlines()
     mails = ["mail: Your build has failed", "mail: beach.png is small now"]
-    others = ["built shop:3f2a91c", "denied by gpu-jobs"]
-    assert said[:7] == ["deploying", "held by ci-7", "QUEUE_NOT_FOUND", *mails, *others]
-    assert "mails" in said[7:]
+    others = ["built shop:3f2a91c", "denied by gpu-jobs", "in a circle: True"]
+    assert said[:8] == ["deploying", "held by ci-7", "QUEUE_NOT_FOUND", *mails, *others]
+    assert "mails" in said[8:]
     assert said[-1] == "sending Good morning"
 
 

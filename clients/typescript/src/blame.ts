@@ -20,6 +20,8 @@ export interface Misfits {
 
 /** Returns the problem with a `reason` and an `advice` that fit this call. `space` is empty for the default one. */
 export function blame(problem: Problem, { path, body, hasOwnId }: Refused, space: string): Problem {
+  // To wait longer would not help, and the server names everybody in the circle.
+  if (problem.circle) return problem;
   const { code, detail, advice } = problem;
   const where = space ? ` in the space ${space}` : "";
   switch (code) {
@@ -104,7 +106,7 @@ function keyValuesText(keyValues: KeyValues): string {
 }
 
 /** Leaves out the type of a value. */
-function plain(value: Value): unknown {
+export function plain(value: Value): unknown {
   return typeof value === "object" && value ? Object.values(value)[0] : value;
 }
 

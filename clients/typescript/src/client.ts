@@ -155,7 +155,8 @@ export class Willow {
       const sent = new Moment();
       const body = { locks, owner, ttl_ms: milliseconds(lease), wait_ms };
       const reply: AcquireReply = await this.core.grant("POST /v1/locks", [], body, { signal });
-      const lock = new Lock(this.core, reply);
+      const copies = locks.map((lock) => ({ ...lock.key_values }));
+      const lock = new Lock(this.core, reply, copies);
       await lock.begin(sent, reply.expires_in_ms);
       return lock;
     });
@@ -187,7 +188,7 @@ export class Willow {
         sent = new Moment();
         return take(body);
       });
-      const hold = new Hold(this.core, reply.hold!);
+      const hold = new Hold(this.core, reply.hold!, { ...keyValues });
       await hold.begin(sent, reply.hold!.expires_in_ms);
       return hold;
     });

@@ -7,6 +7,7 @@ import { explain, ownOptions, withNames } from "./names.js";
 import { fetchWith } from "./node.js";
 import { after, type Duration, LinkedController, milliseconds, sleep } from "./time.js";
 import { inSpace, type ParseQueryReply, type Problem, type Query } from "./types.js";
+import { headerOf } from "./within.js";
 
 /**
  * Says when a call is repeated: only if the error may be temporary, and never if the repeat could do the work twice.
@@ -82,6 +83,8 @@ export interface Call {
   /** Whether the answer has no end. */
   isStream?: boolean;
   lastEventId?: string;
+  /** Returns what the caller does not give back before the call has ended. */
+  within?: () => string;
   signal?: AbortSignal;
 }
 
@@ -209,6 +212,11 @@ export class Core {
     return Object.assign(Object.create(Core.prototype), this, fields);
   }
 
+  /** Returns whether both call the same space of the same servers. */
+  hasSpaceOf(other: Core): boolean {
+    return this.space === other.space && this.servers.urls.some((url) => other.servers.urls.includes(url));
+  }
+
   /** Warns of an outage, but not again and again. */
   warnAtTimes(message: string): void {
     if (performance.now() < this.warnings.quietUntil) return;
@@ -255,6 +263,7 @@ export class Core {
   }
 
   async call(call: Call): Promise<any> {
+    if (waitOf(call)) call.within = headerOf(this, call);
     call.body = await this.withQueries(call.body);
     try {
       return parse((await this.send(call)).text);
@@ -448,6 +457,7 @@ export class Core {
       Prefer: waitOf(call) ? `wait=${this.waitPart}` : undefined,
       // The server keeps the request ids of each name apart.
       "Willow-Client": this.options.name ?? (call.hasOwnId ? undefined : this.randomName),
+      "Willow-Within": call.within?.(),
       Authorization: token && `Bearer ${token.trim()}`,
     };
     const given = Object.entries(headers).filter((header): header is [string, string] => !!header[1]);

@@ -3,6 +3,7 @@
 import { explain } from "./names.js";
 import {
   type Blocking,
+  type Chain,
   type ErrorCode,
   type Holder,
   type Id,
@@ -53,6 +54,11 @@ export class LockHeldError extends RefusedError {
   get holders(): Holder[] {
     return this.problem.holders ?? [];
   }
+
+  /** Who waits for whom, if the call was refused at once because it would wait for itself. */
+  get circle(): Chain | undefined {
+    return this.problem.circle;
+  }
 }
 
 /** Some limits have no room. */
@@ -60,6 +66,11 @@ export class LimitReachedError extends RefusedError {
   /** These limits, with their rules and with who uses them. */
   get deniedBy(): Blocking[] {
     return this.problem.denied_by ?? [];
+  }
+
+  /** Who waits for whom, if the call was refused at once because it would wait for itself. */
+  get circle(): Chain | undefined {
+    return this.problem.circle;
   }
 }
 

@@ -19,4 +19,5 @@ export type { Queues, Rules, Schedules, Sessions } from "./parts.js";
 export type { Enqueued, ResultOptions } from "./results.js";
 export type { Duration } from "./time.js";
 export type * from "./types.js";
+export { outside, within, withinText } from "./within.js";
 export { Again, GiveUp, type Item, Release, Retry, type Worker, type WorkerOptions } from "./worker.js";

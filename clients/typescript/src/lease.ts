@@ -4,7 +4,8 @@ import { type Core, linePause, withOwnOptions } from "./core.js";
 import { LeaseLostError, RefusedError, WillowError } from "./errors.js";
 import { Moment } from "./moment.js";
 import { sleep } from "./time.js";
-import type { AcquireReply, ErrorCode, HoldGrant, LockGrant, RenewedReply, SessionId } from "./types.js";
+import type { AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant, RenewedReply, SessionId } from "./types.js";
+import { type Possession, within } from "./within.js";
 
 declare global {
   interface SymbolConstructor {
@@ -93,6 +94,13 @@ export abstract class Lease {
     const reason = this.lossReason();
     if (reason) throw reason;
   }
+
+  /** Only for the client: returns what this is, unless it was given back or lost. */
+  possession(): Possession | undefined {
+    return this.stopped.signal.aborted || this.isLost ? undefined : { core: this.core, ...this.describe() };
+  }
+
+  protected abstract describe(): Omit<Possession, "core">;
 
   /** Sends one heartbeat. Returns how long the lease lasts from then on, in ms. */
   protected abstract renew(core: Core): Promise<number>;
@@ -249,7 +257,7 @@ export abstract class Held extends Lease {
   /** Does work, and releases this at the end. If it was lost by then, the error is a `LeaseLostError`. */
   async during<H extends Held, T>(this: H, work: (held: H) => T | Promise<T>): Promise<T> {
     try {
-      const result = await work(this);
+      const result = await within(this, () => work(this));
       this.check();
       return result;
     } finally {
@@ -279,7 +287,11 @@ export class Lock extends Held {
   /** The locks, in the order of the request. */
   readonly grants: LockGrant[];
 
-  constructor(core: Core, reply: AcquireReply) {
+  constructor(
+    core: Core,
+    reply: AcquireReply,
+    private readonly keyValues: KeyValues[] = [],
+  ) {
     super(core);
     this.session = reply.session;
     this.grants = reply.locks;
@@ -291,6 +303,10 @@ export class Lock extends Held {
    */
   get token(): number {
     return this.grants[0]!.token;
+  }
+
+  protected describe(): Omit<Possession, "core"> {
+    return { holdings: this.grants.map(({ lock, token }) => `lock:${lock}:${token}`), locks: this.keyValues };
   }
 
   protected async renew(core: Core): Promise<number> {
@@ -311,8 +327,13 @@ export class Hold extends Held {
   constructor(
     core: Core,
     readonly grant: HoldGrant,
+    private readonly keyValues: KeyValues = {},
   ) {
     super(core);
+  }
+
+  protected describe(): Omit<Possession, "core"> {
+    return { holdings: [`hold:${this.grant.id}`], counter: this.keyValues };
   }
 
   protected async renew(core: Core): Promise<number> {

@@ -17,6 +17,7 @@ import type {
   SettleReply,
   SettleResult,
 } from "./types.js";
+import { type Possession, workingOn } from "./within.js";
 
 /** How long a worker waits for an item in the same place in line, in ms. Servers of all versions allow this. */
 const waitForItem = 300_000;
@@ -109,6 +110,10 @@ export class Item<T = any> extends Lease {
   report(progress: string): void {
     this.progress = shortened(String(progress));
     this.hasNews = true;
+  }
+
+  protected describe(): Omit<Possession, "core"> {
+    return { holdings: [`item:${this.id}`], counter: this.keyValues };
   }
 
   protected async renew(core: Core): Promise<number> {
@@ -373,7 +378,7 @@ export class Worker<T> {
   private async workOn(item: Item<T>): Promise<Settlement> {
     const end = { item: item.id, lease_token: item.delivery.lease_token };
     try {
-      const result = await this.work(item);
+      const result = await workingOn(item, () => this.work(item));
       if (result instanceof Again) return { ...end, action: "ack", again_in_ms: milliseconds(result.delay) };
       return { ...end, action: "ack", output: this.outputOf(result) };
     } catch (error) {

@@ -10,6 +10,7 @@ from ._enqueued import AsyncEnqueued, Enqueued
 from ._retries import RetryPolicy
 from ._tasks import Tasks
 from ._threads import Threads
+from ._within import outside, within, within_text
 from ._worker import Again, GiveUp, Release, Retry
 from .errors import (
     LeaseLostError,
@@ -81,5 +82,8 @@ __all__ = [
     "Worker",
     "Workers",
     "__version__",
+    "outside",
     "types",
+    "within",
+    "within_text",
 ]

@@ -19,6 +19,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import httpx
 
+from . import _within
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
@@ -380,12 +381,19 @@ class Core:
             "Prefer": f"wait={WAIT_PART}" if call.wait else "",
             # The server keeps the request ids of each name apart. A forked process is another client.
             "Willow-Client": self.name or ("" if call.has_own_id else f"{self.random_name}-{os.getpid()}"),
+            "Willow-Within": self.within(call) if call.wait else "",
             "Authorization": self.token.header() if self.token else "",
         }
         address = f"{url}{path}" + (f"?{urlencode(parameters)}" if parameters else "")
         return Request(
             call.operation.split(" ")[0], address, {k: v for k, v in headers.items() if v}, body, call.is_stream
         )
+
+    def within(self, call: Call) -> str:
+        """Returns what the caller does not give back before this call has ended."""
+        if call.operation == "POST /v1/limiter/counters/increment":
+            return _within.header(self, call.body.get("key_values") or {})
+        return _within.header(self, {}) if call.operation == "POST /v1/locks" else ""
 
 
 def with_base64(body: Any) -> Any:

@@ -44,6 +44,9 @@ def explain(problem: Problem, arguments: Mapping[str, str], asked: Asked) -> str
         known = METHODS.get(name) or OTHERS.get(name)
         return known or (f"{arguments.get(name, name)}=…" if name.replace(".", "").isidentifier() else name)
 
+    if "circle" in problem:
+        # To wait longer would not help, and the server names everybody in the circle.
+        return shown(problem.get("detail", ""))
     wait = f"wait {'longer ' if asked.has_waited else ''}with {named('wait_ms')}"
     # A newer server may leave out some facts.
     with contextlib.suppress(KeyError, TypeError, ValueError):

@@ -17,8 +17,9 @@ from ._retries import LINE_PAUSE
 from ._runtime import GIVE_BACK_TIMEOUT, run
 from ._tasks import Tasks
 from ._threads import Threads
+from ._within import enter, forget_ended
 from .errors import LeaseLostError, RefusedError, WillowError
-from .types import AcquireReply, ErrorCode, HoldGrant, LockGrant
+from .types import AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant
 
 Blocking = TypeVar("Blocking", bound="Held[Threads]")
 Awaited = TypeVar("Awaited", bound="Held[Tasks]")
@@ -67,6 +68,14 @@ class Lease(Part[R]):
     @abstractmethod
     async def _renew(self, core: Core) -> float:
         """Sends one heartbeat. Returns how long the lease lasts from then on, in seconds."""
+
+    @abstractmethod
+    def _holdings(self) -> list[str]:
+        """Returns its names in the header `Willow-Within`."""
+
+    def _inherited_key_values(self) -> KeyValues | None:
+        """Returns its key values, if tasks that begin within it are within it, too."""
+        return None
 
     def _note_renewal(self, reply: Mapping[str, Any]) -> float:
         """Returns how long the lease lasts after this answer, in seconds."""
@@ -226,6 +235,7 @@ class Held(Lease[R]):
             self.check()
         self._cause = self._loss()
         self._stopped.set()
+        forget_ended()
         try:
             await self._end(self._core)
         except BaseException as error:
@@ -247,6 +257,7 @@ class Held(Lease[R]):
         return loss
 
     def __enter__(self: Blocking) -> Blocking:
+        enter(self)
         return self
 
     def __exit__(self: Held[Threads], kind: type[BaseException] | None, *_: object) -> None:
@@ -260,6 +271,7 @@ class Held(Lease[R]):
         assert task is not None
         self._task, self._cancellings = task, task.cancelling()
         self._interrupts.append(task.cancel)
+        enter(self)
         return self
 
     async def __aexit__(
@@ -296,6 +308,9 @@ class Lock(Held[R]):
         """
         return self.grants[0]["token"]
 
+    def _holdings(self) -> list[str]:
+        return [f"lock:{grant['lock']}:{grant['token']}" for grant in self.grants]
+
     async def _renew(self, core: Core) -> float:
         # A lock can be taken away by force while its session lives on, so each needs a heartbeat.
         left = []
@@ -314,6 +329,9 @@ class Hold(Held[R]):
     def __init__(self, core: Core, grant: HoldGrant) -> None:
         super().__init__(core)
         self.id = grant["id"]
+
+    def _holdings(self) -> list[str]:
+        return [f"hold:{self.id}"]
 
     async def _renew(self, core: Core) -> float:
         return self._note_renewal(await core.repeatable("POST /v1/limiter/holds/heartbeat", body={"hold": self.id}))

@@ -9,7 +9,7 @@ import inspect
 import json
 import os
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, cast
 
 from ._calls import Part, R, both, milliseconds
@@ -20,6 +20,7 @@ from ._retries import is_answer
 from ._signals import WORKERS
 from ._tasks import Tasks
 from ._turns import NOT_YET, Turns
+from ._within import working_on
 from .errors import LeaseLostError, RefusedError, StoppingError, WillowError, refusal, with_own_arguments
 from .types import Delivery, Id, KeyValues, Settlement
 
@@ -131,6 +132,12 @@ class Item(Lease[R]):
         """
         self._progress = shortened(str(progress))
         self._has_news = True
+
+    def _holdings(self) -> list[str]:
+        return [f"item:{self.id}"]
+
+    def _inherited_key_values(self) -> KeyValues:
+        return self.key_values
 
     async def _renew(self, core: Core) -> float:
         body = {"lease_token": self.delivery["lease_token"]}
@@ -433,7 +440,8 @@ class Run(Part[R]):
         """Calls the function, and says how to settle the item."""
         end: Settlement = {"item": item.id, "lease_token": item.delivery["lease_token"], "action": "ack"}
         try:
-            result = await self._core.runtime.call(self._function, item, item._interrupts)
+            call = self._await_function if isinstance(self._core.runtime, Tasks) else self._call_function
+            result = await self._core.runtime.call(call, item, item._interrupts)
             if isinstance(result, Again):
                 end["again_in_ms"] = milliseconds(result.seconds)
             elif result is not None:
@@ -457,6 +465,15 @@ class Run(Part[R]):
             else:
                 log.warning("the work on the item %s has failed", item.id, exc_info=error)
         return end
+
+    def _call_function(self, item: Item[R]) -> object:
+        with working_on(item):
+            return self._function(item)
+
+    async def _await_function(self, item: Item[R]) -> object:
+        """This runs in the task of the item."""
+        with working_on(item):
+            return await cast(Awaitable[object], self._function(item))
 
     def _add_output(self, end: Settlement, result: object) -> None:
         """Adds what the function has returned, if the server can keep it."""

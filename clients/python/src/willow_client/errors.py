@@ -8,7 +8,7 @@ from typing import Any
 
 from ._explain import Asked, explain
 from ._names import ARGUMENTS
-from .types import REPEATS, Blocking, ErrorCode, Holder, Id, Problem, WorkResult
+from .types import REPEATS, Blocking, Chain, ErrorCode, Holder, Id, Problem, WorkResult
 
 
 class WillowError(Exception):
@@ -57,6 +57,11 @@ class LockHeldError(RefusedError):
         """Who holds it. The first has had it the longest."""
         return self.problem.get("holders", [])
 
+    @property
+    def circle(self) -> Chain | None:
+        """Who waits for whom, if the call was refused at once because it would wait for itself."""
+        return self.problem.get("circle")
+
 
 class LimitReachedError(RefusedError):
     """Some limits have no room."""
@@ -65,6 +70,11 @@ class LimitReachedError(RefusedError):
     def denied_by(self) -> list[Blocking]:
         """These limits, with their rules and with who uses them."""
         return self.problem.get("denied_by", [])
+
+    @property
+    def circle(self) -> Chain | None:
+        """Who waits for whom, if the call was refused at once because it would wait for itself."""
+        return self.problem.get("circle")
 
 
 class ServerError(WillowError):

@@ -1,0 +1,55 @@
+package willow
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+func TestEachRepeatOfAWaitSaysWithinWhatAndNoOtherCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent []string
+		server := func(request *http.Request) (*http.Response, error) {
+			if sent = append(sent, request.Header.Get("Willow-Within")); len(sent) == 2 {
+				return refuses(ErrStillWaiting, http.StatusAccepted, "")(request)
+			}
+			return answers(200, acquired)(request)
+		}
+		servers := newFakes(map[string]answer{"a": server, "b": server})
+		client := servers.client(t, "a")
+		err := client.WithLock(t.Context(), KV{"a": 1}, func(ctx context.Context, _ *Lock) error {
+			waiting := AcquireRequest{KeyValues: KV{"b": 1}, Wait: 5000}
+			return errors.Join(
+				errorOf(client.Locks().Acquire(ctx, waiting)),
+				errorOf(client.Counters().Increment(ctx, IncrementRequest{KeyValues: KV{"b": 1}, Wait: 5000})),
+				errorOf(client.Locks().Acquire(ctx, AcquireRequest{KeyValues: KV{"b": 1}})),
+				errorOf(client.Queue("builds").Dequeue(ctx, DequeueRequest{Wait: 5000})),
+				errorOf(client.Locks().Acquire(context.WithoutCancel(ctx), waiting)),
+				errorOf(client.Space("other").Locks().Acquire(ctx, waiting)),
+				errorOf(servers.client(t, "b").Locks().Acquire(ctx, waiting)),
+			)
+		})
+		lock := "lock:" + lockID + ":17"
+		if expected := []string{"", lock, lock, lock, "", "", "", "", "", ""}; err != nil || !slices.Equal(sent, expected) {
+			t.Errorf("%v, %q", err, sent)
+		}
+	})
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func TestTheInnermostHoldingsCount(t *testing.T) {
+	var all []string
+	for token := range 18 {
+		all = append(all, fmt.Sprintf("lock:%s:%d", lockID, token))
+	}
+	around := surroundings{ofProgram: all[:9], scopes: []scope{{holdings: all[9:]}}}
+	if text := around.text(func(scope) bool { return true }); text != strings.Join(all[2:], ",") {
+		t.Error(text)
+	}
+}
