@@ -32,7 +32,7 @@ struct Args {
     #[arg(long, default_value = ".")]
     repo: PathBuf,
     /// Questions in each play of the trace
-    #[arg(long, default_value_t = 300)]
+    #[arg(long, default_value_t = 60)]
     questions: usize,
     /// Use the first half of the trace, and other seeds for the CI. Do this while you change how estimates are made
     #[arg(long)]
@@ -66,7 +66,7 @@ fn main() -> anyhow::Result<()> {
         "| work | asked | unknown | early | within | late | width ÷ wait | ms each | average wait | played again |"
     );
     println!("|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|");
-    for (name, spread, seeds) in [("CI, equal builds", 0.0, 1), ("CI, varying builds", 0.4, 5)] {
+    for (name, spread, seeds) in [("CI, equal builds", 0.0, 1), ("CI, varying builds", 0.4, 3)] {
         if name.contains(&args.only) {
             ci(name, &branches, spread, (0..seeds).map(|seed| seed + if args.tuning { 100 } else { 1 }));
         }

@@ -26,6 +26,10 @@ const SPREAD_MIN: f64 = 0.03;
 /// The spread that is assumed before there are samples. It counts like one sample.
 const SPREAD_ASSUMED: f64 = 0.3;
 
+/// The error of a mean, in standard errors. It is more than one, because the first work that ends is the short one, and because a
+/// kind may be several that cannot be told apart yet.
+const DOUBT: f64 = 1.5;
+
 /// The values of some keys.
 type Values<'a> = Vec<Option<&'a [u8]>>;
 
@@ -117,7 +121,7 @@ impl Kind {
     /// Draws how work goes that has run for `worked_ms` already.
     pub(crate) fn draw(&self, worked_ms: u64, run: u64, random: &mut Random) -> Work {
         // The samples show the true mean only roughly. This error is the same for all work of a run, so it does not even out.
-        let doubt = (self.spread.powi(2) / self.samples.len() as f64 + SPREAD_MIN.powi(2)).sqrt();
+        let doubt = ((DOUBT * self.spread).powi(2) / self.samples.len() as f64 + SPREAD_MIN.powi(2)).sqrt();
         let factor = (doubt * Random::new(run, self.seed).normal()).exp();
         let mut from = self.samples.partition_point(|sample| sample.ms < worked_ms);
         let mut at_least_ms = worked_ms;

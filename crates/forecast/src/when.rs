@@ -31,7 +31,7 @@ const ARRIVALS: usize = 100;
 const ARRIVALS_SEEN: usize = 20;
 const SPAN_MIN_MS: u64 = 1000;
 /// The part of the runs that the range leaves out at each end.
-const LEFT_OUT: f64 = 0.075;
+const LEFT_OUT: f64 = 0.05;
 
 /// When the items of a queue begin.
 #[derive(Clone, Debug, Default)]
@@ -252,7 +252,7 @@ impl<'a> Future<'a> {
         let ends = self.attempts.iter().flatten().filter_map(|attempt| attempt.ended_ms);
         let known_ms = now_ms.saturating_sub(ends.min().unwrap_or(now_ms));
         let mut random = Random::new(run, u64::MAX);
-        let count = ARRIVALS_SEEN + (past.len() as f64 * random.unit().powi(2)) as usize;
+        let count = ARRIVALS_SEEN + (past.len() as f64 * random.unit()) as usize;
         let (older, recent) = past.split_at(past.len().saturating_sub(count));
         let span_ms =
             older.last().map_or(known_ms, |(_, attempt)| now_ms.saturating_sub(attempt.due_ms)).max(SPAN_MIN_MS);

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[allow(dead_code, reason = "the benchmark uses all of it")]
 mod score;
 mod what_if;
 mod when;

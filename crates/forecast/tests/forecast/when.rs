@@ -2,12 +2,15 @@
 
 use willow_core::{
     limiter::{Limit, Selector, SetCounter},
-    queue::{After, Order, Other, Pause, PauseKind, Taint, TaintChannels, TaintEffect, Timing},
+    queue::{After, GetRecentConsumers, Order, Other, Pause, PauseKind, Taint, TaintChannels, TaintEffect, Timing},
 };
 use willow_forecast::when::{Start, Unknown};
 use willow_model::{Key, KeyValues, Origin};
 
-use crate::world::{Job, MINUTE, SECOND, START_MS, World};
+use crate::{
+    score::{self, Score},
+    world::{Job, MINUTE, SECOND, START_MS, World},
+};
 
 /// Jobs of a minute each, at the start.
 fn jobs(count: usize, key_values: &str) -> Vec<Job> {
@@ -151,4 +154,29 @@ fn without_a_ground_there_is_no_estimate() {
     world.run_until(MINUTE + SECOND);
     let reasons = [0, 1, 2, 6].map(|job| start_of(&world, job).times.err());
     assert_eq!(reasons, [Some(Unknown::Paused), Some(Unknown::HeldBack), Some(Unknown::HeldBack), None]);
+}
+
+#[test]
+fn most_builds_of_a_ci_begin_within_a_narrow_range() {
+    let topics = (0..15).map(|commit| format!("topic-{}", commit % 3));
+    let branches: Vec<String> = std::iter::repeat_n("main".to_owned(), 15).chain(topics).collect();
+    let (mut asked, mut within) = (0.0, 0.0);
+    for seed in 1..=3 {
+        let mut world = score::ci(&branches, 3, 5 * MINUTE, 0.4, seed);
+        let questions = score::ask_for_all(&mut world, 20 * MINUTE, 3);
+        let score = Score::new(&world, &questions);
+        assert!(score.width <= 1.5 && score.unknown < 0.6 && score.early < 0.5 && score.late < 0.5, "{score:?}");
+        let known = score.asked as f64 * (1.0 - score.unknown);
+        (asked, within) = (asked + known, within + known * score.within);
+    }
+    assert!(asked > 100.0 && within >= 0.8 * asked, "{within} of {asked}");
+}
+
+#[test]
+fn a_node_remembers_the_newest_consumers_in_bounded_memory() {
+    let mut world = World::new();
+    world.workers(3000, "w", "");
+    let requests = world.machine.read(&GetRecentConsumers { queue: Selector::Name("q".into()) }).unwrap().requests;
+    let knows = |name: &str| requests.iter().any(|request| request.dequeue.consumer.as_deref() == Some(name));
+    assert!(knows("w-2999") && knows("w-2000") && !knows("w-0"), "{} requests", requests.len());
 }

@@ -47,7 +47,7 @@ impl Job {
 
 #[derive(Default)]
 pub(crate) struct World {
-    machine: Machine,
+    pub(crate) machine: Machine,
     /// In ms after the start, like all times here.
     pub(crate) now_ms: u64,
     to_come: VecDeque<Job>,
