@@ -41,7 +41,7 @@ const (
 	Label = "willow.dev/queue"
 	// Held is the annotation of objects that such a policy has paused. Without it, a person has, and the controller respects that.
 	Held = "willow.dev/held"
-	// Waiting is the annotation that says why an object waits, and how many are before it.
+	// Waiting is the annotation that says why an object waits, how many are before it, and when it will begin.
 	Waiting = "willow.dev/waiting"
 	// Turn is the annotation that names the item of the last rollout, and its lease token. See [turns].
 	Turn = "willow.dev/turn"

@@ -26,10 +26,11 @@ const (
 	electionWait = 5 * time.Minute
 )
 
-// reporter writes into each waiting object why it waits, and looks after rollouts that were left alone. One replica does this for all.
+// reporter writes into each waiting object why it waits and until when, and looks after rollouts that were left alone. One replica does this for all.
 type reporter struct {
 	*rollouts
-	turns turns
+	turns  turns
+	starts starts
 	// round counts the reports.
 	round int
 }
@@ -81,6 +82,7 @@ func (r *reporter) report(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.starts.ask(ctx, r.queue, page.Items, time.Now())
 	for i, item := range page.Items {
 		object, err := r.objectOf(ctx, item)
 		if apierrors.IsNotFound(err) {
@@ -102,7 +104,8 @@ func (r *reporter) report(ctx context.Context) error {
 			// It may have its turn already.
 			continue
 		}
-		if err := r.annotate(ctx, object, Explain(explanation)); err != nil && !r.refusals.say(ctx, err) {
+		line := r.starts.line(item.ID, Explain(explanation), time.Now())
+		if err := r.annotate(ctx, object, line); err != nil && !r.refusals.say(ctx, err) {
 			log.FromContext(ctx).V(1).Info(err.Error())
 		}
 	}
