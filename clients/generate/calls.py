@@ -37,7 +37,9 @@ PARTS = {
     "Schedules": "set=set_schedule delete=delete_schedule run=run_schedule find=query_schedules",
     "Overview": "get=get_overview changes=query_changes deadlocks=list_deadlocks",
     "Access": "list=list_access can=can create_identity=create_identity update_identity=update_identity "
-    "delete_identity=delete_identity create_token=create_token put_issuer=put_issuer delete_issuer=delete_issuer",
+    "delete_identity=delete_identity create_token=create_token put_issuer=put_issuer delete_issuer=delete_issuer "
+    "put_provider=put_provider delete_provider=delete_provider list_providers=list_providers begin_login=begin_login "
+    "finish_login=finish_login log_out=log_out",
     "Cluster": "get=get_cluster remove_node=remove_node transfer_leader=transfer_leader",
     "Spaces": "create=create_space get=get_space list=list_spaces isolate=isolate_space delete=delete_space",
 }

@@ -52,3 +52,34 @@ func (a Access) DeleteIssuer(ctx context.Context, issuer string) error {
 	_, err := change[struct{}](ctx, a.client, newCall("DELETE /v1/access/issuers/{issuer}", issuer), "")
 	return err
 }
+
+// PutProvider adds or replaces a provider at which people log in (OpenID Connect).
+func (a Access) PutProvider(ctx context.Context, provider string, request PutProviderRequest) (*Provider, error) {
+	return change[Provider](ctx, a.client, newCall("PUT /v1/access/providers/{provider}", provider).json(request), "")
+}
+
+// DeleteProvider deletes a provider. All logins from there end at once.
+func (a Access) DeleteProvider(ctx context.Context, provider string) error {
+	_, err := change[struct{}](ctx, a.client, newCall("DELETE /v1/access/providers/{provider}", provider), "")
+	return err
+}
+
+// ListProviders returns the providers at which people can log in. It needs no token.
+func (a Access) ListProviders(ctx context.Context) (*ProviderList, error) {
+	return repeat[ProviderList](ctx, a.client, newCall("GET /v1/access/providers"))
+}
+
+// BeginLogin begins a login. Send the browser to the URL in the answer.
+func (a Access) BeginLogin(ctx context.Context, request BeginLoginRequest) (*BeginLoginReply, error) {
+	return repeat[BeginLoginReply](ctx, a.client, newCall("POST /v1/access/login/begin").json(request))
+}
+
+// FinishLogin finishes a login with the answer of the provider, and returns a token for the person.
+func (a Access) FinishLogin(ctx context.Context, request FinishLoginRequest) (*Login, error) {
+	return change[Login](ctx, a.client, newCall("POST /v1/access/login/finish").json(request), "")
+}
+
+// LogOut ends the login whose token this client has.
+func (a Access) LogOut(ctx context.Context) (*LogOutReply, error) {
+	return change[LogOutReply](ctx, a.client, newCall("POST /v1/access/logout"), "")
+}

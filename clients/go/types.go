@@ -12,6 +12,8 @@ type AccessList struct {
 	Identities []Identity `json:"identities"`
 	// By name.
 	Issuers []Issuer `json:"issuers"`
+	// Where people log in, by name.
+	Providers []Provider `json:"providers,omitzero"`
 }
 
 // AckBatchReply has one answer for each item, in order.
@@ -133,6 +135,26 @@ type Backoff struct {
 	Max *Millis `json:"max_ms,omitzero"`
 	// How much the delay varies at random, as a share of it: 0 to 1, in steps of 0.001.
 	Jitter *float64 `json:"jitter,omitzero"`
+}
+
+// BeginLoginReply is a login that has begun.
+type BeginLoginReply struct {
+	// Finishes the login. Keep it secret.
+	Attempt string `json:"attempt"`
+	// The browser comes back with this state in its address. With another one, it belongs to another login.
+	State string `json:"state"`
+	// The page on which the person logs in.
+	URL string `json:"url"`
+}
+
+// BeginLoginRequest begins a login.
+type BeginLoginRequest struct {
+	// Whether the provider asks who the person is, even if it remembers them. So they can choose another account.
+	AskAgain bool `json:"ask_again,omitzero"`
+	// The name of the provider.
+	Provider string `json:"provider"`
+	// Where the provider sends the browser afterwards. It must know this address.
+	RedirectUri string `json:"redirect_uri"`
 }
 
 // Blocking is a limit that does not have enough room.
@@ -443,7 +465,7 @@ type ChannelExplanation struct {
 
 // Claims describe a signed token (JWT) that proves an identity.
 type Claims struct {
-	// The name of the issuer.
+	// The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
 	Issuer string `json:"issuer"`
 	// Each claim must have this value. If a value ends with *, the claim must begin with it.
 	Claims map[string]json.RawMessage `json:"claims"`
@@ -981,6 +1003,14 @@ type Filter struct {
 	Not *Filter `json:"not,omitzero"`
 }
 
+// FinishLoginRequest finishes a login.
+type FinishLoginRequest struct {
+	// What follows the ? in the address with which the browser has come back.
+	Answer string `json:"answer"`
+	// From the beginning of the login.
+	Attempt string `json:"attempt"`
+}
+
 // ForceReleaseReply says how many have lost the lock.
 type ForceReleaseReply struct {
 	// How many sessions have lost it.
@@ -1152,6 +1182,8 @@ type Identity struct {
 	// Only in the answer to a change: Raft groups that could not be reached. What the identity has lost, a node that
 	// cannot be reached either may still allow there.
 	PendingGroups []uint32 `json:"pending_groups,omitzero"`
+	// Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
+	Person *Person `json:"person,omitzero"`
 }
 
 // IdentityWithToken is an identity with a new token. Nobody can read the token again.
@@ -1639,6 +1671,24 @@ type LockWaiter struct {
 	Position uint32 `json:"position"`
 }
 
+// LogOutReply says whether a login has ended.
+type LogOutReply struct {
+	// False if the caller has another proof than a login. That one stays valid.
+	Ended bool `json:"ended"`
+}
+
+// Login is the token of a person who has logged in.
+type Login struct {
+	// When the login ends, in ms.
+	ExpiresIn Millis `json:"expires_in_ms"`
+	// The identities whose grants they have.
+	Groups []string `json:"groups"`
+	// The name of the person.
+	Name string `json:"name"`
+	// The token. Nobody can read it again.
+	Token string `json:"token"`
+}
+
 // Missing is the place of those that do not have the key.
 type Missing string
 
@@ -1990,6 +2040,14 @@ type PauseScope struct {
 	Query *Search `json:"query,omitzero"`
 }
 
+// Person is somebody who has logged in at a provider.
+type Person struct {
+	// The identities whose grants they have.
+	Groups []string `json:"groups"`
+	// The name of the provider.
+	Provider string `json:"provider"`
+}
+
 // Plan says how a query was answered.
 type Plan struct {
 	// How the results were found.
@@ -2052,6 +2110,42 @@ type PrepareChannelRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
+// Provider is a provider at which people log in, without its secret.
+type Provider struct {
+	// The id under which it knows this cluster.
+	ClientID string `json:"client_id"`
+	// The claim with their groups.
+	GroupsClaim string `json:"groups_claim"`
+	// Whether the cluster has a secret for this id.
+	HasSecret bool `json:"has_secret"`
+	// What people call it.
+	Label string `json:"label"`
+	// How long a login lasts, in ms.
+	Lifetime Millis `json:"lifetime_ms"`
+	// Its name.
+	Name string `json:"name"`
+	// The claim with the name of a person.
+	NameClaim string `json:"name_claim"`
+	// What a login asks for.
+	Scopes []string `json:"scopes"`
+	// The URL of its issuer.
+	URL string `json:"url"`
+}
+
+// ProviderList is the providers at which people can log in.
+type ProviderList struct {
+	// By name.
+	Providers []ProviderName `json:"providers"`
+}
+
+// ProviderName says what everybody may know about a provider.
+type ProviderName struct {
+	// What people call it.
+	Label string `json:"label"`
+	// Its name.
+	Name string `json:"name"`
+}
+
 // PutIssuerRequest adds an issuer of signed tokens (JWT), or replaces it.
 type PutIssuerRequest struct {
 	// The claim iss of its tokens.
@@ -2062,6 +2156,26 @@ type PutIssuerRequest struct {
 	KeysURL string `json:"keys_url,omitzero"`
 	// Its public keys (a JSON Web Key Set), instead of keys_url.
 	Keys json.RawMessage `json:"keys,omitzero"`
+}
+
+// PutProviderRequest adds a provider at which people log in, or replaces it.
+type PutProviderRequest struct {
+	// The id under which the provider knows this cluster.
+	ClientID string `json:"client_id"`
+	// The secret for this id, if the provider wants one. Nobody can read it again.
+	ClientSecret string `json:"client_secret,omitzero"`
+	// The claim with their groups, such as realm_access.roles. The default is groups.
+	GroupsClaim string `json:"groups_claim,omitzero"`
+	// What people call the provider. The default is its name.
+	Label string `json:"label,omitzero"`
+	// How long a login lasts, in ms. The default is 12 hours.
+	Lifetime Millis `json:"lifetime_ms,omitzero"`
+	// The claim with the name of a person. The default is email.
+	NameClaim string `json:"name_claim,omitzero"`
+	// What a login asks for, besides openid. The default is email and profile, and groups if the provider offers it.
+	Scopes []string `json:"scopes,omitzero"`
+	// The URL of its issuer. The server reads everything else from /.well-known/openid-configuration there.
+	URL string `json:"url"`
 }
 
 // QueryChangesRequest asks who has changed something. All fields are optional.

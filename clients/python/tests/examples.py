@@ -12,6 +12,8 @@ AcquireReply: t.AcquireReply = {'expires_in_ms': 30000, 'locks': [{'depth': 1, '
 AcquireRequest: t.AcquireRequest = {'key_values': {'branch': 'main', 'repo': 'willow'}, 'mode': 'exclusive', 'owner': 'deployer-7', 'request_id': '0f2c8a52-6f0e-4d0b-9a3e-5b1c3d1a7c52', 'ttl_ms': 30000, 'wait_ms': 0}
 Activity: t.Activity = {'minutes': [{'cancelled': 0, 'dead': 0, 'done': 9, 'enqueued': 12, 'failed': 1, 'started': 11, 'waited_ms': 5500, 'worked_ms': 90000}]}
 Backoff: t.Backoff = {'factor': 2.0, 'initial_ms': 1000, 'jitter': 0.1, 'max_ms': 60000}
+BeginLoginReply: t.BeginLoginReply = {'attempt': 'eyJw…', 'state': 'q0Zk…', 'url': 'https://id.example.com/authorize?client_id=willow&…'}
+BeginLoginRequest: t.BeginLoginRequest = {'provider': 'acme', 'redirect_uri': 'http://127.0.0.1:7077/callback'}
 Blocking: t.Blocking = {'bucket': {'branch': 'main', 'repo': 'willow'}, 'limit': 1, 'requested': 1, 'retry_after_ms': 28000, 'rule': '0190163d-8694-739b-aea5-966c26f8ad92', 'rule_name': 'one-build-per-branch', 'used': 1, 'waiting': 0}
 Bucket: t.Bucket = {'fullness': 75, 'held_back': 40, 'key_values': {'branch': 'main', 'repo': 'willow'}, 'limit': 4, 'mode': 'enforce', 'rule': '0190163d-8694-739b-aea5-966c26f8ad92', 'rule_name': 'one-build-per-branch', 'used': 3, 'waiting': 2}
 CanReply: t.CanReply = {'allowed': True, 'grants': [{'allow': ['locks.use', 'items.take'], 'where': 'team = "payments"'}], 'identity': 'payments-worker', 'reason': 'a grant allows it: locks.use, items.take where team = "payments"'}
@@ -57,6 +59,7 @@ ExtendRequest: t.ExtendRequest = {'lease_ms': 60000, 'lease_token': '23-9f3a1c07
 FacetsReply: t.FacetsReply = {'facets': [{'count': 1200, 'key': 'branch', 'types': ['string'], 'values': [{'count': 800, 'value': 'main'}, {'count': 120, 'value': 'develop'}], 'values_count': 57}], 'total': 1234}
 FacetsRequest: t.FacetsRequest = {'key': 'branch', 'limit': 10, 'prefix': 'ma', 'query': {'where': {'repo': {'eq': 'willow'}}}}
 Filter: t.Filter = {'where': {'zone': {'in': ['a', 'b']}}}
+FinishLoginRequest: t.FinishLoginRequest = {'answer': 'code=Splx…&state=q0Zk…', 'attempt': 'eyJw…'}
 ForceReleaseReply: t.ForceReleaseReply = {'holders': 1}
 Grant: t.Grant = {'allow': ['items.take', 'locks.use'], 'space': 'ci', 'where': 'team = "payments"'}
 HealthReply: t.HealthReply = {'status': 'ready'}
@@ -90,6 +93,8 @@ ListedHold: t.ListedHold = {'amount': 1, 'expires_in_ms': 21500, 'id': '4e3c5b8e
 ListedSession: t.ListedSession = {'expires_in_ms': 21500, 'id': '7d1e0a52-2c4f-8a17-b6d3-95e0f4c8a3b2', 'locks': 2, 'owner': 'ann@build-7:4711', 'waiting': 0}
 LockInfo: t.LockInfo = {'holders': [{'depth': 1, 'expires_in_ms': 28800, 'held_for_ms': 1200, 'mode': 'exclusive', 'owner': 'deployer-7', 'token': 17}], 'holding': 1, 'id': '0190163d-8694-739b-aea5-966c26f8ad91', 'key_values': {'branch': 'main', 'repo': 'willow'}, 'revision': 17, 'waiters': [{'mode': 'exclusive', 'owner': 'deployer-9', 'position': 1, 'waiting_for_ms': 300}], 'waiting': 1}
 LockGrant: t.LockGrant = {'depth': 1, 'lock': '0190163d-8694-739b-aea5-966c26f8ad91', 'mode': 'shared', 'token': 17}
+LogOutReply: t.LogOutReply = {'ended': True}
+Login: t.Login = {'expires_in_ms': 43200000, 'groups': ['platform'], 'name': 'ann@example.com', 'token': 'willow_login_…'}
 NackReply: t.NackReply = {'delay_ms': 1000, 'status': 'retry'}
 NackRequest: t.NackRequest = {'lease_token': '23-9f3a1c07', 'reason': 'compiler crashed'}
 NewItem: t.NewItem = {'data': {'commit': '3f2a91c'}, 'key_values': {'os': 'linux', 'repo': 'willow'}}
@@ -105,7 +110,10 @@ PauseReply: t.PauseReply = {'unknown_keys': ['brnach']}
 Plan: t.Plan = {'access': 'walk', 'actual_rows': 12, 'budget_spent': False, 'conditions': [{'exact': True, 'index': 'value of os', 'rows': 12}], 'driver': 'value of os', 'estimated_matches': 12, 'estimated_rows': 12, 'found': 12}
 PrepareChannelRequest: t.PrepareChannelRequest = {'key_values': {'os': 'linux', 'repo': 'willow'}, 'taints': [{'effect': 'NoSchedule', 'key': 'broken', 'value': ''}]}
 Problem: t.Problem = {'advice': 'wait with `wait_ms`, or retry later', 'code': 'LOCK_HELD', 'detail': 'the lock is held; wait with wait_ms, or retry later', 'holders': [{'depth': 1, 'expires_in_ms': 28800, 'held_for_ms': 1200, 'mode': 'exclusive', 'owner': 'deployer-7', 'token': 17}], 'lock': '0190163d-8694-739b-aea5-966c26f8ad91', 'position': 1, 'reason': 'the lock is held', 'retry_after_ms': 28800, 'retryable': True, 'status': 409, 'title': 'The lock is held', 'type': '/docs/errors/LOCK_HELD'}
+Provider: t.Provider = {'client_id': 'willow', 'groups_claim': 'groups', 'has_secret': False, 'label': 'Acme', 'lifetime_ms': 43200000, 'name': 'acme', 'name_claim': 'email', 'scopes': ['openid', 'email', 'profile'], 'url': 'https://id.example.com/realms/acme'}
+ProviderList: t.ProviderList = {'providers': [{'label': 'Acme', 'name': 'acme'}]}
 PutIssuerRequest: t.PutIssuerRequest = {'audience': 'willow', 'keys_url': 'https://token.actions.githubusercontent.com/.well-known/jwks', 'url': 'https://token.actions.githubusercontent.com'}
+PutProviderRequest: t.PutProviderRequest = {'client_id': 'willow', 'label': 'Acme', 'url': 'https://id.example.com/realms/acme'}
 Query: t.Query = {'count': True, 'limit': 100, 'order_by': [{'direction': 'desc', 'key': 'cpu'}], 'where': {'cpu': {'gte': 4}, 'os': {'eq': 'linux'}}}
 QueryChangesRequest: t.QueryChangesRequest = {'limit': 20, 'of': 'rule'}
 QueryTaintsReply: t.QueryTaintsReply = {'query_taints': [{'query': {'where': {'namespace': {'eq': 'prod'}}}, 'taints': [{'effect': 'NoSchedule', 'key': 'frozen', 'value': ''}]}]}

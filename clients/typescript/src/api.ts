@@ -872,6 +872,52 @@ export class Access extends Part {
   deleteIssuer(issuer: string, options: CallOptions = {}): Promise<void> {
     return this.core.change("DELETE /v1/access/issuers/{issuer}", [issuer], undefined, options);
   }
+
+  /**
+   * People can then log in there with their accounts (OpenID Connect). They get the grants of all identities whose
+   * `claims` they have, such as `{"issuer": "acme", "claims": {"groups": "platform"}}`. Providers and issuers share
+   * their names.
+   */
+  putProvider(provider: string, request: t.PutProviderRequest, options: CallOptions = {}): Promise<t.Provider> {
+    return this.core.change("PUT /v1/access/providers/{provider}", [provider], request, options);
+  }
+
+  /**
+   * All logins from there end at once.
+   */
+  deleteProvider(provider: string, options: CallOptions = {}): Promise<void> {
+    return this.core.change("DELETE /v1/access/providers/{provider}", [provider], undefined, options);
+  }
+
+  /**
+
+   */
+  listProviders(options: CallOptions = {}): Promise<t.ProviderList> {
+    return this.core.repeatable("GET /v1/access/providers", [], undefined, options);
+  }
+
+  /**
+   * Returns the page of the provider to which you send the browser. The server remembers nothing, so any node can
+   * finish the login.
+   */
+  beginLogin(request: t.BeginLoginRequest, options: CallOptions = {}): Promise<t.BeginLoginReply> {
+    return this.core.repeatable("POST /v1/access/login/begin", [], request, options);
+  }
+
+  /**
+   * Checks the answer with which the browser has come back, asks the provider who the person is, and returns a token
+   * for them. An answer can be used only once, so after an error, begin again.
+   */
+  finishLogin(request: t.FinishLoginRequest, options: CallOptions = {}): Promise<t.Login> {
+    return this.core.change("POST /v1/access/login/finish", [], request, options);
+  }
+
+  /**
+   * Ends the login with whose token you make this call. Other logins of the same person go on.
+   */
+  logOut(options: CallOptions = {}): Promise<t.LogOutReply> {
+    return this.core.change("POST /v1/access/logout", [], undefined, options);
+  }
 }
 
 /** The calls for cluster. */

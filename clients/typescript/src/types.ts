@@ -15,6 +15,8 @@ export interface AccessList {
   is_on: boolean;
   /** By name. */
   issuers: Issuer[];
+  /** Where people log in, by name. */
+  providers?: Provider[];
 }
 
 /** One answer for each item, in order. */
@@ -124,6 +126,26 @@ export interface Backoff {
   jitter?: number;
   /** The longest delay, in ms. At least `initial_ms`. */
   max_ms?: number;
+}
+
+/** A login that has begun. */
+export interface BeginLoginReply {
+  /** Finishes the login. Keep it secret. */
+  attempt: string;
+  /** The browser comes back with this `state` in its address. With another one, it belongs to another login. */
+  state: string;
+  /** The page on which the person logs in. */
+  url: string;
+}
+
+/** Begins a login. */
+export interface BeginLoginRequest {
+  /** Whether the provider asks who the person is, even if it remembers them. So they can choose another account. */
+  ask_again?: boolean;
+  /** The name of the provider. */
+  provider: string;
+  /** Where the provider sends the browser afterwards. It must know this address. */
+  redirect_uri: string;
 }
 
 /** A limit that does not have enough room. */
@@ -408,7 +430,9 @@ export interface ChannelExplanation {
 export interface Claims {
   /** Each claim must have this value. If a value ends with `*`, the claim must begin with it. */
   claims: Record<string, string>;
-  /** The name of the issuer. */
+  /**
+   * The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
+   */
   issuer: string;
 }
 
@@ -1204,6 +1228,14 @@ export interface Filter {
   where?: Record<string, Tests>;
 }
 
+/** Finishes a login. */
+export interface FinishLoginRequest {
+  /** What follows the `?` in the address with which the browser has come back. */
+  answer: string;
+  /** From the beginning of the login. */
+  attempt: string;
+}
+
 /** A lock was taken away by force. */
 export interface ForceReleaseReply {
   /** How many sessions have lost it. */
@@ -1390,6 +1422,10 @@ export interface Identity {
    * cannot be reached either may still allow there.
    */
   pending_groups?: number[];
+  /**
+   * Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
+   */
+  person?: Person;
   /** Its limits. */
   quotas: Quotas;
   /** Its tokens. */
@@ -1893,6 +1929,24 @@ export interface LockWaiter {
   waiting_for_ms: number;
 }
 
+/** Whether a login has ended. */
+export interface LogOutReply {
+  /** False if the caller has another proof than a login. That one stays valid. */
+  ended: boolean;
+}
+
+/** The token of a person who has logged in. */
+export interface Login {
+  /** When the login ends, in ms. */
+  expires_in_ms: number;
+  /** The identities whose grants they have. */
+  groups: string[];
+  /** The name of the person. */
+  name: string;
+  /** The token. Nobody can read it again. */
+  token: string;
+}
+
 /** What a queue did in one minute. */
 export interface ActivityMinute {
   /** Items that were removed before they were done. */
@@ -2265,6 +2319,14 @@ export interface PauseScope {
   query?: Query;
 }
 
+/** Somebody who has logged in at a provider. */
+export interface Person {
+  /** The identities whose grants they have. */
+  groups: string[];
+  /** The name of the provider. */
+  provider: string;
+}
+
 /** One after the other. The cursor remembers the last one. */
 export interface PickRoundRobin {
   /** One after the other. The cursor remembers the last one. */
@@ -2327,6 +2389,42 @@ export interface Problem extends Facts {
   type: string;
 }
 
+/** A provider at which people log in, without its secret. */
+export interface Provider {
+  /** The id under which it knows this cluster. */
+  client_id: string;
+  /** The claim with their groups. */
+  groups_claim: string;
+  /** Whether the cluster has a secret for this id. */
+  has_secret: boolean;
+  /** What people call it. */
+  label: string;
+  /** How long a login lasts, in ms. */
+  lifetime_ms: number;
+  /** Its name. */
+  name: string;
+  /** The claim with the name of a person. */
+  name_claim: string;
+  /** What a login asks for. */
+  scopes: string[];
+  /** The URL of its issuer. */
+  url: string;
+}
+
+/** The providers at which people can log in. */
+export interface ProviderList {
+  /** By name. */
+  providers: ProviderName[];
+}
+
+/** What everybody may know about a provider. */
+export interface ProviderName {
+  /** What people call it. */
+  label: string;
+  /** Its name. */
+  name: string;
+}
+
 /** Adds an issuer of signed tokens (JWT), or replaces it. */
 export interface PutIssuerRequest {
   /** The claim `aud` that tokens for this cluster have. */
@@ -2336,6 +2434,29 @@ export interface PutIssuerRequest {
   /** Where its public keys are. The servers read them there. */
   keys_url?: string;
   /** The claim `iss` of its tokens. */
+  url: string;
+}
+
+/** Adds a provider at which people log in, or replaces it. */
+export interface PutProviderRequest {
+  /** The id under which the provider knows this cluster. */
+  client_id: string;
+  /** The secret for this id, if the provider wants one. Nobody can read it again. */
+  client_secret?: string;
+  /** The claim with their groups, such as `realm_access.roles`. The default is `groups`. */
+  groups_claim?: string;
+  /** What people call the provider. The default is its name. */
+  label?: string;
+  /** How long a login lasts, in ms. The default is 12 hours. */
+  lifetime_ms?: number;
+  /** The claim with the name of a person. The default is `email`. */
+  name_claim?: string;
+  /**
+   * What a login asks for, besides `openid`. The default is `email` and `profile`, and `groups` if the provider
+   * offers it.
+   */
+  scopes?: string[];
+  /** The URL of its issuer. The server reads everything else from `/.well-known/openid-configuration` there. */
   url: string;
 }
 

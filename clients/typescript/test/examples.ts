@@ -10,6 +10,8 @@ export const AcquireReply: t.AcquireReply = {"expires_in_ms": 30000, "locks": [{
 export const AcquireRequest: t.AcquireRequest = {"key_values": {"branch": "main", "repo": "willow"}, "mode": "exclusive", "owner": "deployer-7", "request_id": "0f2c8a52-6f0e-4d0b-9a3e-5b1c3d1a7c52", "ttl_ms": 30000, "wait_ms": 0};
 export const Activity: t.Activity = {"minutes": [{"cancelled": 0, "dead": 0, "done": 9, "enqueued": 12, "failed": 1, "started": 11, "waited_ms": 5500, "worked_ms": 90000}]};
 export const Backoff: t.Backoff = {"factor": 2.0, "initial_ms": 1000, "jitter": 0.1, "max_ms": 60000};
+export const BeginLoginReply: t.BeginLoginReply = {"attempt": "eyJw…", "state": "q0Zk…", "url": "https://id.example.com/authorize?client_id=willow&…"};
+export const BeginLoginRequest: t.BeginLoginRequest = {"provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"};
 export const Blocking: t.Blocking = {"bucket": {"branch": "main", "repo": "willow"}, "limit": 1, "requested": 1, "retry_after_ms": 28000, "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "used": 1, "waiting": 0};
 export const Bucket: t.Bucket = {"fullness": 75, "held_back": 40, "key_values": {"branch": "main", "repo": "willow"}, "limit": 4, "mode": "enforce", "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "used": 3, "waiting": 2};
 export const CanReply: t.CanReply = {"allowed": true, "grants": [{"allow": ["locks.use", "items.take"], "where": "team = \"payments\""}], "identity": "payments-worker", "reason": "a grant allows it: locks.use, items.take where team = \"payments\""};
@@ -55,6 +57,7 @@ export const ExtendRequest: t.ExtendRequest = {"lease_ms": 60000, "lease_token":
 export const FacetsReply: t.FacetsReply = {"facets": [{"count": 1200, "key": "branch", "types": ["string"], "values": [{"count": 800, "value": "main"}, {"count": 120, "value": "develop"}], "values_count": 57}], "total": 1234};
 export const FacetsRequest: t.FacetsRequest = {"key": "branch", "limit": 10, "prefix": "ma", "query": {"where": {"repo": {"eq": "willow"}}}};
 export const Filter: t.Filter = {"where": {"zone": {"in": ["a", "b"]}}};
+export const FinishLoginRequest: t.FinishLoginRequest = {"answer": "code=Splx…&state=q0Zk…", "attempt": "eyJw…"};
 export const ForceReleaseReply: t.ForceReleaseReply = {"holders": 1};
 export const Grant: t.Grant = {"allow": ["items.take", "locks.use"], "space": "ci", "where": "team = \"payments\""};
 export const HealthReply: t.HealthReply = {"status": "ready"};
@@ -88,6 +91,8 @@ export const ListedHold: t.ListedHold = {"amount": 1, "expires_in_ms": 21500, "i
 export const ListedSession: t.ListedSession = {"expires_in_ms": 21500, "id": "7d1e0a52-2c4f-8a17-b6d3-95e0f4c8a3b2", "locks": 2, "owner": "ann@build-7:4711", "waiting": 0};
 export const LockInfo: t.LockInfo = {"holders": [{"depth": 1, "expires_in_ms": 28800, "held_for_ms": 1200, "mode": "exclusive", "owner": "deployer-7", "token": 17}], "holding": 1, "id": "0190163d-8694-739b-aea5-966c26f8ad91", "key_values": {"branch": "main", "repo": "willow"}, "revision": 17, "waiters": [{"mode": "exclusive", "owner": "deployer-9", "position": 1, "waiting_for_ms": 300}], "waiting": 1};
 export const LockGrant: t.LockGrant = {"depth": 1, "lock": "0190163d-8694-739b-aea5-966c26f8ad91", "mode": "shared", "token": 17};
+export const LogOutReply: t.LogOutReply = {"ended": true};
+export const Login: t.Login = {"expires_in_ms": 43200000, "groups": ["platform"], "name": "ann@example.com", "token": "willow_login_…"};
 export const NackReply: t.NackReply = {"delay_ms": 1000, "status": "retry"};
 export const NackRequest: t.NackRequest = {"lease_token": "23-9f3a1c07", "reason": "compiler crashed"};
 export const NewItem: t.NewItem = {"data": {"commit": "3f2a91c"}, "key_values": {"os": "linux", "repo": "willow"}};
@@ -103,7 +108,10 @@ export const PauseReply: t.PauseReply = {"unknown_keys": ["brnach"]};
 export const Plan: t.Plan = {"access": "walk", "actual_rows": 12, "budget_spent": false, "conditions": [{"exact": true, "index": "value of os", "rows": 12}], "driver": "value of os", "estimated_matches": 12, "estimated_rows": 12, "found": 12};
 export const PrepareChannelRequest: t.PrepareChannelRequest = {"key_values": {"os": "linux", "repo": "willow"}, "taints": [{"effect": "NoSchedule", "key": "broken", "value": ""}]};
 export const Problem: t.Problem = {"advice": "wait with `wait_ms`, or retry later", "code": "LOCK_HELD", "detail": "the lock is held; wait with wait_ms, or retry later", "holders": [{"depth": 1, "expires_in_ms": 28800, "held_for_ms": 1200, "mode": "exclusive", "owner": "deployer-7", "token": 17}], "lock": "0190163d-8694-739b-aea5-966c26f8ad91", "position": 1, "reason": "the lock is held", "retry_after_ms": 28800, "retryable": true, "status": 409, "title": "The lock is held", "type": "/docs/errors/LOCK_HELD"};
+export const Provider: t.Provider = {"client_id": "willow", "groups_claim": "groups", "has_secret": false, "label": "Acme", "lifetime_ms": 43200000, "name": "acme", "name_claim": "email", "scopes": ["openid", "email", "profile"], "url": "https://id.example.com/realms/acme"};
+export const ProviderList: t.ProviderList = {"providers": [{"label": "Acme", "name": "acme"}]};
 export const PutIssuerRequest: t.PutIssuerRequest = {"audience": "willow", "keys_url": "https://token.actions.githubusercontent.com/.well-known/jwks", "url": "https://token.actions.githubusercontent.com"};
+export const PutProviderRequest: t.PutProviderRequest = {"client_id": "willow", "label": "Acme", "url": "https://id.example.com/realms/acme"};
 export const Query: t.Query = {"count": true, "limit": 100, "order_by": [{"direction": "desc", "key": "cpu"}], "where": {"cpu": {"gte": 4}, "os": {"eq": "linux"}}};
 export const QueryChangesRequest: t.QueryChangesRequest = {"limit": 20, "of": "rule"};
 export const QueryTaintsReply: t.QueryTaintsReply = {"query_taints": [{"query": {"where": {"namespace": {"eq": "prod"}}}, "taints": [{"effect": "NoSchedule", "key": "frozen", "value": ""}]}]};

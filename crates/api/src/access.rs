@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::keys::{KeyValuesInput, KeyValuesSchema};
+use crate::{
+    keys::{KeyValuesInput, KeyValuesSchema},
+    login::{Person, Provider},
+};
 
 /// Allows something. Grants only add, and nothing is allowed without one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -38,7 +41,7 @@ pub struct Grant {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"issuer": "github", "claims": {"repository": "acme/shop", "ref": "refs/heads/*"}}))]
 pub struct Claims {
-    /// The name of the issuer.
+    /// The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
     pub issuer: String,
     /// Each claim must have this value. If a value ends with `*`, the claim must begin with it.
     pub claims: BTreeMap<String, String>,
@@ -203,6 +206,10 @@ pub struct Identity {
     /// reached either may still allow there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pending_groups: Vec<u32>,
+    /// Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub person: Option<Person>,
 }
 
 /// The identity was deleted.
@@ -242,6 +249,9 @@ pub struct AccessList {
     pub identities: Vec<Identity>,
     /// By name.
     pub issuers: Vec<Issuer>,
+    /// Where people log in, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub providers: Vec<Provider>,
 }
 
 /// An issuer of signed tokens.

@@ -30,6 +30,7 @@ pub mod keys;
 pub mod limiter;
 pub mod lock;
 pub mod lock_history;
+pub mod login;
 mod new_item;
 mod object;
 mod options;

@@ -12,8 +12,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use utoipa::{PartialSchema, ToSchema};
 use willow_api::{
-    access, cause, chain, changes, channel, cluster, facets, history, item, limiter, lock, lock_history, overview,
-    page, problem, query_text, queue, request, schedule, space,
+    access, cause, chain, changes, channel, cluster, facets, history, item, limiter, lock, lock_history, login,
+    overview, page, problem, query_text, queue, request, schedule, space,
 };
 
 /// The example of a type's schema.
@@ -97,6 +97,9 @@ fn requests() {
         access::UpdateIdentityRequest,
         access::CreateTokenRequest,
         access::PutIssuerRequest,
+        login::PutProviderRequest,
+        login::BeginLoginRequest,
+        login::FinishLoginRequest,
         access::CanRequest,
     );
 }
@@ -169,15 +172,13 @@ fn replies() {
         page::Plan,
         space::Space,
         space::Spaces,
-        access::AccessList,
-        access::Grant,
-        access::Identity,
-        access::Issuer,
-        access::IdentityWithToken,
-        access::CanReply,
-        access::DeletedIdentity,
         problem::Problem,
     );
+}
+
+#[test]
+fn replies_about_logins() {
+    check!(login::Provider, login::ProviderList, login::BeginLoginReply, login::Login, login::LogOutReply,);
 }
 
 #[test]

@@ -74,6 +74,11 @@ impl Connection {
         self.server.is_some() || self.context.is_some()
     }
 
+    /// The context that somebody has chosen for this command.
+    pub(crate) fn context(&self) -> Option<String> {
+        self.context.clone()
+    }
+
     /// The URL of the server, and `options` with everything that the connection needs.
     pub(crate) fn resolve(self, options: Options) -> Result<(String, Options), Failure> {
         let context = Contexts::load()?.choose(self.context.as_deref())?;
@@ -91,7 +96,8 @@ impl Connection {
         };
         let of_environment = if self.context.is_none() { variable(TOKEN)? } else { None };
         // A server looks at the token first. So a certificate that was chosen for this command needs to go without.
-        let text = of_environment.or_else(|| token_of_context.filter(|_| certificate.is_none()));
+        let text =
+            of_environment.or_else(|| token_of_context.filter(|token| !token.is_empty() && certificate.is_none()));
         let token = self.token_file.map(Token::File).or_else(|| text.map(Token::Text));
         let ca = self.ca_file.or_else(|| ca_of_context.flatten()).map(Pem::File);
         let traceparent: fn() -> _ = || std::env::var(TRACEPARENT).ok();

@@ -33,6 +33,7 @@ pub(crate) struct Context {
     pub(crate) server: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca_file: Option<PathBuf>,
+    /// Empty after `willow logout`.
     pub(crate) token: String,
 }
 

@@ -156,8 +156,10 @@ enum Command {
     /// Who may do what: identities, tokens, grants
     #[command(subcommand)]
     Access(commands::access::Verb),
-    /// Keep a token for a server, so that commands use both
-    Login(commands::context::Login),
+    /// Log in to a server, with your account or a token; commands then use both
+    Login(commands::login::Login),
+    /// End your login, and forget its token
+    Logout,
     /// Servers that you have logged in to
     #[command(subcommand)]
     Context(commands::context::Verb),
@@ -277,13 +279,13 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
                 runtime.block_on(bench::run(server.as_deref(), options, arguments, &output))?;
                 return Ok(ExitCode::SUCCESS);
             }
+            let context = args.connection.context();
             let (server, options) = args.connection.resolve(options)?;
-            if let Command::Login(login) = command {
-                runtime.block_on(commands::context::login(server, options, login))?;
-                return Ok(ExitCode::SUCCESS);
+            match command {
+                Command::Login(login) => runtime.block_on(commands::login::login(server, options, login))?,
+                Command::Logout => runtime.block_on(commands::login::logout(server, options, context))?,
+                command => return runtime.block_on(call(command, &Client::with_options(&server, options)?, &output)),
             }
-            let client = Client::with_options(&server, options)?;
-            return runtime.block_on(call(command, &client, &output));
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -323,6 +325,7 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
         | Command::Dev(_)
         | Command::Tls(_)
         | Command::Login(_)
+        | Command::Logout
         | Command::Context(_)
         | Command::Completion { .. }
         | Command::Man { .. } => {

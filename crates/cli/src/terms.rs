@@ -56,10 +56,10 @@ pub(crate) fn option(field: &str) -> String {
         "order.round_robin.cursor" => "--cursor".to_owned(),
         "order.fair" => "--fair".to_owned(),
         field if field.starts_with("order.fair.weights") => "--fair-weight".to_owned(),
-        field @ ("wait_ms" | "per_ms" | "delay_ms" | "expires_in_ms" | "amount" | "limit" | "permits"
-        | "max_permits" | "max_items" | "max_attempts" | "max_dead_letters" | "history_bytes" | "priority"
-        | "weight" | "idempotency_key" | "once_per" | "time_zone" | "owner" | "consumer" | "reason" | "by"
-        | "request_id" | "guarantee") => {
+        field @ ("wait_ms" | "lifetime_ms" | "per_ms" | "delay_ms" | "expires_in_ms" | "amount" | "limit"
+        | "permits" | "max_permits" | "max_items" | "max_attempts" | "max_dead_letters" | "history_bytes"
+        | "priority" | "weight" | "idempotency_key" | "once_per" | "time_zone" | "owner" | "consumer"
+        | "reason" | "by" | "request_id" | "guarantee") => {
             format!("--{}", field.strip_suffix("_ms").unwrap_or(field).replace('_', "-"))
         }
         "each" => "--per".to_owned(),

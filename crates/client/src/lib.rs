@@ -47,6 +47,7 @@ mod events;
 mod guard;
 mod http2;
 mod lease;
+mod login;
 mod pages;
 mod retry;
 mod space;

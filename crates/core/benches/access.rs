@@ -56,6 +56,7 @@ fn measure(name: &str, grants: impl Fn() -> Vec<Grant>) {
         proofs: vec![Proof::Token(Token { hash: TokenHash::of(name), made_ms: 0, ends_ms: None, used_ms: None })],
         quotas: Quotas::default(),
         changed: Change::default(),
+        person: None,
     });
     let directory = Directory::with(identities, []);
     let (in_turn, often) = (time(&directory, &names), time(&directory, &names[..1]));

@@ -12,20 +12,24 @@ mod grant;
 mod identities;
 mod issuers;
 mod own_name;
+mod people;
 mod permission;
 mod scope;
+mod token;
 mod token_uses;
 
 pub use directory::Directory;
 pub(crate) use fence::Fences;
 pub use grant::{Grant, NotAllowed};
 pub use identities::{
-    AccessControl, Change, Command, CreateIdentity, Error, GRANTS, Identity, IdentityNumber, NewToken, PROOFS, Proof,
-    Quotas, Right, Token, TokenHash, UpdateIdentity,
+    AccessControl, Change, Command, CreateIdentity, Error, GRANTS, Identity, IdentityNumber, PROOFS, Proof, Quotas,
+    Right, UpdateIdentity,
 };
-pub use issuers::{Issuer, Keys};
+pub use issuers::{ClientSecret, Issuer, Keys, LOGIN_MS, Provider};
 pub use own_name::can_choose;
 pub(crate) use own_name::{MARK as NAME_MARK, chosen_part};
+pub use people::{Claims, LogIn, Person, has_value};
 pub use permission::{Permission, PermissionSet, Role};
 pub use scope::Scope;
+pub use token::{NewToken, Token, TokenHash};
 pub use token_uses::TokenUse;

@@ -126,8 +126,8 @@ impl Command {
     pub fn since(&self) -> LogVersion {
         match self {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(LogVersion(2)),
-            Self::Access(_)
-            | Self::AddEntry(_)
+            Self::Access(command) => command.since(),
+            Self::AddEntry(_)
             | Self::Machine(machine::Command::Fence(_))
             | Self::Queue(
                 queue::Command::Settle(_)

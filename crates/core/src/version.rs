@@ -40,7 +40,7 @@ impl LogVersion {
     /// their items come from, so that none is added twice. Room under a limit goes to the most urgent work, and not to the oldest.
     ///
     /// In version 7, the history of a queue keeps the last progress of each attempt, and locks keep their last holders. A call can
-    /// say within which work it waits, and is refused if it would wait for itself.
+    /// say within which work it waits, and is refused if it would wait for itself. People can log in at a provider.
     pub const NEWEST: Self = Self(7);
 
     /// How commands, rows and answers are written in this version.

@@ -100,6 +100,7 @@ fn settings_are_there_as_they_were_and_as_they_are() {
         proofs: vec![],
         quotas: Quotas::default(),
         changed: Change::default(),
+        person: None,
     };
     logged.apply(Command::from(update_rule("a", Some("b"), 2)).sent_by(&identity)).unwrap();
     let entries = logged.look(&ALL);

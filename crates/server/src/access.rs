@@ -12,6 +12,7 @@ mod credentials;
 mod fetch;
 mod issuer_keys;
 mod limits;
+pub(crate) mod login;
 mod page_key;
 mod quotas;
 mod signature;
@@ -204,11 +205,19 @@ pub(crate) fn identify(
     }
     match directory.by_token(token, app.backend.now_ms()) {
         Some(identity) => Ok(Who::Identity(Arc::clone(identity))),
+        None if token.starts_with(login::TOKEN_START) => {
+            Err(not_authenticated("your login has ended; log in again, with `willow login` or in the console").into())
+        }
         None => {
             let reason = "the token is not valid: it has ended, was revoked, or never existed; get a new one";
             Err(not_authenticated(reason).into())
         }
     }
+}
+
+/// The token of a request.
+pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
+    bearer(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
 }
 
 /// The token in the header `Authorization`. The scheme may have any case (RFC 9110, 11.1).

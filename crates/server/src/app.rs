@@ -21,7 +21,7 @@ use willow_node::{Health, ProposeError, Proposed, SpaceRead, Unavailable};
 
 use crate::{
     Config,
-    access::{PageKey, Quotas, SignedTokens, Who},
+    access::{PageKey, Quotas, SignedTokens, Who, login::ProviderCalls},
     audit::Audit,
     backend::Backend,
     caller::Caller,
@@ -69,6 +69,7 @@ pub(crate) struct App {
     page_key: tokio::sync::OnceCell<PageKey>,
     pub(crate) quotas: Quotas,
     pub(crate) signed_tokens: SignedTokens,
+    pub(crate) provider_calls: ProviderCalls,
     without_leader_since: Mutex<Option<Instant>>,
     pub(crate) audit: Option<Audit>,
     pub(crate) memory: Memory,
@@ -104,6 +105,7 @@ impl App {
             audit,
             quotas: Quotas::default(),
             signed_tokens: SignedTokens::default(),
+            provider_calls: ProviderCalls::default(),
             overviews: Overviews::default(),
             forecasts: Forecasts::default(),
             facet_turns: Semaphore::new(FACETS_AT_ONCE),

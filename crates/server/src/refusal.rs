@@ -165,8 +165,8 @@ fn circle(chain::Circle { denial, chain }: chain::Circle, detail: String) -> Pro
 fn access(error: &access::Error) -> ErrorCode {
     use access::Error as E;
     match error {
-        E::Grant(_) => ErrorCode::InvalidGrant,
-        E::AlreadyExists { .. } => ErrorCode::AlreadyExists,
+        E::Grant(_) | E::IsPerson { .. } => ErrorCode::InvalidGrant,
+        E::AlreadyExists { .. } | E::NameOfAnother { .. } => ErrorCode::AlreadyExists,
         E::NoSuchIdentity { .. } | E::NoSuchIssuer { .. } => ErrorCode::IdentityNotFound,
         E::NoAdministrator => ErrorCode::NoAdministrator,
         E::NotFirst => ErrorCode::Unauthenticated,

@@ -1208,6 +1208,62 @@ class Access(Part[R]):
         """"""
         await self._core.change("DELETE /v1/access/issuers/{issuer}", issuer)
 
+    @both
+    async def put_provider(self, provider: str, /, **request: Unpack[t.PutProviderRequest]) -> t.Provider:
+        """People can then log in there with their accounts (OpenID Connect). They get the grants of all identities whose
+        `claims` they have, such as `{"issuer": "acme", "claims": {"groups": "platform"}}`. Providers and issuers
+        share their names.
+
+        Arguments:
+            client_id (str, required): The id under which the provider knows this cluster.
+            url (str, required): The URL of its issuer.
+            client_secret (str): The secret for this id, if the provider wants one.
+            groups_claim (str): The claim with their groups, such as `realm_access.roles`.
+            label (str): What people call the provider.
+            lifetime_ms (int): How long a login lasts, in ms.
+            name_claim (str): The claim with the name of a person.
+            scopes (list[str]): What a login asks for, besides `openid`.
+        """
+        return await self._core.change("PUT /v1/access/providers/{provider}", provider, body=request)
+
+    @both
+    async def delete_provider(self, provider: str, /) -> None:
+        """All logins from there end at once."""
+        await self._core.change("DELETE /v1/access/providers/{provider}", provider)
+
+    @both
+    async def list_providers(self) -> t.ProviderList:
+        """"""
+        return await self._core.repeatable("GET /v1/access/providers")
+
+    @both
+    async def begin_login(self, **request: Unpack[t.BeginLoginRequest]) -> t.BeginLoginReply:
+        """Returns the page of the provider to which you send the browser. The server remembers nothing, so any node can
+        finish the login.
+
+        Arguments:
+            provider (str, required): The name of the provider.
+            redirect_uri (str, required): Where the provider sends the browser afterwards.
+            ask_again (bool): Whether the provider asks who the person is, even if it remembers them.
+        """
+        return await self._core.repeatable("POST /v1/access/login/begin", body=request)
+
+    @both
+    async def finish_login(self, **request: Unpack[t.FinishLoginRequest]) -> t.Login:
+        """Checks the answer with which the browser has come back, asks the provider who the person is, and returns a
+        token for them. An answer can be used only once, so after an error, begin again.
+
+        Arguments:
+            answer (str, required): What follows the `?` in the address with which the browser has come back.
+            attempt (str, required): From the beginning of the login.
+        """
+        return await self._core.change("POST /v1/access/login/finish", body=request)
+
+    @both
+    async def log_out(self) -> t.LogOutReply:
+        """Ends the login with whose token you make this call. Other logins of the same person go on."""
+        return await self._core.change("POST /v1/access/logout")
+
 
 class Cluster(Part[R]):
     """The calls for cluster."""

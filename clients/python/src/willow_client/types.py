@@ -25,6 +25,9 @@ class AccessList(TypedDict):
     issuers: list[Issuer]
     """By name."""
 
+    providers: NotRequired[list[Provider]]
+    """Where people log in, by name."""
+
 
 class AckBatchReply(TypedDict):
     """One answer for each item, in order."""
@@ -158,6 +161,32 @@ class Backoff(TypedDict):
 
     max_ms: NotRequired[int]
     """The longest delay, in ms. At least `initial_ms`."""
+
+
+class BeginLoginReply(TypedDict):
+    """A login that has begun."""
+
+    attempt: str
+    """Finishes the login. Keep it secret."""
+
+    state: str
+    """The browser comes back with this `state` in its address. With another one, it belongs to another login."""
+
+    url: str
+    """The page on which the person logs in."""
+
+
+class BeginLoginRequest(TypedDict):
+    """Begins a login."""
+
+    ask_again: NotRequired[bool]
+    """Whether the provider asks who the person is, even if it remembers them. So they can choose another account."""
+
+    provider: str
+    """The name of the provider."""
+
+    redirect_uri: str
+    """Where the provider sends the browser afterwards. It must know this address."""
 
 
 class Blocking(TypedDict):
@@ -528,7 +557,7 @@ class Claims(TypedDict):
     """Each claim must have this value. If a value ends with `*`, the claim must begin with it."""
 
     issuer: str
-    """The name of the issuer."""
+    """The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants."""
 
 
 class ClusterInfo(TypedDict):
@@ -1448,6 +1477,16 @@ Filter = TypedDict(
 """A part of a filter. All its fields must be true."""
 
 
+class FinishLoginRequest(TypedDict):
+    """Finishes a login."""
+
+    answer: str
+    """What follows the `?` in the address with which the browser has come back."""
+
+    attempt: str
+    """From the beginning of the login."""
+
+
 class ForceReleaseReply(TypedDict):
     """A lock was taken away by force."""
 
@@ -1681,6 +1720,9 @@ class Identity(TypedDict):
     """Only in the answer to a change: Raft groups that could not be reached. What the identity has lost, a node that
     cannot be reached either may still allow there.
     """
+
+    person: NotRequired[Person]
+    """Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups."""
 
     quotas: Quotas
     """Its limits."""
@@ -2328,6 +2370,29 @@ class LockWaiter(TypedDict):
     """How long it has waited, in ms."""
 
 
+class LogOutReply(TypedDict):
+    """Whether a login has ended."""
+
+    ended: bool
+    """False if the caller has another proof than a login. That one stays valid."""
+
+
+class Login(TypedDict):
+    """The token of a person who has logged in."""
+
+    expires_in_ms: int
+    """When the login ends, in ms."""
+
+    groups: list[str]
+    """The identities whose grants they have."""
+
+    name: str
+    """The name of the person."""
+
+    token: str
+    """The token. Nobody can read it again."""
+
+
 class ActivityMinute(TypedDict):
     """What a queue did in one minute."""
 
@@ -2793,6 +2858,16 @@ class PauseScope(TypedDict):
     """Selects the channels. Absent for the whole queue."""
 
 
+class Person(TypedDict):
+    """Somebody who has logged in at a provider."""
+
+    groups: list[str]
+    """The identities whose grants they have."""
+
+    provider: str
+    """The name of the provider."""
+
+
 class PickRoundRobin(TypedDict):
     """One after the other. The cursor remembers the last one."""
 
@@ -2874,6 +2949,54 @@ class Problem(Facts):
     """The path of the page that explains this code, on the same server."""
 
 
+class Provider(TypedDict):
+    """A provider at which people log in, without its secret."""
+
+    client_id: str
+    """The id under which it knows this cluster."""
+
+    groups_claim: str
+    """The claim with their groups."""
+
+    has_secret: bool
+    """Whether the cluster has a secret for this id."""
+
+    label: str
+    """What people call it."""
+
+    lifetime_ms: int
+    """How long a login lasts, in ms."""
+
+    name: str
+    """Its name."""
+
+    name_claim: str
+    """The claim with the name of a person."""
+
+    scopes: list[str]
+    """What a login asks for."""
+
+    url: str
+    """The URL of its issuer."""
+
+
+class ProviderList(TypedDict):
+    """The providers at which people can log in."""
+
+    providers: list[ProviderName]
+    """By name."""
+
+
+class ProviderName(TypedDict):
+    """What everybody may know about a provider."""
+
+    label: str
+    """What people call it."""
+
+    name: str
+    """Its name."""
+
+
 class PutIssuerRequest(TypedDict):
     """Adds an issuer of signed tokens (JWT), or replaces it."""
 
@@ -2888,6 +3011,36 @@ class PutIssuerRequest(TypedDict):
 
     url: str
     """The claim `iss` of its tokens."""
+
+
+class PutProviderRequest(TypedDict):
+    """Adds a provider at which people log in, or replaces it."""
+
+    client_id: str
+    """The id under which the provider knows this cluster."""
+
+    client_secret: NotRequired[str]
+    """The secret for this id, if the provider wants one. Nobody can read it again."""
+
+    groups_claim: NotRequired[str]
+    """The claim with their groups, such as `realm_access.roles`. The default is `groups`."""
+
+    label: NotRequired[str]
+    """What people call the provider. The default is its name."""
+
+    lifetime_ms: NotRequired[int]
+    """How long a login lasts, in ms. The default is 12 hours."""
+
+    name_claim: NotRequired[str]
+    """The claim with the name of a person. The default is `email`."""
+
+    scopes: NotRequired[list[str]]
+    """What a login asks for, besides `openid`. The default is `email` and `profile`, and `groups` if the provider offers
+    it.
+    """
+
+    url: str
+    """The URL of its issuer. The server reads everything else from `/.well-known/openid-configuration` there."""
 
 
 Query = TypedDict(

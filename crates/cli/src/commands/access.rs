@@ -1,7 +1,9 @@
 //! `willow access`: who may do what.
 
+mod issuers;
+mod proofs;
+
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -13,14 +15,19 @@ use serde::Serialize;
 use willow_api::{
     ErrorCode, Problem,
     access::{
-        CanRequest, Claims, CreateIdentityRequest, CreateTokenRequest, Grant, Identity, IdentityWithToken,
-        PutIssuerRequest, Quotas, TokenInfo, UpdateIdentityRequest,
+        AccessList, CanRequest, Claims, CreateIdentityRequest, CreateTokenRequest, Grant, Identity, IdentityWithToken,
+        Quotas, TokenInfo, UpdateIdentityRequest,
     },
     limiter::Limit,
+    login::Person,
 };
 use willow_client::{Client, Error};
 use willow_server::Role;
 
+use self::{
+    issuers::{IssuerVerb, ProviderVerb, change_issuer, change_provider},
+    proofs::Proofs,
+};
 use crate::{
     args,
     failure::{Failure, code},
@@ -72,6 +79,9 @@ pub(crate) enum Verb {
     /// Issuers of signed tokens (JWT), such as CI systems
     #[command(subcommand)]
     Issuer(IssuerVerb),
+    /// Providers at which people log in with their accounts (OpenID Connect)
+    #[command(subcommand)]
+    Provider(ProviderVerb),
     /// If the last token is lost: create an administrator, on the machine of a server that is running
     Recover {
         /// The data directory of this server
@@ -143,31 +153,6 @@ impl Only {
     }
 }
 
-/// Proofs other than a token.
-#[derive(clap::Args)]
-struct Proofs {
-    /// The name in a client certificate that proves this identity; can be given several times
-    #[arg(long = "certificate", value_name = "NAME")]
-    certificates: Vec<String>,
-    /// Signed tokens of this issuer prove the identity, if they have each --claim
-    #[arg(long, value_name = "NAME", requires = "claims")]
-    issuer: Option<String>,
-    /// A claim that the signed token must have; a `*` at the end stands for anything
-    #[arg(long = "claim", id = "claims", value_name = "CLAIM=VALUE", value_parser = claim, requires = "issuer")]
-    claims: Vec<(String, String)>,
-}
-
-impl Proofs {
-    fn claims(issuer: Option<String>, claims: Vec<(String, String)>) -> Option<Claims> {
-        issuer.map(|issuer| Claims { issuer, claims: BTreeMap::from_iter(claims) })
-    }
-}
-
-fn claim(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or("write it like repository=acme/shop")?;
-    Ok((name.to_owned(), value.to_owned()))
-}
-
 #[derive(clap::Args)]
 struct NewQuotas {
     /// The most calls per second at each server; or "unlimited"
@@ -232,35 +217,10 @@ pub(crate) struct Can {
     space: Option<String>,
 }
 
-#[derive(Subcommand)]
-pub(crate) enum IssuerVerb {
-    /// Add an issuer, or replace it
-    Put {
-        /// A name for it, such as github
-        name: String,
-        /// The claim `iss` of its tokens
-        #[arg(long)]
-        url: String,
-        /// The claim `aud` that tokens for this cluster have
-        #[arg(long)]
-        audience: String,
-        /// Where the servers can read its public keys
-        #[arg(long, value_name = "URL", required_unless_present = "keys_file", conflicts_with = "keys_file")]
-        keys_url: Option<String>,
-        /// A file with its public keys (a JSON Web Key Set), if the servers cannot reach them. When it gets new keys, repeat this
-        #[arg(long, value_name = "FILE")]
-        keys_file: Option<PathBuf>,
-    },
-    /// Delete an issuer; its tokens then prove nothing any more
-    Delete {
-        /// Its name
-        name: String,
-    },
-}
-
 const IDENTITIES: Columns =
     &["name", "may", "proofs", "quotas.calls_per_second", "quotas.calls_at_once", "changed_by", "changed_ago_ms"];
 const ISSUERS: Columns = &["name", "url", "audience", "keys_url"];
+const PROVIDERS: Columns = &["name", "label", "url", "client_id", "name_claim", "groups_claim", "lifetime_ms"];
 
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<ExitCode, Failure> {
     match verb {
@@ -278,7 +238,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let request = UpdateIdentityRequest { revoke_tokens: true, ..UpdateIdentityRequest::default() };
             let identity = client.update_identity(&name, &request).await?;
             show(&identity, output)?;
-            if !identity.claims.is_empty() || !identity.certificates.is_empty() {
+            if identity.person.is_some() {
+                eprintln!("{name} is logged out everywhere, but can log in again while the provider allows it");
+            } else if !identity.claims.is_empty() || !identity.certificates.is_empty() {
                 eprintln!(
                     "its signed tokens and certificates still count; to shut it out, use `willow access delete {name}`"
                 );
@@ -293,6 +255,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Can(can) => return ask(client, can, output).await,
         Verb::Issuer(verb) => change_issuer(client, verb).await?,
+        Verb::Provider(verb) => change_provider(client, verb, output).await?,
         Verb::Recover { .. } => unreachable!("handled before a client is made"),
     }
     Ok(ExitCode::SUCCESS)
@@ -308,6 +271,10 @@ async fn list(client: &Client, output: &Output) -> Result<(), Failure> {
         output.line("")?;
         output.list(&access.issuers, ISSUERS)?;
     }
+    if !access.providers.is_empty() {
+        output.line("")?;
+        output.list(&access.providers, PROVIDERS)?;
+    }
     if !access.is_on {
         eprintln!("access control is off: everybody may do everything, until you create an administrator:");
         eprintln!("  willow access create NAME --allow admin");
@@ -317,18 +284,23 @@ async fn list(client: &Client, output: &Output) -> Result<(), Failure> {
 
 async fn add(client: &Client, create: Create, output: &Output) -> Result<(), Failure> {
     let Create { name, grant, proofs, quotas, token: NewToken { expires, file } } = create;
-    let Proofs { certificates, issuer, claims } = proofs;
+    let access = client.access().await?;
     let request = CreateIdentityRequest {
         name,
         grants: vec![grant.only.allow(grant.allow)],
-        certificates,
-        claims: Proofs::claims(issuer, claims).into_iter().collect(),
+        claims: proofs.claims(&access)?,
+        certificates: proofs.certificates,
         token_expires_in_ms: expires,
         quotas: quotas.change(Quotas::default()),
     };
-    let was_on = client.access().await?.is_on;
-    deliver(client.create_identity(&request), file.as_deref(), output).await?;
-    if !was_on {
+    let is_of_people = |claims: &Claims| access.providers.iter().any(|provider| provider.name == claims.issuer);
+    if request.claims.iter().any(is_of_people) && expires.is_none() {
+        client.create_identity(&request).await?;
+        eprintln!("the members of {} get its grants when they log in next", request.name);
+    } else {
+        deliver(client.create_identity(&request), file.as_deref(), output).await?;
+    }
+    if !access.is_on {
         let from = file.map(|file| format!(" < {}", file.display())).unwrap_or_default();
         eprintln!("access control is on from now on: every call needs a token. To use this one for your commands:");
         eprintln!("  willow login{from}");
@@ -337,13 +309,15 @@ async fn add(client: &Client, create: Create, output: &Output) -> Result<(), Fai
 }
 
 async fn change(client: &Client, update: Update, output: &Output) -> Result<(), Failure> {
-    let Update { name, allow, only, proofs: Proofs { certificates, issuer, claims }, quotas } = update;
+    let Update { name, allow, only, proofs, quotas } = update;
     // The API replaces all quotas, so those that stay are read first.
-    let now = find(client, &name).await?.quotas;
+    let access = client.access().await?;
+    let (claims, certificates) = (proofs.claims(&access)?, proofs.certificates);
+    let now = find_in(access, &name)?.quotas;
     let request = UpdateIdentityRequest {
         grants: (!allow.is_empty()).then(|| vec![only.allow(allow)]),
         certificates: (!certificates.is_empty()).then_some(certificates),
-        claims: Proofs::claims(issuer, claims).map(|claims| vec![claims]),
+        claims: (!claims.is_empty()).then_some(claims),
         revoke_tokens: false,
         quotas: quotas.change(now),
     };
@@ -354,8 +328,12 @@ async fn change(client: &Client, update: Update, output: &Output) -> Result<(), 
 }
 
 async fn find(client: &Client, name: &str) -> Result<Identity, Failure> {
+    find_in(client.access().await?, name)
+}
+
+fn find_in(access: AccessList, name: &str) -> Result<Identity, Failure> {
     let missing = || Problem::new(ErrorCode::IdentityNotFound, format!("there is no identity {name}"));
-    let found = client.access().await?.identities.into_iter().find(|identity| identity.name == name);
+    let found = access.identities.into_iter().find(|identity| identity.name == name);
     found.ok_or_else(|| Error::Refused(Box::new(missing())).into())
 }
 
@@ -408,23 +386,6 @@ async fn ask(client: &Client, can: Can, output: &Output) -> Result<ExitCode, Fai
     Ok(if reply.allowed { ExitCode::SUCCESS } else { ExitCode::from(code::FAILED) })
 }
 
-async fn change_issuer(client: &Client, verb: IssuerVerb) -> Result<(), Failure> {
-    match verb {
-        IssuerVerb::Put { name, url, audience, keys_url, keys_file } => {
-            let keys = keys_file.map(|file| read_keys(&file)).transpose()?;
-            Ok(client.put_issuer(&name, &PutIssuerRequest { url, audience, keys_url, keys }).await.map(drop)?)
-        }
-        IssuerVerb::Delete { name } => Ok(client.delete_issuer(&name).await.map(drop)?),
-    }
-}
-
-fn read_keys(file: &Path) -> Result<serde_json::Value, Failure> {
-    let text = willow_input::text::read(file).with_context(|| file.display().to_string())?;
-    serde_json::from_str(&text).map_err(|error| {
-        Failure::usage(format!("{}: it must be a JSON Web Key Set, such as {{\"keys\": […]}}: {error}", file.display()))
-    })
-}
-
 /// Calls no server. One that uses the data directory finds the file there.
 pub(crate) fn recover(data_dir: &Path, output: &Output) -> Result<(), Failure> {
     let file = willow_server::recover(data_dir).with_context(|| data_dir.display().to_string())?;
@@ -453,10 +414,14 @@ impl<'a> Line<'a> {
     fn of(identity: &'a Identity) -> Self {
         let Identity { name, grants, tokens, certificates, claims, quotas, changed_by, changed_ago_ms, .. } = identity;
         let certificates = certificates.iter().map(|name| format!("certificate {name}"));
+        let proofs = match &identity.person {
+            Some(person) => vec![person_text(person, tokens)],
+            None => tokens.iter().map(token_text).chain(certificates).chain(claims.iter().map(claims_text)).collect(),
+        };
         Self {
             name,
             may: grants.iter().map(grant_text).collect(),
-            proofs: tokens.iter().map(token_text).chain(certificates).chain(claims.iter().map(claims_text)).collect(),
+            proofs,
             quotas: *quotas,
             changed_by,
             changed_ago_ms: *changed_ago_ms,
@@ -530,6 +495,17 @@ fn token_text(token: &TokenInfo) -> String {
         Some(ms) if ms >= 2 * HOUR_MS => format!("{end}, last used {}h ago", ms / HOUR_MS),
         // The cluster remembers one use an hour.
         Some(_) => format!("{end}, used lately"),
+    }
+}
+
+fn person_text(Person { provider, groups }: &Person, logins: &[TokenInfo]) -> String {
+    match logins.iter().filter_map(|login| login.expires_in_ms).max() {
+        Some(ms) => format!(
+            "in {}; logged in at {provider} for {} more",
+            groups.join(", "),
+            human_ms(ms.div_ceil(60_000) * 60_000)
+        ),
+        None => format!("logged out; logs in at {provider}"),
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) mod item;
 mod keys;
 pub(crate) mod lock;
 mod lock_history;
+pub(crate) mod login;
 pub(crate) mod overview;
 pub(crate) mod queue;
 mod result;

@@ -8,7 +8,9 @@ use std::{
     },
 };
 
-use super::{AccessControl, Identity, Issuer, Proof, Right, Token, TokenHash, TokenUse, token_uses::is_news};
+use super::{
+    AccessControl, Identity, Issuer, Proof, Right, Token, TokenHash, TokenUse, has_value, token_uses::is_news,
+};
 
 /// All identities, by their proofs.
 #[derive(Debug, Default)]
@@ -114,19 +116,18 @@ impl Directory {
     /// first by name.
     #[must_use]
     pub fn by_claims(&self, issuer: &str, claim: impl Fn(&str) -> Option<String>) -> Option<&Arc<Identity>> {
-        let has = |name: &str, wanted: &str| {
-            claim(name).is_some_and(|value| match wanted.strip_suffix('*') {
-                Some(start) => value.starts_with(start),
-                None => value == wanted,
-            })
-        };
-        let is_proof = |proof: &Proof| match proof {
-            Proof::Claims { issuer: of, claims } => {
-                &**of == issuer && claims.iter().all(|(name, value)| has(name, value))
-            }
-            Proof::Token(_) | Proof::Certificate(_) => false,
-        };
-        self.identities.iter().find(|identity| identity.proofs.iter().any(is_proof))
+        let has = |name: &str, wanted: &str| claim(name).is_some_and(|value| has_value(&value, wanted));
+        let are_proof = |claims: &BTreeMap<Box<str>, Box<str>>| claims.iter().all(|(name, value)| has(name, value));
+        self.identities.iter().find(|identity| identity.claims_of(issuer).any(are_proof))
+    }
+
+    /// The people who have lost rights since an older directory, and the rights that still count.
+    #[must_use]
+    pub fn people_who_lost_rights(&self, older: &Self) -> Vec<Right> {
+        let people = older.identities.iter().filter(|identity| identity.person.is_some());
+        let epochs: BTreeMap<_, _> = people.map(|person| (person.right.identity, person.right.epoch)).collect();
+        let has_lost = |right: &Right| epochs.get(&right.identity).is_some_and(|epoch| *epoch < right.epoch);
+        self.fences.iter().copied().filter(has_lost).collect()
     }
 }
 

@@ -10,9 +10,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use super::{Grant, Issuer, NotAllowed, TokenUse};
+use super::{Grant, Issuer, LogIn, NewToken, NotAllowed, Person, Token, TokenHash, TokenUse};
 use crate::{
-    Outcome, Refusal, Reply,
+    LogVersion, Outcome, Refusal, Reply,
     table::{Row, Table},
 };
 
@@ -24,28 +24,12 @@ pub const GRANTS: usize = 32;
 pub const PROOFS: usize = 30;
 /// Most claims in a set.
 const CLAIMS: usize = 32;
+/// Most bytes in the name of an identity or an issuer.
+pub(super) const NAME_BYTES: usize = 128;
 /// Most bytes in a name, a URL or a claim.
 pub(super) const TEXT_BYTES: usize = 512;
 /// Valid tokens that an identity may have: the one that is in use, and the one that replaces it.
 const TOKENS: usize = 2;
-
-/// The hash of a token. A token has 256 random bits, so the hash needs no salt.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct TokenHash([u8; 32]);
-
-impl TokenHash {
-    /// Hashes a token.
-    #[must_use]
-    pub fn of(token: &str) -> Self {
-        Self(blake3::derive_key("willow 2026-12-20 access token v1", token.as_bytes()))
-    }
-}
-
-impl std::fmt::Debug for TokenHash {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("TokenHash")
-    }
-}
 
 /// The number of an identity. It is never used again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -84,35 +68,6 @@ pub enum Proof {
     },
 }
 
-/// A token, without its secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Token {
-    /// Its hash.
-    pub hash: TokenHash,
-    /// When it was made, in ms since the Unix epoch.
-    pub made_ms: u64,
-    /// When it ends. `None` for never.
-    pub ends_ms: Option<u64>,
-    /// When it was used, in ms since the Unix epoch. See [`TokenUse`]. `None` for never.
-    pub used_ms: Option<u64>,
-}
-
-/// A token that is given to an identity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewToken {
-    /// Its hash.
-    pub hash: TokenHash,
-    /// When it ends, in ms from now. `None` for never.
-    pub ends_in_ms: Option<u64>,
-}
-
-impl NewToken {
-    fn made_at(self, now_ms: u64) -> Proof {
-        let ends_ms = self.ends_in_ms.map(|ends_in_ms| now_ms.saturating_add(ends_in_ms));
-        Proof::Token(Token { hash: self.hash, made_ms: now_ms, ends_ms, used_ms: None })
-    }
-}
-
 /// Limits for an identity, so that it cannot take everything from the others. `None` for no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quotas {
@@ -146,6 +101,9 @@ pub struct Identity {
     pub quotas: Quotas,
     /// The last change.
     pub changed: Change,
+    /// Set if it is a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
+    #[serde(rename = "+7 person")]
+    pub person: Option<Box<Person>>,
 }
 
 impl Row for Identity {
@@ -203,6 +161,25 @@ pub enum Command {
     },
     /// Remembers when tokens were used. This changes nobody's rights.
     NoteUses(Vec<TokenUse>),
+    /// Gives a person a token. If none of their groups has a grant, all of their logins end instead.
+    LogIn(LogIn),
+    /// Ends one login of a person.
+    LogOut {
+        /// Their name.
+        name: Box<str>,
+        /// The token of the login.
+        token: TokenHash,
+    },
+}
+
+impl Command {
+    /// See [`crate::Command::since`].
+    pub(crate) fn since(&self) -> LogVersion {
+        match self {
+            Self::LogIn(_) | Self::LogOut { .. } | Self::PutIssuer(Issuer { provider: Some(_), .. }) => LogVersion(7),
+            _ => LogVersion(2),
+        }
+    }
 }
 
 /// Adds an identity.
@@ -282,6 +259,20 @@ pub enum Error {
     TooMuch {
         /// What, and the limit.
         what: Box<str>,
+    },
+    /// A person gets nothing of their own.
+    #[error(
+        "{name} is a person who logs in, and has only what their groups have; change a group, or create another identity"
+    )]
+    IsPerson {
+        /// The name.
+        name: Box<str>,
+    },
+    /// A person logs in, and their name belongs to somebody else.
+    #[error("another identity has the name {name}; you can log in when an administrator has deleted it")]
+    NameOfAnother {
+        /// The name.
+        name: Box<str>,
     },
 }
 
@@ -408,19 +399,28 @@ impl AccessControl {
             Command::Delete { name } => {
                 let slot = self.identities.slot(&name).ok_or_else(|| Error::NoSuchIdentity { name: name.clone() })?;
                 self.check_administrators(slot.doc(), None)?;
-                self.identities.remove(slot).ok_or(Error::NoSuchIdentity { name })?
+                let deleted = self.identities.remove(slot).ok_or(Error::NoSuchIdentity { name })?;
+                self.update_members(&deleted.name, true);
+                deleted
             }
             Command::PutIssuer(issuer) => {
                 self.put_issuer(issuer)?;
                 return Ok(Outcome::Done);
             }
             Command::DeleteIssuer { name } => {
-                let slot = self.issuers.slot(&name).ok_or(Error::NoSuchIssuer { name })?;
-                self.issuers.remove(slot);
+                self.delete_issuer(name)?;
                 return Ok(Outcome::Done);
             }
             Command::NoteUses(uses) => {
                 self.note_uses(&uses, now_ms);
+                return Ok(Outcome::Done);
+            }
+            Command::LogIn(log_in) => {
+                self.log_in(log_in, now_ms)?;
+                return Ok(Outcome::Done);
+            }
+            Command::LogOut { name, token } => {
+                self.log_out(name, token);
                 return Ok(Outcome::Done);
             }
         };
@@ -439,15 +439,9 @@ impl AccessControl {
         if self.identity(&name).is_some() {
             return Err(Error::AlreadyExists { name });
         }
-        if self.identities.len() >= IDENTITIES {
-            return Err(too_much(format!("the cluster has {IDENTITIES} identities and accepts no more; delete some")));
-        }
-        let last = self.last_number.slot(&()).and_then(|slot| self.last_number.remove(slot)).unwrap_or_default();
-        let number = IdentityNumber(last.0.0 + 1);
-        self.last_number.insert(LastNumber(number));
-        let right = Right { identity: number, epoch: 0 };
+        let right = self.new_right()?;
         let changed = Change { by, at_ms: now_ms };
-        let identity = Identity { name, right, grants: grants.into(), proofs, quotas, changed };
+        let identity = Identity { name, right, grants: grants.into(), proofs, quotas, changed, person: None };
         check(&identity)?;
         if !self.is_on() && !identity.can_administrate() {
             return Err(Error::NoAdministrator);
@@ -456,9 +450,27 @@ impl AccessControl {
         Ok(identity)
     }
 
+    /// The number for one more identity.
+    pub(super) fn new_right(&mut self) -> Result<Right, Error> {
+        if self.identities.len() >= IDENTITIES {
+            return Err(too_much(format!("the cluster has {IDENTITIES} identities and accepts no more; delete some")));
+        }
+        let last = self.last_number.slot(&()).and_then(|slot| self.last_number.remove(slot)).unwrap_or_default();
+        let number = IdentityNumber(last.0.0 + 1);
+        self.last_number.insert(LastNumber(number));
+        Ok(Right { identity: number, epoch: 0 })
+    }
+
     fn update(&mut self, update: UpdateIdentity, now_ms: u64) -> Result<Identity, Error> {
         let UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by } = update;
-        self.change(name, |identity| {
+        if grants.is_some() || other_proofs.is_some() || quotas.is_some() {
+            self.refuse_person(&name)?;
+        }
+        // Nobody remembers by which claims a member has come in. So if some do not count any more, all have to log in again.
+        let is_gone = |proof: &Proof| other_proofs.as_ref().is_some_and(|new| !new.contains(proof));
+        let mut proofs = self.identity(&name).into_iter().flat_map(|identity| &identity.proofs);
+        let loses_members = proofs.any(|proof| matches!(proof, Proof::Claims { .. }) && is_gone(proof));
+        let identity = self.change(name, |identity| {
             let loses_rights = grants.is_some() || other_proofs.is_some() || revoke_tokens;
             let (tokens, others): (Vec<_>, Vec<_>) =
                 identity.proofs.drain(..).partition(|proof| matches!(proof, Proof::Token(_)));
@@ -470,7 +482,14 @@ impl AccessControl {
             identity.quotas = quotas.unwrap_or(identity.quotas);
             identity.right.epoch += u32::from(loses_rights);
             identity.changed = Change { by, at_ms: now_ms };
-        })
+        })?;
+        self.update_members(&identity.name, loses_members);
+        Ok(identity)
+    }
+
+    fn refuse_person(&self, name: &str) -> Result<(), Error> {
+        let is_person = self.identity(name).is_some_and(|identity| identity.person.is_some());
+        if is_person { Err(Error::IsPerson { name: name.into() }) } else { Ok(()) }
     }
 
     fn add_token(
@@ -480,6 +499,7 @@ impl AccessControl {
         others_end_ms: u64,
         change: Change,
     ) -> Result<Identity, Error> {
+        self.refuse_person(&name)?;
         self.change(name, |identity| {
             for proof in &mut identity.proofs {
                 if let Proof::Token(old) = proof {
@@ -561,7 +581,7 @@ pub(super) fn too_much(what: String) -> Error {
 /// A name stands in URLs as it is.
 pub(super) fn is_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@:".contains(&byte);
-    (1..=128).contains(&name.len()) && name.bytes().all(is_allowed) && !matches!(name, "." | "..")
+    (1..=NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) && !matches!(name, "." | "..")
 }
 
 impl From<Command> for crate::Command {

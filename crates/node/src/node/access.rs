@@ -26,6 +26,8 @@ const FENCE_TIMEOUT_MS: u64 = 2_000;
 pub(super) const NOTE_USES_MS: u64 = 3_000;
 /// Identities that are read at a time. Meanwhile, no entry is applied.
 const IDENTITIES_AT_ONCE: usize = 256;
+/// People whose rights are ended at the same time.
+const PEOPLE_AT_ONCE: usize = 256;
 /// Uses of tokens in one command.
 const USES: usize = 1_000;
 
@@ -94,19 +96,23 @@ impl Node {
             let command = Command::from(command);
             let command = if let Some(right) = by { command.on_behalf_of(right) } else { command };
             inner.wait_for_version(command.since()).await;
+            let before = self.directory();
             let changed = inner.catalogue.propose(command, request_id, Caller::default()).await?.outcome().await?;
             // A node learns that an entry is committed with the next one. So this one changes nothing, but brings the news.
             let next = machine::Command::RaiseVersion { to: LogVersion::FIRST };
             inner.catalogue.propose(next.into(), None, Caller::default()).await?.outcome().await?;
             let unread = |error: ReadError| ProposeError::OutcomeUnknown { reason: error.to_string() };
             self.refresh_directory().await.map_err(unread)?;
+            let mut pending = inner.fence_people(&self.directory().people_who_lost_rights(&before)).await;
             let Outcome::Identity(identity) = changed else {
-                return Ok(AccessChanged { identity: None, pending: Vec::new() });
+                return Ok(AccessChanged { identity: None, pending: pending.into_iter().collect() });
             };
             // If the request was repeated, the node that had it first may not have got this far.
             let right = if is_deleted { identity.right.deleted() } else { identity.right };
-            let pending = if right.epoch > 0 { inner.fence_everywhere(right).await } else { Vec::new() };
-            Ok(AccessChanged { identity: Some(*identity), pending })
+            if right.epoch > 0 {
+                pending.extend(inner.fence_everywhere(right).await);
+            }
+            Ok(AccessChanged { identity: Some(*identity), pending: pending.into_iter().collect() })
         })
     }
 }
@@ -159,6 +165,18 @@ impl Inner {
             pending.extend(join_all(fencing).await.into_iter().flatten());
             fenced.extend(new);
         }
+    }
+
+    /// The same for many people. If a group does not answer, the leaders do the rest, so that nobody waits for it again and again.
+    async fn fence_people(&self, rights: &[Right]) -> BTreeSet<GroupId> {
+        for some in rights.chunks(PEOPLE_AT_ONCE) {
+            let fenced = join_all(some.iter().map(|right| self.fence_everywhere(*right))).await;
+            let pending: BTreeSet<GroupId> = fenced.into_iter().flatten().collect();
+            if !pending.is_empty() {
+                return pending;
+            }
+        }
+        BTreeSet::new()
     }
 
     async fn fence_group(&self, id: GroupId, right: Right) -> Result<(), ProposeError> {

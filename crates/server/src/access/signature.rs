@@ -69,6 +69,13 @@ handlers!(A B);
 handlers!(A B C);
 handlers!(A B C D);
 
+impl<F, R, A> Handler<Public, (Public, A)> for F
+where
+    F: Fn(Public, A) -> R,
+{
+    const SIGNATURE: Signature = Signature { callers: Callers::Everybody, is_in_space: false };
+}
+
 impl<F, R> Handler<Public, (Public,)> for F
 where
     F: Fn(Public) -> R,

@@ -8,7 +8,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, jwk::Jwk};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Header, jwk::Jwk};
 use parking_lot::Mutex;
 use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
@@ -91,17 +91,20 @@ impl SignedTokens {
     }
 
     fn check(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<(u64, Arc<Identity>), NotProved> {
-        let unreadable = |error: jsonwebtoken::errors::Error| format!("the token is not a valid JWT: {error}");
-        let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
-        if !ALGORITHMS.contains(&header.alg) {
-            return Err(format!("the token is signed with {:?}, and only public keys are accepted", header.alg).into());
-        }
-        // The issuer decides which keys count, so it must be read first. Nothing is believed before the signature was checked.
-        let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+        let (header, claims) = read(token)?;
         let url = claims["iss"].as_str().ok_or_else(|| "the token has no issuer (`iss`)".to_owned())?;
-        let mut refused =
-            format!("this cluster does not know the issuer {url:.200}; add it with `willow access issuer put`").into();
+        let mut refused = match directory.issuers.iter().any(|issuer| *issuer.url == *url) {
+            true => "the tokens of a provider prove nothing by themselves; log in with `willow login`".to_owned(),
+            false => {
+                format!("this cluster does not know the issuer {url:.200}; add it with `willow access issuer put`")
+            }
+        }
+        .into();
         for issuer in directory.issuers.iter().filter(|issuer| *issuer.url == *url) {
+            // Such a token would prove a whole group, and nobody would know the person.
+            if issuer.provider.is_some() {
+                continue;
+            }
             let proved = proved_by(&claims, directory, issuer, now_ms);
             match (self.check_signature(issuer, token, header.kid.as_deref(), header.alg), proved) {
                 (Ok(()), Ok(proved)) => return Ok(proved),
@@ -112,6 +115,20 @@ impl SignedTokens {
             }
         }
         Err(refused)
+    }
+
+    /// The claims of an ID token, if this provider has signed it for this cluster, and it is valid now.
+    pub(super) async fn id_token(&self, app: &App, issuer: &Issuer, token: &str) -> Result<Value, String> {
+        let (header, claims) = read(token)?;
+        if claims["iss"] != *issuer.url {
+            return Err(format!("its issuer (`iss`) must be {}", issuer.url));
+        }
+        valid_until(&claims, issuer, app.backend.wall_clock_ms())?;
+        let check = || self.check_signature(issuer, token, header.kid.as_deref(), header.alg);
+        if let Err(NotProved { keys_url: Some(url), .. }) = check() {
+            self.read_keys(app, &url).await;
+        }
+        check().map(|()| claims).map_err(|not_signed| not_signed.reason)
     }
 
     /// Checks that this issuer has signed the token.
@@ -176,6 +193,18 @@ impl SignedTokens {
     }
 }
 
+/// The header and the claims of a token. They may be forged.
+fn read(token: &str) -> Result<(Header, Value), String> {
+    let unreadable = |error: jsonwebtoken::errors::Error| format!("the token is not a valid JWT: {error}");
+    let header = jsonwebtoken::decode_header(token).map_err(unreadable)?;
+    if !ALGORITHMS.contains(&header.alg) {
+        return Err(format!("the token is signed with {:?}, and only public keys are accepted", header.alg));
+    }
+    // The issuer decides which keys count, so it must be read first. Nothing is believed before the signature was checked.
+    let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(unreadable)?;
+    Ok((header, claims))
+}
+
 /// What a token with these claims proves if this issuer has signed it: an identity, until some time.
 fn proved_by(
     claims: &Value,
@@ -183,6 +212,17 @@ fn proved_by(
     issuer: &Issuer,
     now_ms: u64,
 ) -> Result<(u64, Arc<Identity>), String> {
+    let ends_ms = valid_until(claims, issuer, now_ms)?;
+    let sub = claims["sub"].as_str().unwrap_or_default();
+    let identity = directory.by_claims(&issuer.name, |name: &str| text(&claims[name]));
+    let identity = identity.cloned().ok_or_else(|| {
+        format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200})", issuer.name)
+    })?;
+    Ok((ends_ms, identity))
+}
+
+/// When a token with these claims ends, in ms since the Unix epoch, if it is for this cluster and valid now.
+fn valid_until(claims: &Value, issuer: &Issuer, now_ms: u64) -> Result<u64, String> {
     let audience = &*issuer.audience;
     let is_for_us = match &claims["aud"] {
         Value::String(one) => one == audience,
@@ -192,7 +232,7 @@ fn proved_by(
     if !is_for_us {
         return Err(format!("the token is for somebody else: its audience (`aud`) must be {audience}"));
     }
-    let sub = claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token names nobody (`sub`)")?;
+    claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token names nobody (`sub`)")?;
     let ends_ms = claims["exp"].as_f64().ok_or("the token has no end (`exp`)")?;
     let ends_ms = ((ends_ms * 1000.0) as u64).saturating_add(CLOCK_SKEW_MS);
     if now_ms >= ends_ms {
@@ -205,11 +245,7 @@ fn proved_by(
     if begins_ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
         return Err("the token is not valid yet; check the clocks".to_owned());
     }
-    let identity = directory.by_claims(&issuer.name, |name: &str| text(&claims[name]));
-    let identity = identity.cloned().ok_or_else(|| {
-        format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200})", issuer.name)
-    })?;
-    Ok((ends_ms, identity))
+    Ok(ends_ms)
 }
 
 /// Whether somebody has signed the token with the private part of this key.
@@ -242,7 +278,7 @@ fn is_signed_with(token: &str, key: &DecodingKey, algorithm: Algorithm) -> bool 
 }
 
 /// The value of a claim as text. Lists and objects have none.
-fn text(claim: &Value) -> Option<String> {
+pub(super) fn text(claim: &Value) -> Option<String> {
     match claim {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(claim.to_string()),
@@ -295,6 +331,7 @@ mod tests {
             url: "https://ci.example".into(),
             audience: "willow".into(),
             keys: Keys::Set(keys.into()),
+            provider: None,
         };
         let claims = [("repository".into(), "shop/web".into())].into();
         let identity = Identity {
@@ -304,6 +341,7 @@ mod tests {
             proofs: vec![Proof::Claims { issuer: "ci".into(), claims }],
             quotas: Quotas::default(),
             changed: Change::default(),
+            person: None,
         };
         Directory::with([identity], [issuer])
     }

@@ -1,6 +1,6 @@
 //! Access control.
 
-use willow_api::{ErrorCode, Problem, access as api};
+use willow_api::{ErrorCode, Problem, access as api, login};
 use willow_core::access::{
     self, Directory, Grant, Identity, Issuer, Keys, Permission, PermissionSet, Proof, Quotas, Role, Token,
 };
@@ -130,6 +130,10 @@ pub(crate) fn identity(identity: &Identity, now_ms: u64) -> api::Identity {
         changed_by: identity.changed.by.to_string(),
         changed_ago_ms: now_ms.saturating_sub(identity.changed.at_ms),
         pending_groups: Vec::new(),
+        person: identity.person.as_ref().map(|person| login::Person {
+            provider: person.provider.to_string(),
+            groups: person.groups.iter().map(ToString::to_string).collect(),
+        }),
     }
 }
 
@@ -142,7 +146,25 @@ pub(crate) fn list(directory: &Directory, identities: &[Identity], now_ms: u64) 
         audience: issuer.audience.to_string(),
         keys_url: if let Keys::Url(url) = &issuer.keys { Some(url.to_string()) } else { None },
     };
-    api::AccessList { is_on: directory.is_on, identities, issuers: directory.issuers.iter().map(issuer).collect() }
+    let issuers = directory.issuers.iter().filter(|issuer| issuer.provider.is_none()).map(issuer).collect();
+    let providers = directory.issuers.iter().filter_map(provider).collect();
+    api::AccessList { is_on: directory.is_on, identities, issuers, providers }
+}
+
+/// An issuer at which people log in, for a reply.
+pub(crate) fn provider(issuer: &Issuer) -> Option<login::Provider> {
+    let provider = issuer.provider.as_ref()?;
+    Some(login::Provider {
+        name: issuer.name.to_string(),
+        label: provider.label.to_string(),
+        url: issuer.url.to_string(),
+        client_id: issuer.audience.to_string(),
+        has_secret: provider.client_secret.is_some(),
+        scopes: provider.scopes.split(' ').map(str::to_owned).collect(),
+        name_claim: provider.name_claim.to_string(),
+        groups_claim: provider.groups_claim.to_string(),
+        lifetime_ms: provider.lifetime_ms,
+    })
 }
 
 /// Reads an issuer.
@@ -168,5 +190,5 @@ pub(crate) fn issuer(name: String, request: api::PutIssuerRequest) -> Result<Iss
         }
         _ => return refused("keys_url", "give either keys_url or keys"),
     };
-    Ok(Issuer { name: name.into(), url: url.into(), audience: audience.into(), keys })
+    Ok(Issuer { name: name.into(), url: url.into(), audience: audience.into(), keys, provider: None })
 }

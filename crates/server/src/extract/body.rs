@@ -6,8 +6,8 @@ use http::{HeaderMap, header};
 use http_body_util::BodyExt;
 use serde::de::DeserializeOwned;
 use willow_api::{
-    ErrorCode, Problem, access, changes, channel, cluster, facets, history, item, limiter, lock, page, query_text,
-    queue, request, schedule, space,
+    ErrorCode, Problem, access, changes, channel, cluster, facets, history, item, limiter, lock, login, page,
+    query_text, queue, request, schedule, space,
 };
 
 use super::{json, params, subject};
@@ -202,6 +202,18 @@ impl Wire for access::PutIssuerRequest {
     }
 }
 impl Wire for access::CanRequest {}
+impl Wire for login::PutProviderRequest {
+    fn subject(&self) -> Option<String> {
+        Some(self.url.clone())
+    }
+}
+// Strangers can send these.
+impl Wire for login::BeginLoginRequest {
+    const MAX_BYTES: Option<usize> = Some(8 * 1024);
+}
+impl Wire for login::FinishLoginRequest {
+    const MAX_BYTES: Option<usize> = Some(32 * 1024);
+}
 impl Wire for lock::ValidateRequest {}
 impl Wire for limiter::ExplainRequest {}
 impl Wire for changes::QueryChangesRequest {}

@@ -6,10 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 use willow_api::{ErrorCode, problem};
 
-use crate::{
-    access::Callers,
-    routes::table::{self, Effect, Endpoint, Reply},
-};
+use crate::routes::table::{self, Effect, Endpoint, Reply};
 
 /// Completes every call of the document.
 pub(super) fn complete(document: &mut Value) {
@@ -17,7 +14,7 @@ pub(super) fn complete(document: &mut Value) {
         let operation = &mut document["paths"][endpoint.path][endpoint.method.as_str().to_lowercase()];
         add_arguments(operation, endpoint);
         let mut codes = endpoint.errors.to_vec();
-        if endpoint.signature.callers != Callers::Everybody {
+        if !endpoint.is_probe() {
             codes.extend(common(endpoint, operation));
         }
         codes.sort();
@@ -87,7 +84,7 @@ fn argument(name: &str) -> Value {
     let (description, schema) = match name {
         "queue" | "rule" | "override" => (format!("The {name}'s id or name"), json!({"type": "string"})),
         "space" => ("The space's name".to_owned(), json!({"type": "string"})),
-        "identity" | "issuer" => (format!("The name of the {name}"), json!({"type": "string"})),
+        "identity" | "issuer" | "provider" => (format!("The name of the {name}"), json!({"type": "string"})),
         "node" => ("The node's id".to_owned(), json!({"type": "integer", "format": "uint64"})),
         "group" => ("The group's id".to_owned(), json!({"type": "integer", "format": "uint32"})),
         _ => (format!("The {name}'s id"), json!({"$ref": "#/components/schemas/Id"})),

@@ -219,7 +219,7 @@ fn groups(pending: Vec<GroupId>) -> Vec<u32> {
 }
 
 /// Whoever decides how others prove who they are could become each of them.
-fn check_administrator(who: &Who) -> Result<(), Failure> {
+pub(super) fn check_administrator(who: &Who) -> Result<(), Failure> {
     check_grants(who, &[Grant::everything()])
 }
 
@@ -229,7 +229,7 @@ fn stored(token: &str, expires_in_ms: Option<u64>, grants: &[Grant]) -> NewToken
     NewToken { hash: TokenHash::of(token), ends_in_ms: (expires_in_ms > 0).then_some(expires_in_ms) }
 }
 
-async fn changed(app: &InCluster, command: Command, caller: &Caller) -> Result<AccessChanged, Failure> {
+pub(super) async fn changed(app: &InCluster, command: Command, caller: &Caller) -> Result<AccessChanged, Failure> {
     let changed = app.backend.change_access(command, app.who.right(), caller.request_id).await;
     Ok(changed.map_err(|error| refusal::propose_error(error, caller.request_id.is_some()))?)
 }

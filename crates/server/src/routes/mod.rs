@@ -16,6 +16,7 @@ pub(crate) mod history;
 pub(crate) mod isolate;
 mod items;
 pub(crate) mod locks;
+mod login;
 pub(crate) mod operations;
 mod overview;
 mod query_text;

@@ -94,6 +94,11 @@ impl Effect {
 }
 
 impl Endpoint {
+    /// Whether the call asks how the server is. Such calls are answered even when others are not.
+    pub(crate) fn is_probe(&self) -> bool {
+        !self.path.starts_with("/v1/")
+    }
+
     /// Whether the call manages something, so that the audit log must have it.
     pub(crate) fn is_audited(&self) -> bool {
         use Permission::{
@@ -194,6 +199,7 @@ mod forecast;
 mod items;
 mod limiter;
 mod locks;
+mod login;
 mod operations;
 mod queues;
 mod spaces;
@@ -208,6 +214,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
         forecast::ENDPOINTS,
         spaces::ENDPOINTS,
         access::ENDPOINTS,
+        login::ENDPOINTS,
         operations::ENDPOINTS,
     ];
     parts.into_iter().flatten()

@@ -14,7 +14,12 @@ use http::{HeaderValue, Request, Version, header};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 
-use crate::{access::Callers, app::App, reply::Failure, router::METRICS, routes::table};
+use crate::{
+    app::App,
+    reply::Failure,
+    router::METRICS,
+    routes::table::{self, Endpoint},
+};
 
 /// How many there are at the same time. Further ones are closed at once.
 pub(super) const AT_ONCE: usize = 32;
@@ -26,7 +31,7 @@ const REQUEST_BYTES: usize = 1024 * 1024;
 /// Whether the request asks how the server is.
 pub(super) fn is_served<B>(request: &Request<B>) -> bool {
     let endpoint = table::find(request.method(), request.uri().path());
-    request.uri().path() == METRICS || endpoint.is_some_and(|one| one.signature.callers == Callers::Everybody)
+    request.uri().path() == METRICS || endpoint.is_some_and(Endpoint::is_probe)
 }
 
 /// Answers that there are too many connections.

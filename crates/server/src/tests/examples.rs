@@ -120,6 +120,20 @@ async fn access(walk: &mut Walk) {
     walk.call("create_token", &["other"], as_it_is).await;
     walk.call("update_identity", &["other"], as_it_is).await;
     walk.call("delete_identity", &["other"], as_it_is).await;
+    login(walk).await;
+}
+
+async fn login(walk: &mut Walk) {
+    let provider = super::provider::Provider::start().await;
+    walk.call("put_provider", &["acme"], |body| body["url"] = json!(provider.url)).await;
+    walk.call("list_providers", &[], as_it_is).await;
+    let members = json!([{"issuer": "acme", "claims": {"groups": "ops"}}]);
+    walk.call("create_identity", &[], |body| (body["name"], body["claims"]) = (json!("people"), members)).await;
+    let begun = walk.call("begin_login", &[], as_it_is).await;
+    let answer = provider.log_in(&text(&begun["url"]), &json!({"email": "ann@example.com", "groups": ["ops"]}));
+    walk.call("finish_login", &[], |body| *body = json!({"attempt": begun["attempt"], "answer": answer})).await;
+    walk.call("log_out", &[], as_it_is).await;
+    walk.call("delete_provider", &["acme"], as_it_is).await;
 }
 
 async fn locks(walk: &mut Walk) {

@@ -98,6 +98,7 @@ fn names_and_proofs_are_checked() {
             name: "ci".into(),
             url: url.into(),
             audience: "willow".into(),
+            provider: None,
             keys: Keys::Url("https://ci.example/keys".into()),
         })
     };

@@ -57,7 +57,7 @@ endpoints! { "access"
         allowed: AccessManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<CreateTokenRequest>],
         answers: [201 "The new token" IdentityWithToken],
-        errors: [IdentityNotFound],
+        errors: [IdentityNotFound, InvalidGrant],
     }
 
     /// Add or replace an issuer

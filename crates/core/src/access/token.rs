@@ -1,0 +1,52 @@
+//! Tokens: secret texts that prove an identity. Only their hashes are stored.
+
+use serde::{Deserialize, Serialize};
+
+use super::Proof;
+
+/// The hash of a token. A token has 256 random bits, so the hash needs no salt.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TokenHash([u8; 32]);
+
+impl TokenHash {
+    /// Hashes a token.
+    #[must_use]
+    pub fn of(token: &str) -> Self {
+        Self(blake3::derive_key("willow 2026-12-20 access token v1", token.as_bytes()))
+    }
+}
+
+impl std::fmt::Debug for TokenHash {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TokenHash")
+    }
+}
+
+/// A token, without its secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// Its hash.
+    pub hash: TokenHash,
+    /// When it was made, in ms since the Unix epoch.
+    pub made_ms: u64,
+    /// When it ends. `None` for never.
+    pub ends_ms: Option<u64>,
+    /// When it was used, in ms since the Unix epoch. See [`TokenUse`]. `None` for never.
+    pub used_ms: Option<u64>,
+}
+
+/// A token that is given to an identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewToken {
+    /// Its hash.
+    pub hash: TokenHash,
+    /// When it ends, in ms from now. `None` for never.
+    pub ends_in_ms: Option<u64>,
+}
+
+impl NewToken {
+    pub(super) fn made_at(self, now_ms: u64) -> Proof {
+        let ends_ms = self.ends_in_ms.map(|ends_in_ms| now_ms.saturating_add(ends_in_ms));
+        Proof::Token(Token { hash: self.hash, made_ms: now_ms, ends_ms, used_ms: None })
+    }
+}

@@ -1,0 +1,98 @@
+//! Reads what a provider publishes about itself (OpenID Connect Discovery 1.0).
+
+use serde::Deserialize;
+use willow_api::{
+    ErrorCode, Problem,
+    login::{GROUPS_CLAIM, PutProviderRequest},
+};
+use willow_core::access::{ClientSecret, Issuer, Keys, LOGIN_MS, Provider};
+
+use crate::{
+    access::fetch::{Call, is_protected},
+    app::App,
+    refusal,
+    reply::Failure,
+};
+
+const DOCUMENT: &str = "/.well-known/openid-configuration";
+/// A long day of work.
+const LIFETIME_MS: u64 = 12 * 3600 * 1000;
+
+#[derive(Deserialize)]
+struct Document {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    jwks_uri: String,
+    userinfo_endpoint: Option<String>,
+    #[serde(default)]
+    scopes_supported: Vec<String>,
+    #[serde(default)]
+    token_endpoint_auth_methods_supported: Vec<String>,
+}
+
+/// The provider that a request describes.
+pub(crate) async fn discover(app: &App, name: String, request: PutProviderRequest) -> Result<Issuer, Failure> {
+    let PutProviderRequest { url, client_id, client_secret, label, scopes, name_claim, groups_claim, lifetime_ms } =
+        request;
+    let lifetime_ms = lifetime_ms.unwrap_or(LIFETIME_MS);
+    if !LOGIN_MS.contains(&lifetime_ms) {
+        return Err(refusal::out_of_bounds("lifetime_ms", "from a minute to 30 days").into());
+    }
+    let document = read(app, url.trim_end_matches(DOCUMENT).trim_end_matches('/')).await?;
+    let offers = |method: &str| document.token_endpoint_auth_methods_supported.iter().any(|one| one == method);
+    // The header is the default of the standard.
+    let is_in_body = offers("client_secret_post") && !offers("client_secret_basic");
+    let provider = Provider {
+        label: label.unwrap_or_else(|| name.clone()).into(),
+        client_secret: client_secret.map(|text| ClientSecret { text: text.into(), is_in_body }),
+        scopes: with_defaults(&scopes, &document.scopes_supported).into(),
+        name_claim: name_claim.as_deref().unwrap_or("email").into(),
+        groups_claim: groups_claim.as_deref().unwrap_or(GROUPS_CLAIM).into(),
+        authorization_url: document.authorization_endpoint.into(),
+        token_url: document.token_endpoint.into(),
+        userinfo_url: document.userinfo_endpoint.map(Into::into),
+        lifetime_ms,
+    };
+    let (url, keys) = (document.issuer.into(), Keys::Url(document.jwks_uri.into()));
+    Ok(Issuer { name: name.into(), url, audience: client_id.into(), keys, provider: Some(Box::new(provider)) })
+}
+
+async fn read(app: &App, url: &str) -> Result<Document, Failure> {
+    let refused = |detail: String| Failure::from(Problem::new(ErrorCode::InvalidField, detail).at("url"));
+    if !is_protected(url) {
+        return Err(refused(
+            "the URL must begin with https://; only a provider on this machine can do without".to_owned(),
+        ));
+    }
+    let place = format!("{url}{DOCUMENT}");
+    let unread =
+        |reason: String| refused(format!("the server cannot read {place:.300}: {reason}; check the URL of the issuer"));
+    let json = super::call(app, Call { url: place.clone(), authorization: None, form: None }).await?.map_err(unread)?;
+    let document: Document = serde_json::from_value(json).map_err(|error| unread(error.to_string()))?;
+    // Section 4.3. Otherwise, one provider could speak for another.
+    if document.issuer.trim_end_matches('/') != url {
+        return Err(refused(format!("the provider there calls itself {:.300}; give this URL", document.issuer)));
+    }
+    let urls = [&document.authorization_endpoint, &document.token_endpoint, &document.jwks_uri];
+    let is_safe = |other: &str| is_protected(other) && (other.starts_with("https://") || url.starts_with("http://"));
+    let not_safe = urls.into_iter().chain(&document.userinfo_endpoint).find(|other| !is_safe(other)).cloned();
+    match not_safe {
+        Some(other) => {
+            Err(refused(format!("the provider names {other:.300}, which is no https URL; check its settings")))
+        }
+        None => Ok(document),
+    }
+}
+
+/// The scopes of a login. Some providers refuse the scope `groups`, and others send no groups without it.
+fn with_defaults(given: &[String], offered: &[String]) -> String {
+    let mut scopes: Vec<&str> = given.iter().flat_map(|scopes| scopes.split_whitespace()).collect();
+    if scopes.is_empty() {
+        scopes = vec!["email", "profile"];
+        scopes.extend(offered.iter().map(String::as_str).find(|scope| *scope == "groups"));
+    }
+    scopes.retain(|scope| *scope != "openid");
+    scopes.insert(0, "openid");
+    scopes.join(" ")
+}

@@ -1,0 +1,74 @@
+//! People log in at a provider.
+
+use willow_api::{
+    login::{
+        BeginLoginReply, BeginLoginRequest, FinishLoginRequest, LogOutReply, Login, Provider, ProviderList,
+        PutProviderRequest,
+    },
+    queue::DoneReply,
+};
+
+use crate::access::{AccessManage, Nothing, Public};
+
+endpoints! { "access"
+    /// Add or replace a provider
+    ///
+    /// People can then log in there with their accounts (OpenID Connect). They get the grants of all identities whose `claims` they
+    /// have, such as `{"issuer": "acme", "claims": {"groups": "platform"}}`. Providers and issuers share their names.
+    put "/v1/access/providers/{provider}" login::put_provider {
+        allowed: AccessManage, effect: Changes, time: Long, reply: Small,
+        parameters: [], body: [PutProviderRequest],
+        answers: [200 "Stored" Provider],
+        errors: [InvalidName, ChangePending],
+    }
+
+    /// Delete a provider
+    ///
+    /// All logins from there end at once.
+    delete "/v1/access/providers/{provider}" login::delete_provider {
+        allowed: AccessManage, effect: Changes, time: Short, reply: Small,
+        parameters: [], body: [],
+        answers: [200 "Deleted" DoneReply],
+        errors: [IdentityNotFound],
+    }
+
+    /// List where people can log in
+    get "/v1/access/providers" login::list_providers {
+        allowed: Public, effect: Reads, time: Short, reply: Small,
+        parameters: [], body: [],
+        answers: [200 "The names of all providers" ProviderList],
+        errors: [],
+    }
+
+    /// Begin a login
+    ///
+    /// Returns the page of the provider to which you send the browser. The server remembers nothing, so any node can finish the
+    /// login.
+    post "/v1/access/login/begin" login::begin_login {
+        allowed: Public, effect: Reads, time: Short, reply: Small,
+        parameters: [], body: [BeginLoginRequest],
+        answers: [200 "Where the person logs in" BeginLoginReply],
+        errors: [IdentityNotFound],
+    }
+
+    /// Finish a login
+    ///
+    /// Checks the answer with which the browser has come back, asks the provider who the person is, and returns a token for them.
+    /// An answer can be used only once, so after an error, begin again.
+    post "/v1/access/login/finish" login::finish_login {
+        allowed: Public, effect: Changes, time: Long, reply: Small,
+        parameters: [], body: [FinishLoginRequest],
+        answers: [200 "Logged in" Login],
+        errors: [IdentityNotFound, AlreadyExists],
+    }
+
+    /// Log out
+    ///
+    /// Ends the login with whose token you make this call. Other logins of the same person go on.
+    post "/v1/access/logout" login::log_out {
+        allowed: Nothing, effect: Changes, time: Short, reply: Small,
+        parameters: [], body: [],
+        answers: [200 "Whether a login has ended" LogOutReply],
+        errors: [],
+    }
+}
