@@ -8,6 +8,7 @@
   import { route } from './lib/route.svelte'
   import { title } from './lib/title.svelte'
   import type { Hit } from './lib/search'
+  import Account from './parts/Account.svelte'
   import Ask from './parts/Ask.svelte'
   import Display from './parts/Display.svelte'
   import Hold from './parts/Hold.svelte'
@@ -84,7 +85,7 @@
         </select>
       </label>
     {/if}
-    {#if login.token}<button onclick={() => login.end('you have asked for it.')}>Sign out</button>
+    {#if login.token}<Account />
     {:else if access.value?.is_on === false}<span class="quiet open" title="Whoever reaches this server may see and change everything">open to all</span>{/if}
     <Display />
   </div>

@@ -142,7 +142,7 @@ test('a login that ends is asked for again', async () => {
   )
   await page.getByText('the token has expired').waitFor()
   await page.getByLabel('Your token').fill('secret')
-  await page.getByRole('button', { name: 'Sign in' }).click()
+  await page.getByRole('button', { name: 'Log in' }).click()
   await page.getByRole('cell', { name: 'builds' }).waitFor()
   await page.close()
 })

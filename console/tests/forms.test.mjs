@@ -164,7 +164,7 @@ test('a lock is not taken from somebody who has got it meanwhile', async () => {
   assert.equal((await holder()).holders[0].owner, 'second')
 })
 
-test('the first identity is an admin, who has agreed, and stays signed in', async () => {
+test('the first identity is an admin, who has agreed, and stays logged in', async () => {
   await go('#/access')
   const form = await fillIn(page, 'Turn access control on', { 'Name of the admin': 'alice' })
   await page.keyboard.press('Enter')
@@ -181,6 +181,6 @@ test('the first identity is an admin, who has agreed, and stays signed in', asyn
   assert.deepEqual(page.faults, [])
 
   const stranger = await openPage(browser, server.url)
-  await stranger.getByRole('heading', { name: 'Sign in' }).waitFor()
+  await stranger.getByRole('heading', { name: 'Log in' }).waitFor()
   assert.doesNotMatch(await stranger.locator('main').innerText(), /Authorization/)
 })

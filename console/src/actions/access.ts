@@ -20,7 +20,7 @@ async function create(name: string, role: string): Promise<string> {
 export function turnOnAccess(after: After) {
   ask({
     title: 'Turn access control on',
-    text: 'This makes the first identity, an admin. From then on, the server refuses every call without a token, also those of workers that run now. You stay signed in here, and can make their tokens next.',
+    text: 'This makes the first identity, an admin. From then on, the server refuses every call without a token, also those of workers that run now. You stay logged in here, and can make their tokens next.',
     verb: 'Turn it on',
     isDangerous: true,
     fields: [
@@ -31,7 +31,7 @@ export function turnOnAccess(after: After) {
     run: async (name) => {
       const token = await create(name, 'admin')
       login.begin(token)
-      return { text: `You are signed in as ${name}, until you close this tab. This token is the only key to the server.`, token }
+      return { text: `You are logged in as ${name}, until you close this tab. This token is the only key to the server.`, token }
     },
     after,
   })

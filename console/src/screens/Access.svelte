@@ -15,6 +15,11 @@
     return parts.filter(Boolean).join(', ')
   }
 
+  function origin({ person, claims = [] }: Identity): string {
+    if (person) return `a person in ${person.groups.join(', ') || 'no group'}`
+    return claims.map(({ issuer, claims }) => `${Object.entries(claims).map((pair) => pair.join('=')).join(' ')} at ${issuer}`).join(', ')
+  }
+
   function lastUse({ tokens = [] }: Identity): string {
     const ages = tokens.flatMap(({ last_used_ago_ms }) => last_used_ago_ms ?? [])
     return ages.length ? `${duration(Math.min(...ages))} ago` : tokens.length ? 'never' : '–'
@@ -37,12 +42,12 @@
         <tbody>
           {#each access.value.identities as identity (identity.name)}
             <tr>
-              <td class="name">{identity.name}</td>
+              <td class="name">{identity.name}{#if origin(identity)}<div class="quiet origin">{origin(identity)}</div>{/if}</td>
               <td>{#each identity.grants as grant, index (index)}<div><b>{grant.allow.join(', ')}</b> <span class="quiet">{where(grant)}</span></div>{:else}nothing{/each}</td>
               <td class="short">{lastUse(identity)}</td>
               <td>{duration(identity.changed_ago_ms)} ago{identity.changed_by && ` by ${identity.changed_by}`}</td>
               <td><div class="actions">
-                <Act needs="access.manage" onclick={() => newToken(identity, access.again)}>New token …</Act>
+                {#if !identity.person}<Act needs="access.manage" onclick={() => newToken(identity, access.again)}>New token …</Act>{/if}
                 <Act needs="access.manage" class="danger" onclick={() => deleteIdentity(identity, access.again)}>Delete …</Act>
               </div></td>
             </tr>
@@ -52,3 +57,7 @@
     </section>
   {/if}
 </div>
+
+<style>
+  .origin { min-width: 14rem; font-weight: normal; font-size: .85rem; white-space: normal; }
+</style>
