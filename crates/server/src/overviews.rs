@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use willow_api::{
     Consistency, ErrorCode, Problem,
     cause::{Cause, CauseKind},
+    limiter::Bucket,
     overview::{LockTotals, Overview, QueueTotals, WaitingChannel},
 };
 use willow_core::{
@@ -48,10 +49,13 @@ const ANSWERS: usize = 200;
 /// Users of a limit that an overview names.
 const HOLDERS: usize = 3;
 
+/// The fullest limits that an overview names.
+const LIMITS: usize = 5;
+
 /// The limits that hold back most, and then the fullest. Those that refuse nothing are left out.
 static FULLEST: LazyLock<Query> = LazyLock::new(|| {
-    let query = r#"@used >= 1 and @mode = "enforce" order by @held_back desc, @fullness desc missing exclude limit 5"#;
-    query.parse().expect("the query is well-formed")
+    let query = r#"@used >= 1 and @mode = "enforce" order by @held_back desc, @fullness desc missing exclude"#;
+    format!("{query} limit {LIMITS}").parse().expect("the query is well-formed")
 });
 
 /// Who shares an answer. `None` stands for all who may see everything.
@@ -122,7 +126,7 @@ async fn read([queues, locks, limits]: &[InSpace; 3], consistency: Consistency) 
         locks: (!locks.is_restricted()).then_some(LockTotals { held: sum.locks, waiting: sum.waiting_acquires }),
         minutes: sum.minutes.iter().map(minute).collect(),
         oldest_waiting: sum.oldest_waiting.into_iter().map(waiting_channel).collect(),
-        fullest_limits: fullest.into_iter().map(bucket).collect(),
+        fullest_limits: tightest(&causes, fullest.into_iter().map(bucket)),
         causes,
         missing_queues,
         age_ms: 0,
@@ -154,6 +158,22 @@ async fn causes(
         cause.holders = holders.into_iter().take(HOLDERS).map(convert::limiter::holder).collect();
     }
     Ok(causes)
+}
+
+/// The limits among the causes come first. A bucket alone does not know of channels that no worker has asked for yet.
+fn tightest(causes: &[Cause], fullest: impl Iterator<Item = Bucket>) -> Vec<Bucket> {
+    let in_the_way = causes.iter().filter_map(|cause| cause.limit.as_ref()).filter(|limit| limit.used > 0);
+    let mut limits: Vec<Bucket> = in_the_way.cloned().collect();
+    for limit in fullest {
+        let is_same = |other: &Bucket| {
+            (other.rule, other.override_, &other.key_values) == (limit.rule, limit.override_, &limit.key_values)
+        };
+        if !limits.iter().any(is_same) {
+            limits.push(limit);
+        }
+    }
+    limits.truncate(LIMITS);
+    limits
 }
 
 fn totals(totals: &queue::OverviewTotals) -> QueueTotals {

@@ -50,7 +50,8 @@ pub struct Bucket {
     pub fullness: Option<u64>,
     /// How many callers and channels wait for room in this bucket.
     pub waiting: u64,
-    /// How many callers and items do not run because this bucket has no room.
+    /// How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a worker has asked
+    /// for them.
     #[serde(default)]
     pub held_back: u64,
 }

@@ -152,7 +152,7 @@ impl<'a> Walk<'a> {
     fn wait_within(&mut self, holding: Holding) -> Result<WaiterId, End> {
         let waits: Vec<_> = self.waits_within(holding).collect();
         waits.iter().for_each(|waiter| self.search.look_at(*waiter));
-        if let Some(waiter) = waits.iter().find(|waiter| self.search.is_stuck(**waiter)).or(waits.first()) {
+        if let Some(waiter) = waits.iter().find(|waiter| self.search.is_stuck(**waiter)).or_else(|| waits.first()) {
             return Ok(*waiter);
         }
         let Some(party) = self.search.party(holding) else { return Err(End::Works) };

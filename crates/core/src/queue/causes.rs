@@ -223,7 +223,8 @@ impl CauseSearch {
         let describe = |Candidate { found, waiting, queues }| {
             let kind = match found {
                 Found::Limit(bucket) => {
-                    CauseKind::Limit(space.limiter.describe_bucket(&bucket, &space.queues, now_ms)?)
+                    let bucket = space.limiter.describe_bucket(&bucket, &space.queues, now_ms)?;
+                    CauseKind::Limit(BucketView { held_back: waiting, ..bucket })
                 }
                 Found::Lock(slot) => {
                     let mut lock = space.locker.describe(slot, now_ms)?;

@@ -30,6 +30,19 @@ fn named(name: &str) -> Selector {
 }
 
 /// A machine with one resource of each kind.
+fn item_options() -> ItemOptions {
+    ItemOptions {
+        updatable: false,
+        max_attempts: None,
+        backoff: Backoff { initial_ms: 0, factor_milli: 1000, max_ms: 0, jitter_milli: 0 },
+        retry_position: Position::Back,
+        lease_ms: 1000,
+        priority: 0,
+        weight: 1,
+        in_order: false,
+    }
+}
+
 fn machine() -> Machine {
     let rule = CreateRule {
         key_values: KeyValues::parse(Origin::Pattern, "job=*").unwrap(),
@@ -63,17 +76,7 @@ fn machine() -> Machine {
         owner: Some("me".into()),
         within: Box::default(),
     };
-    let defaults = ItemOptions {
-        updatable: false,
-        max_attempts: None,
-        backoff: Backoff { initial_ms: 0, factor_milli: 1000, max_ms: 0, jitter_milli: 0 },
-        retry_position: Position::Back,
-        lease_ms: 1000,
-        priority: 0,
-        weight: 1,
-        in_order: false,
-    };
-    let config = QueueConfig { max_items: None, max_dead_letters: 0, defaults };
+    let config = QueueConfig { max_items: None, max_dead_letters: 0, defaults: item_options() };
     let queue = CreateQueue { name: "q".into(), key_values: None, config };
     let item = NewItem::new(kv("job=a"), b"data"[..].into(), "text/plain");
     let timetable = Timetable { cron: vec!["* * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::Skip };
@@ -155,12 +158,12 @@ fn every_read_and_its_reply_come_through_unchanged() {
         ExplainChannel { queue: queue.clone(), channel }.into(),
         GetItem { queue: queue.clone(), item }.into(),
         GetItemResult { queue: queue.clone(), item, wait_ms: 0, within: Filter::all() }.into(),
-        crate::chain::GetItemChain { queue: queue.clone(), item }.into(),
-        crate::chain::GetLockChain { lock }.into(),
-        crate::chain::FindDeadlocks.into(),
-        locker::QueryLockHistory { query: query() }.into(),
+        GetItemChain { queue: queue.clone(), item }.into(),
+        GetLockChain { lock }.into(),
+        FindDeadlocks.into(),
+        QueryLockHistory { query: query() }.into(),
         items.into(),
-        crate::queue::GetRecentConsumers { queue: queue.clone() }.into(),
+        GetRecentConsumers { queue: queue.clone() }.into(),
         QueryDeadLetters { queue: queue.clone(), query: query(), with_data: false }.into(),
         part(QueryLocks { query: query() }).into(),
         part(QueryRules { query: query() }).into(),

@@ -65,6 +65,7 @@ async fn a_circle_is_named_as_far_as_the_caller_may_see_it() {
         let overview = get(admin, "/v1/overview").await;
         let causes = overview["causes"].as_array().unwrap().iter().map(|cause| (&cause["kind"], &cause["waiting"]));
         assert_eq!(json!(causes.collect::<Vec<_>>()), json!([["limit", 1], ["lock", 1]]));
+        assert_eq!(overview["fullest_limits"][0]["held_back"], 1, "although no worker has asked for it");
         assert_eq!(overview["causes"][0]["holders"][0]["consumer"], "worker-3");
     };
     tokio::select! {
