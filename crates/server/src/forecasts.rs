@@ -34,9 +34,9 @@ const KEPT_MIN: Duration = Duration::from_secs(1);
 const KEPT_FACTOR: u32 = 100;
 /// An older one is worth little.
 const KEPT_MAX: Duration = Duration::from_secs(60);
-/// If somebody asks for an item that came later, it is kept only for this many times as long.
-const KEPT_FACTOR_WITHOUT_ITEM: u32 = 10;
-/// Such a caller waits at most so long for this.
+/// If somebody asks for an item that came later, or that still waits after its range, it is kept only for this many times as long.
+const KEPT_FACTOR_IF_WRONG: u32 = 10;
+/// Who asks for a new item waits at most so long for this.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// Forecasts that are kept at the same time, each with up to 300 KB. If there would be more, all are made anew.
 const QUEUES: usize = 100;
@@ -95,11 +95,13 @@ impl Forecasts {
             let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
             // Items beyond the copy stay unknown. If each new one caused a new forecast, a long queue would cost too much.
             let lacks_item = !kept.forecast.lacks_items && items.iter().any(is_new);
-            let is_fresh = kept.ready.elapsed() < (took * KEPT_FACTOR).clamp(KEPT_MIN, KEPT_MAX);
+            let factor =
+                if items.iter().any(|item| kept.is_overdue(item)) { KEPT_FACTOR_IF_WRONG } else { KEPT_FACTOR };
+            let is_fresh = kept.ready.elapsed() < (took * factor).clamp(KEPT_MIN, KEPT_MAX);
             if kept.begun >= asked || (is_fresh && !lacks_item) {
                 return Ok(kept.aged());
             }
-            tokio::time::sleep_until((kept.ready + (took * KEPT_FACTOR_WITHOUT_ITEM).min(WAIT_MAX)).into()).await;
+            tokio::time::sleep_until((kept.ready + (took * KEPT_FACTOR_IF_WRONG).min(WAIT_MAX)).into()).await;
         }
         let source = WholeSpace::of_queue(app, queue, consistency).await?;
         let turn = Arc::clone(&self.estimate_turn).acquire_owned().await;
@@ -146,6 +148,13 @@ impl Forecasts {
 }
 
 impl Kept {
+    /// Whether the range of an item that still waits has passed since the forecast was made.
+    fn is_overdue(&self, item: &Id) -> bool {
+        let times = self.forecast.items.get(item).and_then(|start| start.times.ok());
+        let range_ms = times.map_or(0, |times| times.latest_ms.saturating_sub(self.forecast.made_ms));
+        range_ms > 0 && Duration::from_millis(range_ms) < self.begun.elapsed()
+    }
+
     fn aged(&self) -> Aged {
         let age_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
         Aged { forecast: Arc::clone(&self.forecast), age_ms }
