@@ -4,7 +4,7 @@
 //   npm run pictures -- --docs             the pictures of the documents
 import { join } from 'node:path'
 import { fillIn, launch, openPage } from './tests/browser.mjs'
-import { fillCompany } from './tests/scenes.mjs'
+import { addCircle, fillCompany } from './tests/scenes.mjs'
 import { call, start, startEmpty, until } from './tests/servers.mjs'
 
 const [folder, pattern = ''] = process.argv.slice(2)
@@ -36,6 +36,10 @@ const SCREENS = {
     ['new-schedule', '#/queues/exports/schedules', form('New schedule', { 'Key values': 'kind=nightly' })],
     ['schedules', async (url) => (await call(url, '/v1/queues/mails/schedules', { cron: ['0 2 * * *'], time_zone: 'Europe/Berlin', item: { key_values: { kind: 'digest' } } }, 'PUT')) && '#/queues/mails/schedules'],
   ],
+  circle: [
+    ['circle', ''],
+    ['running-item', async (url) => `#/queues/smoke-tests/item/${(await first(url, '/queues/smoke-tests/items', { where: { _willow_state: { eq: 'in_flight' } } })).id}`],
+  ],
   dev: [
     ['overview', ''],
     ['timeline', '#/queues/checks'],
@@ -44,6 +48,8 @@ const SCREENS = {
     ['history', '#/queues/checks/history'],
     ['given-up', '#/queues/checks/given-up'],
     ['item', blocked],
+    ['chain', async (url) => `#/queues/rollouts/item/${(await first(url, '/queues/rollouts/items', { where: { version: { eq: 42 } } })).id}`],
+    ['what-if', '#/what-if?rule=two-checks-per-repo'],
     ['life', failed],
     ['failures', '#/failures'],
     ['limits', '#/limits?q=repo = "willow" and branch = "fix-typo" and os = "windows"'],
@@ -59,6 +65,7 @@ const IN_DOCS = { overview: [1280, 800], item: [900, 560], limits: [900, 560] }
 const SERVERS = {
   empty: [startEmpty, () => {}],
   company: [startEmpty, fillCompany],
+  circle: [startEmpty, addCircle],
   dev: [() => start('dev', '--listen', '127.0.0.1:0'), (url) => until('work has ended', async () => (await call(url, '/v1/queues/checks/history/query', { limit: ENDED })).items.length === ENDED)],
 }
 

@@ -27,6 +27,7 @@
   import Queue from './screens/Queue.svelte'
   import Queues from './screens/Queues.svelte'
   import Rule from './screens/Rule.svelte'
+  import WhatIf from './screens/WhatIf.svelte'
 
   const SCREENS: Record<string, [name: string, screen: Component, ofOne?: Component]> = {
     '': ['Overview', Overview],
@@ -42,6 +43,7 @@
   const screen: Component = $derived.by(() => {
     const [first = '', name, part] = route.path
     if (first === 'queues' && name) return part === 'item' ? Item : part === 'channel' ? Channel : Queue
+    if (first === 'what-if') return WhatIf
     const [, list, ofOne] = SCREENS[first] ?? SCREENS['']!
     return (name && ofOne) || list
   })

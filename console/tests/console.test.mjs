@@ -54,7 +54,7 @@ test('an item says why it does not run, and who has the place', async () => {
   const { items } = await call(server.url, '/v1/queues/builds/items/query', { where: { os: { eq: 'windows' }, branch: { eq: 'fix-typo' } } })
   const page = await open(`#/queues/builds/item/${items[0].id}`)
   await page.getByText('A limit is full.').waitFor()
-  await page.getByRole('link', { name: 'no-windows-builds' }).click()
+  await page.getByRole('link', { name: 'no-windows-builds' }).first().click()
   await page.getByRole('heading', { name: 'no-windows-builds' }).waitFor()
   await page.close()
 })
@@ -65,7 +65,7 @@ test('a queue is paused and resumed with the keyboard alone', async () => {
     const wanted = page.locator(within).getByText(name, { exact: true }).first()
     await wanted.waitFor()
     for (let steps = 0; !(await wanted.evaluate((element) => element === document.activeElement)); steps++) {
-      assert.ok(steps < 60, `Tab never reaches ${name}`)
+      assert.ok(steps < 120, `Tab never reaches ${name}`)
       await page.keyboard.press('Tab')
     }
     await page.keyboard.press('Enter')

@@ -22,6 +22,28 @@ export async function lock(url, owner, key_values, wait_ms) {
   await until(`${owner} is in line`, async () => (await call(url, '/v1/locks/query', {})).items.some(({ waiters }) => waiters.some((waiter) => waiter.owner === owner)))
 }
 
+/** Two workers that wait for each other, until the server stops. One waits for a lock, the other for a limit that was lowered. */
+export async function addCircle(url) {
+  const wait = (path, within, body) => {
+    const headers = { 'content-type': 'application/json', 'willow-within': within }
+    fetch(url + path, { method: 'POST', headers, body: JSON.stringify({ ...body, wait_ms: HOUR }) }).catch(() => {})
+  }
+  const [pool, database] = [{ cluster: 'staging' }, { database: 'users' }]
+  await call(url, '/v1/limiter/rules', { name: 'test-clusters', key_values: { cluster: ANY }, limit: 2 })
+  const tests = await addQueue(url, 'smoke-tests', 3, (index) => ({ ...pool, suite: ['login', 'search', 'checkout'][index] }))
+  const [{ item }] = (await call(url, `${tests}/dequeue`, { consumer: 'tester-3', lease_ms: HOUR })).items
+  const { hold } = await call(url, '/v1/limiter/counters/increment', { key_values: pool, owner: 'ann', hold: { ttl_ms: HOUR } })
+  await lock(url, 'migrator-1', database)
+  const { id, holders } = (await call(url, '/v1/locks/query', { where: { database: { eq: 'users' } } })).items[0]
+  wait('/v1/locks', `item:${item}`, { key_values: database, owner: 'tester-3', ttl_ms: HOUR })
+  wait('/v1/limiter/counters/increment', `lock:${id}:${holders[0].token}`, { key_values: pool, owner: 'migrator-1', hold: { ttl_ms: HOUR } })
+  await until('both wait', async () => (await call(url, `${tests}/items/${item}/chain`)).links.length === 2)
+  await call(url, '/v1/limiter/rules/test-clusters', { mode: 'enforce', limit: 1 }, 'PUT')
+  await call(url, '/v1/limiter/holds/release', { hold: hold.id })
+  await until('it is a circle', async () => (await call(url, '/v1/deadlocks')).circles.length)
+  return { item, lock: id }
+}
+
 /** Fills an empty server with so many queues. The first ten causes are of all kinds. */
 export async function fillCompany(url, queues = 40) {
   const rule = (name, key_values, limit) => call(url, '/v1/limiter/rules', { name, key_values, limit })

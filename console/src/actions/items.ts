@@ -108,7 +108,7 @@ export function redriveItem(queue: string, item: Item, after: After) {
   })
 }
 
-export function cancelItem(queue: string, item: Item, after: After) {
+export function cancelItem(queue: string, item: Pick<Item, 'id' | 'state'>, after: After) {
   const isRunning = item.state === 'in_flight'
   ask({
     title: 'Cancel this item',

@@ -1,8 +1,8 @@
 /** What can be done with rules. */
 import { ask, askAfter, type After, type Field, type Question } from '../lib/ask.svelte'
-import { change, read, type Bucket, type KeyValues, type Override, type Rule } from '../lib/api'
+import { change, read, type Bucket, type ChainLink, type KeyValues, type Override, type Page, type Rule } from '../lib/api'
 import { limitOf, msOf, wholeNumber } from '../lib/inputs'
-import { inWords, isAny, pairWords, pattern, split, WAITING } from '../lib/pairs'
+import { inWords, isAny, pairsText, pairWords, pattern, split, WAITING } from '../lib/pairs'
 import { command } from '../lib/shell'
 import { count, inWindow, plain } from '../lib/text'
 
@@ -40,7 +40,7 @@ function changing(rule: Rule, override: Override | undefined, value: Limit, afte
   }
 }
 
-export const changeLimit = (rule: Rule, after: After, override?: Override) => ask(changing(rule, override, (override ?? rule).limit, after))
+export const changeLimit = (rule: Rule, after: After, override?: Override, limit = (override ?? rule).limit) => ask(changing(rule, override, limit, after))
 
 export function deleteRule(rule: Rule, after: After) {
   ask({
@@ -138,12 +138,13 @@ export function createOverride(rule: Rule, after: After) {
 }
 
 /** Raises a limit that is full: where it comes from, or only for its key values. */
-async function raising(full: Bucket, after: After): Promise<Question> {
+async function raising(full: Pick<Bucket, 'rule' | 'override' | 'key_values' | 'used'>, after: After): Promise<Question> {
   const rule = await read<Rule>(`/limiter/rules/${full.rule}`)
   const found = full.override ? await read<Override>(`${pathOf(rule)}/overrides/${full.override}`) : undefined
   // A share has no limit of its own.
   const override = found?.guarantee === undefined ? found : undefined
-  const more = Number((override ?? rule).limit) + 1
+  // After a limit was lowered, more is used than it allows.
+  const more = Math.max(Number((override ?? rule).limit), full.used) + 1
   const all = { ...changing(rule, override, more, after), title: `Allow more under ${override ? `the override ${override.name}` : rule.name}`, verb: 'Allow' }
   // Long values are not in the answer.
   const isWhole = Object.keys(rule.key_values).every((key) => key in full.key_values)
@@ -164,6 +165,13 @@ async function raising(full: Bucket, after: After): Promise<Question> {
 }
 
 export const allowMore = (full: Bucket, after: After) => askAfter(raising(full, after))
+
+/** A chain does not say whether its limit comes from an override. The list of limits does. */
+export function allowMoreOf(awaited: NonNullable<ChainLink['limit']>, after: After) {
+  const where = Object.fromEntries(Object.entries({ ...awaited.key_values, _willow_rule: awaited.rule_name }).map(([key, eq]) => [key, { eq }]))
+  const isIt = ({ key_values, limit }: Bucket) => limit === awaited.limit && pairsText(key_values) === pairsText(awaited.key_values)
+  askAfter(read<Page<Bucket>>('/limiter/buckets/query', { where }).then(({ items }) => raising(items.find(isIt) ?? awaited, after)))
+}
 
 export function createShare(rule: Rule, after: After) {
   const request = (pairs = '', guarantee = '') => {

@@ -1,5 +1,5 @@
 /** What can be done with locks. */
-import { ask, type After } from '../lib/ask.svelte'
+import { ask, askAfter, type After, type Question } from '../lib/ask.svelte'
 import { change, read, type Lock } from '../lib/api'
 import { pairsText } from '../lib/pairs'
 import { command } from '../lib/shell'
@@ -8,9 +8,9 @@ import { count } from '../lib/text'
 /** Who has a lock, such as `ci-7 and 2 more`. */
 export const holdersOf = ({ holders, holding }: Lock) => `${holders[0]?.owner ?? 'somebody'}${holding > 1 ? ` and ${count(holding - 1)} more` : ''}`
 
-export function forceRelease(lock: Lock, after: After) {
+function forcing(lock: Lock, after: After): Question {
   const next = lock.waiters[0]
-  ask({
+  return {
     title: `Take ${pairsText(lock.key_values)} away from ${holdersOf(lock)}`,
     text: `Then ${next ? `${next.owner ?? 'the next in line'} gets it` : 'it is free'}. The old holder notices this only at its next sign of life, and may still be at work.`,
     verb: 'Take it away',
@@ -25,5 +25,9 @@ export function forceRelease(lock: Lock, after: After) {
       return 'The lock is released.'
     },
     after,
-  })
+  }
 }
+
+export const forceRelease = (lock: Lock, after: After) => ask(forcing(lock, after))
+
+export const forceReleaseOf = (id: string, after: After) => askAfter(read<Lock>(`/locks/${id}`).then((lock) => forcing(lock, after)))

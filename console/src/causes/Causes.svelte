@@ -85,6 +85,6 @@
     .all { --number: max-content; grid-template-columns: var(--number) minmax(0, 1fr); }
     .who, .help { grid-column: 2; }
     .who:has(:global(*)) { margin-top: .3rem; }
-    .help:has(:global(*)) { margin-top: .5rem; justify-self: start; }
+    .help:has(:global(*)) { margin-top: .5rem; display: flex; flex-wrap: wrap; gap: 0 .9rem; align-items: baseline; }
   }
 </style>

@@ -21,3 +21,10 @@
 {:else if kind === 'no_worker'}<button class="help" onclick={() => startWorker(queue)}>Start a worker …</button>
 {:else if kind === 'earlier_item'}<a class="button help" href={route.to(['queues', queue, 'items'], { q: '@state != "waiting"' })}>Show which</a>
 {/if}
+<!-- Only the work of queues has a history that can be played. -->
+{#if limit && queue}<a class="what-if" href={route.to(['what-if'], { rule: limit.rule_name, override: limit.override })}>What if one more?</a>
+{:else if kind === 'no_worker' && cause.in_flight}<a class="what-if" href={route.to(['what-if'], { queue })}>What if one more?</a>{/if}
+
+<style>
+  .what-if { font-size: .82rem; text-align: center; white-space: nowrap; padding-top: .2rem; }
+</style>

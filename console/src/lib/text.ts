@@ -29,6 +29,16 @@ export function duration(ms: number): string {
   return `${Math.floor(ms / size)}\u00a0${name}${next && rest ? ` ${rest}\u00a0${next[0]}` : ''}`
 }
 
+/** A duration with no more digits than an estimate can know. */
+export function roughly(ms: number): string {
+  if (ms < 9950) return `${Number((ms / 1000).toFixed(1))}\u00a0s`
+  const unit = ms < 600_000 ? 1000 : ms < 86_400_000 ? 60_000 : 3_600_000
+  return duration(Math.round(ms / unit) * unit)
+}
+
+/** A part of a sentence of the server, as a whole one. */
+export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1) + (/[.?]$/.test(text) ? '' : '.')
+
 export function bytes(value: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   const unit = value > 0 ? Math.min(Math.floor(Math.log2(value) / 10), units.length - 1) : 0

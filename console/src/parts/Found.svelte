@@ -30,8 +30,10 @@
     row: Snippet<[T, common: KeyValues]>
     /** Filters and actions. Their text is that of the address. They must wait while `isUnclear`. */
     tools?: Snippet<[text: string, isUnclear: boolean, again: () => void]>
+    /** The rows that are shown. */
+    onrows?: (rows: T[]) => void
   }
-  let { path, keysOf = path, example, fields = [], one, more = `${one}s`, nothing = 'There is nothing here.', order, id, head, row, tools }: Props = $props()
+  let { path, keysOf = path, example, fields = [], one, more = `${one}s`, nothing = 'There is nothing here.', order, id, head, row, tools, onrows }: Props = $props()
 
   const page = live(() => {
     const [from, order_by, text, page_token] = [path, order?.by, route.param('q'), route.param('page') || undefined]
@@ -41,6 +43,7 @@
     }
   })
   const found = $derived(page.error instanceof QueryMistake ? undefined : page.value)
+  $effect(() => onrows?.(found?.items ?? []))
   let isTyping = $state(false)
   const common = $derived(commonPairs((found?.items ?? []).map((item) => (item as { key_values?: KeyValues }).key_values ?? {})))
 </script>

@@ -7,7 +7,7 @@
   import Pairs from './Pairs.svelte'
   import Which from './Which.svelte'
 
-  let { of, queue }: { of: ChannelExplanation; queue: string } = $props()
+  let { of, queue, hasAhead = true }: { of: ChannelExplanation; queue: string; hasAhead?: boolean } = $props()
 </script>
 
 {#if of.eligible && !of.reasons.length}
@@ -46,7 +46,7 @@
     </li>
   {/each}
 </ul>
-{#if of.ahead}
+{#if of.ahead && hasAhead}
   <p>{of.ahead.in_queue ? `${count(of.ahead.in_queue)}${of.ahead.more ? ' or more' : ''} of the queue's items are before it.` : 'No item of the queue is before it.'}</p>
 {/if}
 

@@ -1,9 +1,11 @@
 <!-- The items of a queue. -->
 <script lang="ts">
   import { cancelItems, runItemsNow } from '../actions/items'
+  import When from '../forecast/When.svelte'
   import type { Item, Queue } from '../lib/api'
   import { otherPairs } from '../lib/common'
   import { route } from '../lib/route.svelte'
+  import { startsOf } from '../lib/starts.svelte'
   import { count, duration, pathOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Found from '../parts/Found.svelte'
@@ -21,20 +23,22 @@
   $effect(() => {
     if (of) isSmall ??= of.counts.waiting + of.counts.delayed + of.counts.in_flight <= MOST_ORDERED
   })
+  let rows = $state.raw<Item[]>([])
+  const starts = startsOf(() => queue, () => rows.filter(({ state }) => state === 'waiting').map(({ id }) => id))
   const fields = ['state', 'priority', 'attempts', 'reason', 'consumer', 'age_ms', 'due_in_ms', 'lease_expires_in_ms']
   const STATES = { in_flight: 'running', waiting: 'waiting', delayed: 'delayed' }
 </script>
 
 {#if isSmall !== undefined}
 <Found path="{pathOf(queue)}/items" order={isSmall ? OLDEST_FIRST : undefined} nothing="No item is in this queue now."
-  example={'os = "linux" and @attempts > 1'} {fields} one="item" id={(item: Item) => item.id}>
+  example={'os = "linux" and @attempts > 1'} {fields} one="item" id={(item: Item) => item.id} onrows={(shown) => (rows = shown)}>
   {#snippet tools(text, isUnclear, again)}
     <Only field="state" values={STATES} />
     <span class="gap"></span>
     {#if of?.counts.delayed}<Act needs="queues.manage" {queue} class="help" disabled={isUnclear} onclick={() => runItemsNow(queue, text, again)}>Run delayed ones now …</Act>{/if}
     <Act needs="queues.manage" {queue} class="help danger" disabled={isUnclear} onclick={() => cancelItems(queue, text, again)}>Cancel {text ? 'these' : 'all'} …</Act>
   {/snippet}
-  {#snippet head()}<th>Item</th><th>State</th><th class="keys">Key values</th><th>What is next</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
+  {#snippet head()}<th>Item</th><th>State</th><th class="keys" style:width="30%">Key values</th><th>What is next</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
   {#snippet row(item: Item, common)}
     {@const address = route.to(['queues', queue, 'item', item.id])}
     <td><a href={address}><code>{item.id.slice(0, 8)}</code></a></td>
@@ -45,6 +49,7 @@
       {:else if item.after?.length}<a href={address}>begins after others</a>
       {:else if item.state === 'delayed'}due in {duration(item.due_in_ms ?? 0)}
       {:else}<Reason {queue} channel={item.channel} href={address} />{/if}
+      {#if item.state === 'waiting'}<When start={starts.of(item.id)} />{/if}
     </td>
     <td class="number" class:none={!item.attempts}>{count(item.attempts)}</td>
     <td class="number">{duration(item.age_ms)}</td>

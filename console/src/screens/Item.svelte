@@ -1,14 +1,17 @@
 <!-- One item: what it is, why it does not run, and its life. It has a page as long as the history knows it. -->
 <script lang="ts">
   import { bringForward, cancelItem, redriveItem } from '../actions/items'
-  import { read, Refusal, type HistoryEntry, type Item, type ItemExplanation, type Page } from '../lib/api'
+  import Chain from '../chain/Chain.svelte'
+  import When from '../forecast/When.svelte'
+  import { read, Refusal, type Chain as Links, type HistoryEntry, type Item, type ItemExplanation, type Page } from '../lib/api'
   import { attemptsOf, stepsOf } from '../lib/life'
   import { live } from '../lib/live.svelte'
   import { RESULTS, STATES } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { pairsText } from '../lib/pairs'
   import { command } from '../lib/shell'
-  import { bytes, count, duration, many, pathOf } from '../lib/text'
+  import { startsOf } from '../lib/starts.svelte'
+  import { bytes, count, duration, many, pathOf, visible } from '../lib/text'
   import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Attempts from '../parts/Attempts.svelte'
@@ -36,14 +39,15 @@
   const found = live(() => async (signal) => {
     const item = await known(read<Item>(path, undefined, signal))
     // The history comes later: if the item ends in between, it has the end.
-    const [history, explanation] = await Promise.all([
+    const [history, explanation, chain] = await Promise.all([
       read<Page<HistoryEntry>>(`${pathOf(queue)}/history/query`, { ids: [id], limit: ATTEMPTS }, signal),
       item && ['waiting', 'delayed'].includes(item.state) ? known(read<ItemExplanation>(`${path}/explain`, undefined, signal)) : undefined,
+      item && ['waiting', 'in_flight'].includes(item.state) ? known(read<Links>(`${path}/chain`, undefined, signal)) : undefined,
     ])
     const now = Date.now()
     const attempts = attemptsOf(history.items, item, now)
     const pairs = item?.key_values ?? history.items[0]?.key_values
-    return { item, pairs, explanation, attempts, steps: stepsOf(attempts, item, now) }
+    return { item, pairs, explanation, chain, attempts, steps: stepsOf(attempts, item, now) }
   })
   const item = $derived(found.value?.item)
   const attempts = $derived(found.value?.attempts ?? [])
@@ -54,6 +58,11 @@
     if (!last || last.kind === 'running') return undefined
     return { kind: last.kind, text: last.kind === 'failed' ? 'replaced by newer data' : RESULTS[last.kind as keyof typeof RESULTS] }
   })
+  const isWaiting = $derived(item?.state === 'waiting' || item?.state === 'delayed')
+  const starts = startsOf(() => queue, () => (isWaiting ? [id] : []))
+  const start = $derived(isWaiting ? starts.of(id) : undefined)
+  /** For an item that waits, a limit that nobody has is among its reasons already. */
+  const chain = $derived(found.value?.chain?.links.some(({ party }) => party || !isWaiting) ? found.value.chain : undefined)
   const forgotten = $derived((attempts[0]?.attempt ?? 1) - 1)
   named(() => pairs && `${pairsText(pairs)} · ${queue}`)
 </script>
@@ -83,11 +92,24 @@
       <Command text={command('queue update', [queue], { 'history-bytes': '4MiB' })} />
     </section>
   {/if}
-  {#if found.value?.explanation?.channel}
-    <section class="card">
-      <h2>Why is it not running?</h2>
-      <Why of={found.value.explanation.channel} {queue} />
-    </section>
+  {#if found.value?.explanation?.channel || chain}
+    <div class="halves">
+      {#if found.value?.explanation?.channel}
+        <div class="stack">
+          <section class="card">
+            <h2>Why is it not running?</h2>
+            <Why of={found.value.explanation.channel} {queue} hasAhead={start?.ahead === undefined} />
+          </section>
+          <When {start} isLarge />
+        </div>
+      {/if}
+      {#if chain}
+        <section class="card">
+          <h2>{isWaiting ? 'Who waits for whom?' : 'Why does it not go on?'}</h2>
+          <Chain {chain} first={isWaiting ? 'This item' : `Its worker ${visible(item?.consumer ?? '')}`} after={found.again} />
+        </section>
+      {/if}
+    </div>
   {/if}
   {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} /></section>{/if}
   {#if attempts.length}

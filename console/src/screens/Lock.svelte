@@ -1,7 +1,8 @@
-<!-- One lock: who has it, and who waits for it. -->
+<!-- One lock: who has it and why, who waits for it, and who had it. -->
 <script lang="ts">
   import { forceRelease } from '../actions/locks'
-  import { read, Refusal, type Lock } from '../lib/api'
+  import Chain from '../chain/Chain.svelte'
+  import { read, Refusal, type Chain as Links, type KeyValues, type Lock, type Page, type PastHolder } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { pairsText } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
@@ -9,19 +10,36 @@
   import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Pairs from '../parts/Pairs.svelte'
+  import PastHolders from '../parts/PastHolders.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
 
   const id = route.path[1]!
-  const lock = live(() => (signal) => read<Lock>(`/locks/${encodeURIComponent(id)}`, undefined, signal))
+  const path = `/locks/${encodeURIComponent(id)}`
+  const lock = live(() => async (signal) => {
+    const [lock, chain] = await Promise.all([read<Lock>(path, undefined, signal), read<Links>(`${path}/chain`, undefined, signal)])
+    return { ...lock, chain }
+  })
   const isFree = $derived(lock.error instanceof Refusal && lock.error.status === 404)
-  named(() => lock.value && pairsText(lock.value.key_values))
+  /** They never change. Of a lock that nobody has, only the history knows them. */
+  let pairs = $state.raw<KeyValues>()
+  $effect(() => {
+    pairs ??= lock.value?.key_values
+    if (!pairs && isFree) remembered().then((found) => (pairs ??= found), () => {})
+  })
+
+  /** The history cannot be asked for an id, so this reads it, the latest grants first. Its size is bounded. */
+  async function remembered(page_token?: string): Promise<KeyValues | undefined> {
+    const { items, next_page_token } = await read<Page<PastHolder>>('/locks/history/query', { limit: 1000, page_token })
+    return items.find(({ lock }) => lock === id)?.key_values ?? (next_page_token ? remembered(next_page_token) : undefined)
+  }
+  named(() => pairs && pairsText(pairs))
 </script>
 
 <div class="stack">
   <p class="quiet"><a href={route.to(['locks'])}>Locks</a> / lock</p>
   <div class="spread">
-    <h1>{#if lock.value}<Pairs pairs={lock.value.key_values} />{:else}Lock{/if}</h1>
+    <h1>{#if pairs}<Pairs {pairs} />{:else}Lock{/if}</h1>
     {#if lock.value && !isFree}<Act needs="locks.force" class="danger" onclick={() => forceRelease(lock.value!, lock.again)}>Take it away …</Act>{/if}
   </div>
   {#if isFree}
@@ -29,6 +47,7 @@
   {:else}
     <Trouble of={lock} />
     {#if lock.value}
+      <section class="card"><h2>Why is it not released?</h2><Chain chain={lock.value.chain} after={lock.again} /></section>
       <section class="card">
         <h2>Held by</h2>
         <Table label="Holders">
@@ -58,6 +77,7 @@
       </section>
     {/if}
   {/if}
+  {#if pairs}<PastHolders lock={pairs} />{/if}
 </div>
 
 <style>

@@ -9,6 +9,7 @@
   import { count, duration, many, visible } from '../lib/text'
   import Found from '../parts/Found.svelte'
   import Pairs from '../parts/Pairs.svelte'
+  import PastHolders from '../parts/PastHolders.svelte'
 
   // Locks cannot be ordered by their lines, but the overview knows the longest.
   const overview = live(() => (signal) => read<Overview>('/overview', undefined, signal))
@@ -34,4 +35,5 @@
       <td class="number" class:none={!lock.waiting}>{count(lock.waiting)}</td>
     {/snippet}
   </Found>
+  <PastHolders />
 </div>

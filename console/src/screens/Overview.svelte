@@ -2,6 +2,7 @@
 <script lang="ts">
   import { createQueue } from '../actions/settings'
   import Causes from '../causes/Causes.svelte'
+  import Circles from '../chain/Circles.svelte'
   import { read, type Overview, type Page, type Queue } from '../lib/api'
   import { restOf } from '../lib/flows'
   import { live } from '../lib/live.svelte'
@@ -49,6 +50,7 @@
 
 <div class="stack">
   <Welcome />
+  <Circles after={again} />
   <div class="spread">
     <h1>{heading}</h1>
     <ul class="totals">
@@ -116,7 +118,6 @@
   path { fill: none; stroke: var(--accent); stroke-width: 2; stroke-linecap: round; stroke-linejoin: round; }
   .note { font-size: .87rem; margin: .75rem 0 0; }
   .note:not(.bad) { color: var(--quiet); }
-  .halves { display: grid; grid-template-columns: repeat(auto-fit, minmax(min(26rem, 100%), 1fr)); gap: 1.25rem; }
   .oldest { display: grid; gap: .6rem; grid-template-columns: minmax(0, 1fr); }
   .oldest li { display: flex; justify-content: space-between; gap: 1rem; overflow-wrap: anywhere; }
   .oldest li > :first-child { display: flex; flex-wrap: wrap; gap: .2rem .3rem; align-items: baseline; min-width: 0; }

@@ -57,6 +57,7 @@
             <button onclick={() => changeSettings(of, queue.again)}>Settings …</button>
             {#if of.state === 'active'}<button onclick={() => drainQueue(of, queue.again)}>Accept no new items …</button>{/if}
             <button onclick={() => taintQueue(name, '', queue.again)}>Keep workers away (taint) …</button>
+            <button onclick={() => (location.hash = route.to(['what-if'], { queue: name }))}>What if it had more workers?</button>
             <button class="danger" onclick={() => deleteQueue(of, () => (location.hash = route.to([])))}>Delete …</button>
           </Menu>
         {/if}

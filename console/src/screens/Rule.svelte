@@ -29,6 +29,7 @@
     {#if rule.value}
       {@const of = rule.value}
       <div class="row">
+        <a class="button" href={route.to(['what-if'], { rule: of.name })}>What if …</a>
         <Act needs="limits.manage" onclick={() => changeLimit(of, rule.again)}>Change the limit …</Act>
         <Act needs="limits.manage" class="danger" onclick={() => deleteRule(of, () => (location.hash = route.to(['limits'])))}>Delete …</Act>
       </div>

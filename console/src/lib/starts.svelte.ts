@@ -1,0 +1,41 @@
+/** When items begin. An estimate costs the server more than a list, so a whole page asks in one call, and seldom. */
+import { untrack } from 'svelte'
+import { read, Refusal, type ItemStart } from './api'
+import { live } from './live.svelte'
+import { pathOf } from './text'
+
+/** How long an answer is good, in ms. */
+const GOOD_FOR = 30_000
+/** The same while items are new on the page, or should have begun. */
+const GOOD_AT_LEAST = 9000
+/** One call takes no more. */
+const MOST = 1000
+
+/** An answer, and when it came, in ms since 1970. */
+export type Start = ItemStart & { at: number }
+
+export function startsOf(queue: () => string, items: () => string[]): { of: (item: string) => Start | undefined } {
+  let known = $state.raw(new Map<string, Start>())
+  let last = { at: 0, address: '', ids: new Set<string>() }
+  // The list is read anew again and again. While its items stay the same, nothing begins anew.
+  const which = $derived(items().slice(0, MOST).join())
+  live(() => {
+    const [path, ids] = [`${pathOf(queue())}/items/when`, which ? which.split(',') : []]
+    return async () => {
+      const hasNew = ids.some((id) => !last.ids.has(id))
+      const isOverdue = untrack(() => [...known.values()]).some(({ at, estimate }) => estimate && at + estimate.likely_in_ms < Date.now())
+      const pause = hasNew && last.address !== location.hash ? 0 : hasNew || isOverdue ? GOOD_AT_LEAST : GOOD_FOR
+      if (!ids.length || Date.now() - last.at < pause) return
+      const asked = (last = { at: Date.now(), address: location.hash, ids: new Set(ids) })
+      const starts = await read<{ items: ItemStart[] }>(path, { items: ids }).then(
+        ({ items }) => items,
+        (error: Error) => {
+          const detail = error instanceof Refusal && error.status === 403 ? 'you may not see the whole queue' : 'the server gives no estimate now'
+          return ids.map((item) => ({ item, unknown: { reason: 'refused', detail } }))
+        },
+      )
+      if (last === asked) known = new Map(starts.map((start) => [start.item, { ...start, at: Date.now() }]))
+    }
+  })
+  return { of: (item) => known.get(item) }
+}
