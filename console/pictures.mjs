@@ -47,8 +47,8 @@ const SCREENS = {
     ['channels', '#/queues/builds/channels'],
     ['history', '#/queues/checks/history'],
     ['given-up', '#/queues/checks/given-up'],
-    ['item', blocked],
-    ['chain', async (url) => `#/queues/rollouts/item/${(await first(url, '/queues/rollouts/items', { where: { version: { eq: 42 } } })).id}`],
+    ['blocked', blocked],
+    ['item', async (url) => `#/queues/rollouts/item/${(await first(url, '/queues/rollouts/items', { where: { version: { eq: 42 } } })).id}`],
     ['what-if', '#/what-if?rule=two-checks-per-repo'],
     ['life', failed],
     ['failures', '#/failures'],
@@ -60,7 +60,7 @@ const SCREENS = {
   ],
 }
 /** The screens in the documents, with their sizes. */
-const IN_DOCS = { overview: [1280, 800], item: [900, 560], limits: [900, 560] }
+const IN_DOCS = { 'overview': [1280, 800], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 640] }
 
 const SERVERS = {
   empty: [startEmpty, () => {}],

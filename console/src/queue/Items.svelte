@@ -38,7 +38,7 @@
     {#if of?.counts.delayed}<Act needs="queues.manage" {queue} class="help" disabled={isUnclear} onclick={() => runItemsNow(queue, text, again)}>Run delayed ones now …</Act>{/if}
     <Act needs="queues.manage" {queue} class="help danger" disabled={isUnclear} onclick={() => cancelItems(queue, text, again)}>Cancel {text ? 'these' : 'all'} …</Act>
   {/snippet}
-  {#snippet head()}<th>Item</th><th>State</th><th class="keys" style:width="30%">Key values</th><th>What is next</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
+  {#snippet head()}<th>Item</th><th>State</th><th class="keys" style:width="35%">Key values</th><th>What is next</th><th class="number"><Sort by="@attempts">Attempts</Sort></th><th class="number"><Sort by="@age_ms">Age</Sort></th>{/snippet}
   {#snippet row(item: Item, common)}
     {@const address = route.to(['queues', queue, 'item', item.id])}
     <td><a href={address}><code>{item.id.slice(0, 8)}</code></a></td>
