@@ -170,7 +170,7 @@ func explainReason(reason willow.Reason) string {
 		}
 		return "frozen by the taint " + strings.Join(taints, ", ")
 	case willow.ReasonPaused:
-		return "the queue is paused"
+		return "paused in Willow"
 	case willow.ReasonInFlight:
 		return "an earlier version is being rolled out"
 	case willow.ReasonNotDue:

@@ -11,7 +11,7 @@ use super::{as_many_keys, find_all, twins};
 use crate::{
     args::{key_values, query_of, quoted},
     failure::{Failure, code},
-    output::human_ms,
+    output::{human_ms, printable},
 };
 
 /// Items that an error lists.
@@ -50,7 +50,25 @@ impl WhichItem {
                 return Ok(next);
             }
         }
-        self.find(client).await
+        match self.find(client).await {
+            Err(failure) if failure.code() == code::NOT_FOUND => self.with_more_keys(client).await?.ok_or(failure),
+            found => found,
+        }
+    }
+
+    /// The id of the only item that has these key values among others. Only for questions: a change needs all of them.
+    async fn with_more_keys(&self, client: &Client) -> Result<Option<Id>, Failure> {
+        let Some(query) = key_values(&self.item).ok().and_then(|pairs| query_of(&pairs)) else { return Ok(None) };
+        let mut items = client.queue(&self.queue).items().query_all(Query { limit: 2, ..query });
+        let Some(item) = items.next().await? else { return Ok(None) };
+        if items.next().await?.is_some() {
+            return Ok(None);
+        }
+        eprintln!(
+            "note: this is about {}, the only item with these key values",
+            printable(&item.key_values.to_string())
+        );
+        Ok(Some(item.id))
     }
 
     /// The id of the item whose result somebody wants. It is the newest with these key values, and may have ended lately.
