@@ -29,6 +29,8 @@ const WORK: usize = 400_000;
 pub const GROUPS_MAX: usize = 100;
 /// Keys of the groups.
 pub const GROUP_KEYS_MAX: usize = 4;
+/// A key with more values, such as the number of a build, forms no groups unless somebody asks for them.
+const FEW_VALUES: usize = 10;
 
 /// What would have been different.
 #[derive(Clone, Debug, Default)]
@@ -399,7 +401,7 @@ fn change_places(queue: &QueueCopy, pools: &mut Vec<Pool>, like: Option<&str>, p
     Ok(())
 }
 
-/// The keys that tell apart those whom the changes affect. If there are none, the key with the fewest values.
+/// The keys that tell apart those whom the changes affect. If there are none, the key with the fewest values, if these are few.
 fn keys_of(changes: &[Change], workload: &Workload, tasks: &[Task<'_>]) -> Vec<String> {
     let mut values: BTreeMap<&str, BTreeSet<&[u8]>> = BTreeMap::new();
     for (key, value) in tasks.iter().flat_map(|task| task.attempt.key_values.encoded_pairs()) {
@@ -417,7 +419,13 @@ fn keys_of(changes: &[Change], workload: &Workload, tasks: &[Task<'_>]) -> Vec<S
     let mut keys: Vec<&str> =
         values.keys().copied().filter(|key| patterns.iter().any(|one| one.get(key).is_some())).collect();
     if keys.is_empty() {
-        keys.extend(values.iter().min_by_key(|(_, values)| values.len()).map(|(key, _)| *key));
+        keys.extend(
+            values
+                .iter()
+                .filter(|(_, values)| values.len() <= FEW_VALUES)
+                .min_by_key(|(_, values)| values.len())
+                .map(|(key, _)| *key),
+        );
     }
     let queue = (workload.queues.len() > 1).then_some(QUEUE_NAME);
     queue.into_iter().chain(keys).take(GROUP_KEYS_MAX).map(str::to_owned).collect()

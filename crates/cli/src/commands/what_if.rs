@@ -173,7 +173,9 @@ fn table(reply: &WhatIfReply) -> (Vec<String>, Vec<Vec<String>>) {
         let waiting = format!("{} → {}", real.still_waiting, changed.still_waiting);
         reply.group_by.iter().map(value).chain([count.to_string()]).chain(times).chain([waiting]).collect()
     };
-    (headings, reply.groups.iter().map(|group| row(group, "-")).chain([row(&reply.total, "(all)")]).collect())
+    // Without keys, the only group is the total.
+    let groups = reply.groups.iter().filter(|_| !reply.group_by.is_empty());
+    (headings, groups.map(|group| row(group, "-")).chain([row(&reply.total, "(all)")]).collect())
 }
 
 /// A duration with no more digits than a play can know.
