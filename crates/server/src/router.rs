@@ -31,7 +31,7 @@ pub(crate) fn router(app: &Arc<App>) -> Router {
         .route("/", get(console::page))
         .route("/console.js", get(console::script))
         .route("/console.css", get(console::style))
-        .layer(CompressionLayer::new().quality(CompressionLevel::Fastest));
+        .layer(CompressionLayer::new().quality(CompressionLevel::Default));
     let fixed = Router::new()
         .route(METRICS, get(metrics_text))
         .route("/v1/openapi.json", get(|| async { text("application/json", openapi::json_31()) }))
