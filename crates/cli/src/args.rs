@@ -216,10 +216,20 @@ pub(crate) fn pattern(pairs: &[String]) -> Result<KeyValues, Failure> {
     read_pairs(Origin::Pattern, pairs)
 }
 
-/// The name of a holder, such as `ann@build-7:4711`. Unknown parts are `?`.
+/// The variable with the name that somebody gave to the worker of a command.
+pub(crate) const WORKER: &str = "WILLOW_CONSUMER";
+/// A longer name of a worker might leave no room for the rest of a holder's name.
+const WORKER_BYTES: usize = 100;
+
+/// The name of a holder, such as `ann@build-7:4711`. Unknown parts are `?`. In the command of a worker that has a name, this comes
+/// first, because it still means something when the process has ended.
 pub(crate) fn owner(process: u32) -> String {
     let unknown = |_| "?".to_owned();
-    format!("{}@{}:{process}", whoami::username().unwrap_or_else(unknown), whoami::hostname().unwrap_or_else(unknown))
+    let (user, host) = (whoami::username().unwrap_or_else(unknown), whoami::hostname().unwrap_or_else(unknown));
+    match std::env::var(WORKER).ok().filter(|worker| (1..=WORKER_BYTES).contains(&worker.len())) {
+        Some(worker) => format!("{worker} ({user}@{host}:{process})"),
+        None => format!("{user}@{host}:{process}"),
+    }
 }
 
 /// A query as text, or as JSON with `--json`. `-` reads it from standard input.

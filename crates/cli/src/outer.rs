@@ -41,7 +41,7 @@ struct OuterHold {
 impl Outer {
     /// What our caller has told us.
     pub(crate) fn read() -> Self {
-        std::env::var(VARIABLE).ok().and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default()
+        variable(VARIABLE).and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default()
     }
 
     pub(crate) fn add_lock(&mut self, guard: &LockGuard) {
@@ -81,7 +81,7 @@ impl Outer {
 
     /// The name of a limit under which there cannot be room before the commands around this one have ended.
     pub(crate) async fn fills_limit(&self, client: &Client, key_values: &KeyValues, amount: u64) -> Option<String> {
-        let item = std::env::var(ITEM).ok().and_then(|id| id.parse::<Id>().ok());
+        let item = variable(ITEM).and_then(|id| id.parse::<Id>().ok());
         if self.holds.is_empty() && item.is_none() {
             return None;
         }
@@ -99,6 +99,12 @@ impl Outer {
             denied_by.into_iter().find(|limit| used_by(limit, &holds, item).is_some_and(|used| is_full(limit, used)));
         full.map(|limit| limit.rule_name)
     }
+}
+
+/// What a command around this one has set. Work in the background has nothing around it, and says so by an empty `WILLOW_WITHIN`.
+fn variable(name: &str) -> Option<String> {
+    let is_outside = std::env::var_os(WITHIN_VARIABLE).is_some_and(|within| within.is_empty());
+    std::env::var(name).ok().filter(|_| !is_outside)
 }
 
 /// The variable by which the calls of a command tell the server what they run within: whatever we do, and this.

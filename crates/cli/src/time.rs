@@ -6,7 +6,7 @@ use jiff::{
     tz::TimeZone,
 };
 
-use crate::failure::Failure;
+use crate::{args, failure::Failure};
 
 /// Reads a time such as `2026-12-24 08:00`, or `08:00` for the next time that a clock shows this. The answer has its distance from
 /// UTC, as the API wants it. Without a zone, it is that of this machine.
@@ -28,22 +28,34 @@ pub(crate) fn zone(name: Option<&str>) -> Result<TimeZone, Failure> {
 }
 
 /// Reads a time that has passed, such as `15:00` for the last time that a clock showed this. It stands for a whole second, minute
-/// or day, as exactly as it was written. Returns how long ago this began and ended, in ms.
+/// or day, as exactly as it was written. `5m ago` is a moment. Returns how long ago this began and ended, in ms.
 pub(crate) fn read_past(text: &str, zone: &TimeZone) -> Result<(u64, u64), Failure> {
     read_past_at(text.trim(), &ZonedDateTime::now().with_time_zone(zone.clone()))
 }
 
 fn read_past_at(text: &str, now: &ZonedDateTime) -> Result<(u64, u64), Failure> {
-    let read = |now: &ZonedDateTime| read_at(text, now)?.parse::<Timestamp>().map_err(Failure::usage);
-    let first = read(&now.checked_sub(1.day()).map_err(Failure::usage)?)?;
-    let ago_ms = u64::try_from(now.timestamp().as_millisecond() - first.as_millisecond())
-        .map_err(|_later| Failure::usage(format!("{text:?} is still to come; name a time that has passed")))?;
+    if let Ok(ago) = args::duration(text.strip_suffix("ago").unwrap_or(text).trim()) {
+        return Ok((args::ms(ago), args::ms(ago)));
+    }
+    // Tables show the short name of the zone.
+    let own_zone = format!(" {}", now.strftime("%Z"));
+    let in_utc = text.strip_suffix(" UTC").map(|time| format!("{time}+00:00"));
+    let text = in_utc.as_deref().or_else(|| text.strip_suffix(&own_zone)).unwrap_or(text);
     let clock = text.find(':').and_then(|colon| text[colon..].split(['+', '-', '[']).next());
     let length_ms = match clock.map(|clock| clock.matches(':').count()) {
-        None => 24 * 60 * 60 * 1000,
+        None if text.len() == "2026-12-24".len() && text.contains('-') => 24 * 60 * 60 * 1000,
+        None => {
+            return Err(Failure::usage(format!(
+                "{text:?} is no time; write it like 15:00, '2026-12-24 15:00' or '5m ago'"
+            )));
+        }
         Some(1) => 60 * 1000,
         Some(_) => 1000,
     };
+    let first = read_at(text, &now.checked_sub(1.day()).map_err(Failure::usage)?)?;
+    let first: Timestamp = first.parse().map_err(Failure::usage)?;
+    let ago_ms = u64::try_from(now.timestamp().as_millisecond() - first.as_millisecond())
+        .map_err(|_later| Failure::usage(format!("{text:?} is still to come; name a time that has passed")))?;
     Ok((ago_ms, ago_ms.saturating_sub(length_ms)))
 }
 
@@ -77,8 +89,12 @@ mod tests {
         assert_eq!(seconds("18:00:30"), Some((1770, 1769)));
         assert_eq!(seconds("19:30"), Some((23 * 3600, 23 * 3600 - 60)));
         assert_eq!(seconds("2026-12-22T17:00+00:00"), Some((1800, 1740)));
+        assert_eq!([seconds("5m"), seconds("5m ago")], [Some((300, 300)); 2]);
         assert_eq!(seconds("2026-12-22"), Some((66_600, 0)));
-        assert_eq!(seconds("2026-12-22 19:00"), None);
+        assert_eq!([seconds("2026-12-22 18:00:30 CET"), seconds("2026-12-22 17:00:30 UTC")], [Some((1770, 1769)); 2]);
+        for wrong in ["2026-12-22 19:00", "15", "1500", "2026-12-22 15", "2026-12-22 15:00 EST"] {
+            assert_eq!(seconds(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

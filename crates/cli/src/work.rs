@@ -37,7 +37,7 @@ use willow_client::{Client, DeliveryGuard, Error, WorkEnd, Worker};
 use willow_model::{Holding, ValueRef, limits::OUTPUT_BYTES};
 
 use crate::{
-    args::{duration, ms, owner, read_query},
+    args::{WORKER, duration, ms, owner, read_query},
     commands::{item::note_misspelt_query, which::Which},
     connection::TRACEPARENT,
     exit_code::{ExitCode, codes},
@@ -103,6 +103,8 @@ enum Phase {
 struct Work {
     client: Client,
     queue: String,
+    /// The name that the user gave to the worker.
+    consumer: Option<String>,
     command: Vec<OsString>,
     request: DequeueRequest,
     /// Exit codes of work that can never succeed.
@@ -134,7 +136,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
     let request = DequeueRequest {
         lease_ms: lease.map(ms),
         wait_ms: Some(ms(WAIT)),
-        consumer: Some(consumer.unwrap_or_else(|| owner(std::process::id()))),
+        consumer: Some(consumer.clone().unwrap_or_else(|| owner(std::process::id()))),
         ..which.request()?
     };
     if !query.filter.is_all() {
@@ -150,6 +152,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
     let work = Work {
         client: client.clone(),
         queue,
+        consumer,
         command,
         request,
         give_up_on,
@@ -310,6 +313,7 @@ impl Work {
         let mut command = supervisor::of(&self.command).map_err(anyhow::Error::from)?;
         // Otherwise, the command would continue the trace in which the worker was started.
         command.env_remove(TRACEPARENT);
+        command.envs(self.consumer.iter().map(|name| (WORKER, name)));
         let returned = NamedTempFile::new().map_err(anyhow::Error::from)?;
         command.envs(environment(&self.queue, delivery)).env("WILLOW_OUTPUT", returned.path()).stderr(Stdio::piped());
         let (stdin, data_end) = std::io::pipe().map_err(anyhow::Error::from)?;

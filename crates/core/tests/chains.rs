@@ -71,10 +71,13 @@ fn text(chain: &Chain) -> String {
             Awaited::Limit { rule_name, used, limit, .. } => format!("{rule_name} {used}/{limit}"),
             Awaited::Lock { key_values, .. } => key_values.to_string(),
         };
-        let party = link.party.as_ref().map_or("nobody".to_owned(), |party| {
-            let line = if party.kind == PartyKind::FirstInLine { " in line" } else { "" };
-            format!("{}{line}", party.name.as_deref().unwrap_or("?"))
-        });
+        let party = link.party.as_ref().map_or_else(
+            || "nobody".to_owned(),
+            |party| {
+                let line = if party.kind == PartyKind::FirstInLine { " in line" } else { "" };
+                format!("{}{line}", party.name.as_deref().unwrap_or("?"))
+            },
+        );
         let others = if link.others_stuck > 0 { format!(" +{}", link.others_stuck) } else { String::new() };
         format!("{awaited} ← {party}{others}, ")
     });

@@ -53,6 +53,7 @@ fn full(Bucket { rule_name, key_values, used, limit, .. }: &Bucket) -> String {
     let values = if *key_values == KeyValues::none() { String::new() } else { format!(" {key_values}") };
     match limit {
         Limit::At(0) => format!("{rule_name}{values} allows nothing"),
+        Limit::At(limit) if used < limit => format!("{rule_name}{values} has too little room, {used}/{limit}"),
         Limit::At(limit) => format!("{rule_name}{values} is full, {used}/{limit}"),
         Limit::Unlimited => format!("{rule_name}{values}"),
     }

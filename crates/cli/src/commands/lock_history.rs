@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     /// Only locks that have these key values, such as deploy=prod
     #[arg(value_name = "KEY=VALUE")]
     key_values: Vec<String>,
-    /// Only those who had it at this time, such as 15:00 or '2026-12-24 15:00:30'; without seconds, in this minute
+    /// Only those who had it at this time, such as 15:00, '2026-12-24 15:00:30' or '5m ago'; without seconds, in this minute
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// The time zone of --at and of the table, such as Europe/Berlin [default: that of this machine]

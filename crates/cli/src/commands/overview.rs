@@ -14,7 +14,15 @@ use crate::{
 
 pub(crate) async fn run(client: &Client, output: &Output) -> Result<(), Failure> {
     let overview = client.overview().await?;
-    if output.format() != Format::Table { output.one(&overview) } else { output.line(&page(&overview)) }
+    if output.format() != Format::Table {
+        return output.one(&overview);
+    }
+    output.line(&page(&overview))?;
+    // An older server does not know this call.
+    if !overview.causes.is_empty() && client.deadlocks().await.is_ok_and(|found| !found.circles.is_empty()) {
+        eprintln!("\nwarning: some calls wait for each other in a circle; `willow deadlock list` shows them");
+    }
+    Ok(())
 }
 
 /// The overview for people. Parts without content are left out.

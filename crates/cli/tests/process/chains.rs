@@ -54,7 +54,7 @@ fn a_script_that_closes_a_circle_is_refused_and_the_others_go_on() {
     wait_for(&server, "$willow lock list", "ci-7");
     let _worker =
         start("exec $willow item work builds --consumer worker-3 -- $willow lock run deploy=prod --wait 1h -- true");
-    let chain = wait_for(&server, "$willow why builds pool=a job=2", "ci-7");
+    let chain = wait_for(&server, "$willow why builds job=2", "ci-7");
     assert!(
         chain.contains("worker-3 with the item job=1 pool=a") && chain.contains("waits for the lock deploy=prod"),
         "{chain}"
@@ -67,4 +67,14 @@ fn a_script_that_closes_a_circle_is_refused_and_the_others_go_on() {
     wait_for(&server, "$willow history list builds", "job=2");
     let history = said(&server, "$willow lock history deploy=prod");
     assert!(history.contains("ci-7") && history.contains("released"), "{history}");
+    assert!(history.contains("worker-3 ("), "a lock has the name of its worker: {history}");
+}
+
+#[test]
+fn work_in_the_background_may_wait_for_the_lock_of_its_parent() {
+    let server = Server::willow(PROGRAM).expect("a server");
+    let inner = "WILLOW_WITHIN= setsid $willow lock run a=1 --owner inner --wait 2m -- touch got > /dev/null 2>&1 &";
+    let until_it_waits = "for try in $(seq 1000); do $willow lock get a=1 | grep -q inner && break; sleep 0.1; done";
+    said(&server, &format!("$willow lock run a=1 -- sh -c '{inner} {until_it_waits}'"));
+    wait_for(&server, "ls", "got");
 }

@@ -29,7 +29,6 @@ fn named(name: &str) -> Selector {
     Selector::Name(name.into())
 }
 
-/// A machine with one resource of each kind.
 fn item_options() -> ItemOptions {
     ItemOptions {
         updatable: false,
@@ -43,6 +42,7 @@ fn item_options() -> ItemOptions {
     }
 }
 
+/// A machine with one resource of each kind.
 fn machine() -> Machine {
     let rule = CreateRule {
         key_values: KeyValues::parse(Origin::Pattern, "job=*").unwrap(),
