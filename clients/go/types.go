@@ -219,7 +219,8 @@ type Bucket struct {
 	Waiting uint64 `json:"waiting"`
 	// The period of the calendar that is the window, in place of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
-	// How many callers and items do not run because this bucket has no room.
+	// How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a
+	// worker has asked for them.
 	HeldBack *uint64 `json:"held_back,omitzero"`
 }
 

@@ -194,7 +194,10 @@ export interface Bucket {
   each?: CalendarPeriod;
   /** How much of the limit is used, in percent. Absent if it is unlimited. */
   fullness?: number;
-  /** How many callers and items do not run because this bucket has no room. */
+  /**
+   * How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a
+   * worker has asked for them.
+   */
   held_back?: number;
   /** The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out. */
   key_values: KeyValues;

@@ -105,7 +105,8 @@ fn buckets_and_holds_are_read_in_steps() {
     }
     assert_eq!(all.len(), CHANNELS / 4, "the pages have each bucket");
     let (overview, steps) = read(&machine, GetOverview { queues: None });
-    assert_eq!((overview.queues.counts.waiting, overview.oldest_waiting.len(), steps), (CHANNELS as u64, 5, 1));
+    // One step is for the queue and its most urgent channels, and one for limits and locks. None goes through all channels.
+    assert_eq!((overview.queues.counts.waiting, overview.oldest_waiting.len(), steps), (CHANNELS as u64, 5, 2));
 }
 
 fn items(query: &Query) -> QueryItems {

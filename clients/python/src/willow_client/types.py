@@ -252,7 +252,9 @@ class Bucket(TypedDict):
     """How much of the limit is used, in percent. Absent if it is unlimited."""
 
     held_back: NotRequired[int]
-    """How many callers and items do not run because this bucket has no room."""
+    """How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a
+    worker has asked for them.
+    """
 
     key_values: KeyValues
     """The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out."""
