@@ -86,7 +86,9 @@ func waitForReplicas(t *testing.T, servers *willow.Client, count int) {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		page, err := servers.Locks().Query(t.Context(), willow.Query(`controller = "deployments"`))
-		if err == nil && len(page.Items) == 1 && len(page.Items[0].Holders) == count {
+		// The other lock elects the replica that reports.
+		isShared := func(lock willow.LockInfo) bool { return lock.KeyValues["reports"] == nil && len(lock.Holders) == count }
+		if err == nil && slices.ContainsFunc(page.Items, isShared) {
 			return
 		}
 		if time.Since(began) > time.Minute {
