@@ -48,6 +48,7 @@ type options struct {
 	anyReplica bool
 	request    willow.DequeueRequest
 	log        logr.Logger
+	afterLoss  func()
 }
 
 // QueueName names the queue in Willow. The default is the name of the controller. If another program has a controller with the same
@@ -95,6 +96,10 @@ func Remember(keys int) Option { return func(o *options) { o.remembered = max(1,
 
 // Logger sets where the queue says what goes wrong. The default is that of controller-runtime.
 func Logger(log logr.Logger) Option { return func(o *options) { o.log = log } }
+
+// AfterLoss sets a function that is called if the queue in Willow was deleted or restored: when there is a queue again, and before this
+// replica takes items from it. The items that workers have at this time may be gone, and no longer count under limits. It must not block.
+func AfterLoss(call func()) Option { return func(o *options) { o.afterLoss = call } }
 
 // NewQueue returns a function for the option NewQueue of a controller. See the example of the package.
 //

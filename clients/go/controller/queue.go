@@ -53,6 +53,8 @@ type queue[T comparable] struct {
 	isFirst bool
 	// isLost is set while Willow may have no queue, or an old one.
 	isLost bool
+	// hadQueue is set once Willow has had the queue. Only follow uses it.
+	hadQueue bool
 	// backoff says until when failed keys wait that this replica has taken over.
 	backoff map[T]time.Time
 	// held has the items that this replica has a lease for.

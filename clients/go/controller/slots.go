@@ -129,6 +129,10 @@ func (q *queue[T]) takeOver() error {
 			q.wantRelist()
 			return err
 		}
+		if q.hadQueue && q.options.afterLoss != nil {
+			q.options.afterLoss()
+		}
+		q.hadQueue = true
 	}
 	if gained == 0 {
 		return nil

@@ -308,7 +308,8 @@ func (q *queue[T]) failed(what string, err error) {
 	if !isSaid {
 		q.log.Error(err, what)
 	}
-	if errors.Is(err, willow.ErrQueueNotFound) {
+	// Another replica may create the queue again before the next call, and the new one has the same id.
+	if errors.Is(err, willow.ErrQueueNotFound) || errors.Is(err, willow.ErrQueueDeleting) {
 		q.wantRelist()
 	}
 }

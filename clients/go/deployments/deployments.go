@@ -26,6 +26,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/controller/priorityqueue"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
@@ -45,6 +46,8 @@ const (
 	Waiting = "willow.dev/waiting"
 	// Turn is the annotation that names the item of the last rollout, and its lease token. See [turns].
 	Turn = "willow.dev/turn"
+	// TurnFor is the annotation with the uid of the object that has had the turn, so that a copy does not have it, too.
+	TurnFor = "willow.dev/turn-for"
 
 	// lease is after what time other replicas take over the work of one that has crashed.
 	lease = 10 * time.Second
@@ -88,14 +91,17 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
 		return err
 	}
+	if err := manager.Add(&keeper{rollouts: rollouts}); err != nil {
+		return err
+	}
 	if err := addLeftovers(manager, rollouts, name); err != nil {
 		return err
 	}
 	queue := append([]willowqueue.Option{
-		willowqueue.QueueName(options.Queue), willowqueue.Keys(keys), willowqueue.Lease(lease),
+		willowqueue.QueueName(options.Queue), willowqueue.Keys(keys), willowqueue.Lease(lease), willowqueue.AfterLoss(rollouts.places.regain),
 	}, options.QueueOptions...)
 	return ctrl.NewControllerManagedBy(manager).Named(name).
-		Watches(options.Kind.object(), rollouts.inLine(), builder.WithPredicates(newVersions(options.Kind))).
+		Watches(options.Kind.object(), rollouts.inLine(), builder.WithPredicates(rollouts.places.noteAll(options.Kind), newVersions(options.Kind))).
 		WithOptions(controller.Options{
 			NewQueue: rollouts.newQueue(willowqueue.NewQueue(servers, queue...)), NeedLeaderElection: new(false),
 			MaxConcurrentReconciles: options.MaxRollouts,
@@ -130,6 +136,7 @@ type rollouts struct {
 	items willowqueue.Leaver[reconcile.Request]
 	// refusals are those of Kubernetes.
 	refusals refusals
+	places   places
 }
 
 // newQueue remembers the queue of the controller.
@@ -139,15 +146,22 @@ func (r *rollouts) newQueue(create willowqueue.NewQueueFunc[reconcile.Request]) 
 	) workqueue.TypedRateLimitingInterface[reconcile.Request] {
 		queue := create(name, limiter)
 		r.items = queue.(willowqueue.Leaver[reconcile.Request])
+		r.places.mu.Lock()
+		defer r.places.mu.Unlock()
+		r.places.line = queue.(priorityqueue.PriorityQueue[reconcile.Request])
 		return queue
 	}
 }
 
 // Reconcile runs one rollout. Willow has counted it under all limits before, and does so until the rollout is over.
 func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
+	replaced := r.places.lastReplaced()
 	object, oldFailure, err := r.begin(ctx, request)
+	if errors.Is(err, errTooEarly) {
+		return reconcile.Result{RequeueAfter: compareEvery}, nil
+	}
 	if err == nil && object != nil {
-		err = r.watch(ctx, object, oldFailure)
+		err = r.watch(ctx, object, oldFailure, replaced)
 	}
 	if err != nil && ctx.Err() != nil && !isRefusal(err) {
 		// The rollout goes on in Kubernetes. Another replica looks after it.
@@ -170,12 +184,19 @@ func (r *rollouts) begin(
 		if err := r.objects.Get(ctx, request.NamespacedName, object); err != nil {
 			return nil, oldFailure, client.IgnoreNotFound(err)
 		}
+		item, hasIt := r.items.Item(request)
 		if !isHeld(r.kind, object) {
+			if hasIt && apierrors.IsConflict(r.adopt(ctx, object, item)) {
+				wait.For(ctx.Done(), lookEvery)
+				continue
+			}
 			return object, oldFailure, nil
 		}
-		item, hasIt := r.items.Item(request)
 		if !hasIt {
 			return nil, oldFailure, fmt.Errorf("the turn of %s has ended already", request)
+		}
+		if time.Since(r.places.lastReplaced()) < regainTime {
+			return nil, oldFailure, errTooEarly
 		}
 		oldFailure = time.Now().Add(oldStatus)
 		err := r.release(ctx, object, item)
@@ -201,7 +222,7 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	// If the controller stops now, it must still know whether the object was let go.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease)
 	defer cancel()
-	turn := map[string]string{Turn: turnOf(item)}
+	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {
 		turn[Revision] = revision
 	}
@@ -211,12 +232,29 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 		}
 		return err
 	}
+	r.extend(ctx, item)
+	r.events.Eventf(object, nil, "Normal", "RolloutBegins", "Release", "its turn in the queue %s has come", r.queue.Name())
+	return nil
+}
+
+// adopt lets a running rollout name its item, if it has a new one. If this fails, it keeps its place only as long as this replica runs.
+func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
+	if !r.kind.isRunning(object) || tokenOf(object, item.Item) != "" {
+		return nil
+	}
+	err := r.change(ctx, object, func(annotations map[string]string) { annotations[Turn] = turnOf(item) })
+	if err == nil {
+		r.extend(ctx, item)
+	}
+	return err
+}
+
+// extend gives an item the long lease of a running rollout.
+func (r *rollouts) extend(ctx context.Context, item willow.Delivered) {
 	longer := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(turnLease)}
 	if _, err := r.queue.Extend(ctx, item.Item, longer); err != nil {
 		log.FromContext(ctx).Info("cannot make the lease of a rollout longer now, and tries again soon", "error", err.Error())
 	}
-	r.events.Eventf(object, nil, "Normal", "RolloutBegins", "Release", "its turn in the queue %s has come", r.queue.Name())
-	return nil
 }
 
 // letGo ends the pause of an object if the queue has paused it, removes what the queue has written into it, and adds annotations.
@@ -247,8 +285,8 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 }
 
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version
-// before.
-func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure time.Time) error {
+// before. It also ends if the queue was replaced once more since the time replaced, because then its item is gone.
+func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
 	for {
@@ -272,6 +310,10 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 				return err
 			}
 		}
+		if !r.places.lastReplaced().Equal(replaced) {
+			r.places.add(client.ObjectKeyFromObject(object), runningPriority)
+			return nil
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -290,16 +332,20 @@ func (r *rollouts) report(object *unstructured.Unstructured, err error) {
 
 // annotate sets the annotation that says why an object waits.
 func (r *rollouts) annotate(ctx context.Context, object *unstructured.Unstructured, text string) error {
+	if err := r.change(ctx, object, func(annotations map[string]string) { annotations[Waiting] = text }); err != nil {
+		return fmt.Errorf("cannot say why %s waits: %w", object.GetName(), err)
+	}
+	return nil
+}
+
+// change changes the annotations of an object that has some. It fails if the object has changed meanwhile.
+func (r *rollouts) change(ctx context.Context, object *unstructured.Unstructured, edit func(annotations map[string]string)) error {
 	before := object.DeepCopy()
 	annotations := maps.Clone(object.GetAnnotations())
-	annotations[Waiting] = text
+	edit(annotations)
 	object.SetAnnotations(annotations)
 	if equality.Semantic.DeepEqual(before, object) {
 		return nil
 	}
-	patch := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})
-	if err := r.objects.Patch(ctx, object, patch); err != nil {
-		return fmt.Errorf("cannot say why %s waits: %w", object.GetName(), err)
-	}
-	return nil
+	return r.objects.Patch(ctx, object, client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{}))
 }

@@ -39,8 +39,17 @@ func isStoppedByQueue(kind Kind, object client.Object) bool {
 	if _, isLabelled := object.GetLabels()[Label]; isLabelled && isMarked(object) {
 		return true
 	}
-	_, hadTurn := object.GetAnnotations()[Turn]
-	return kind.beginsStopped() && isQueued(object) && !hadTurn
+	return kind.beginsStopped() && isQueued(object) && own(object, Turn) == ""
+}
+
+// own returns an annotation about the last turn of an object. It is empty if it was copied from another object. Earlier releases did not
+// write [TurnFor], and their turns count. The policy decides in the same way.
+func own(object client.Object, name string) string {
+	annotations := object.GetAnnotations()
+	if owner := annotations[TurnFor]; owner != "" && owner != string(object.GetUID()) {
+		return ""
+	}
+	return annotations[name]
 }
 
 func isQueued(object client.Object) bool {
@@ -57,7 +66,7 @@ func isMarked(object client.Object) bool {
 // refusedRevision returns the version of a Deployment that waits for its turn. It is empty if none does.
 func refusedRevision(object client.Object) string {
 	// After its turn, the status says this for a moment longer.
-	if refused := lastRefused(object); refused != object.GetAnnotations()[Revision] {
+	if refused := lastRefused(object); refused != own(object, Revision) {
 		return refused
 	}
 	return ""
@@ -84,7 +93,7 @@ func lastRefused(object client.Object) string {
 // the same reason already. So nobody sees that this version waits. See [rollouts.askAgain].
 func isRefusalOld(object client.Object) bool {
 	refused := lastRefused(object)
-	return refused != "" && refused == object.GetAnnotations()[Revision]
+	return refused != "" && refused == own(object, Revision)
 }
 
 // askAgain removes the condition with an old refusal. Then Kubernetes tries again to create the ReplicaSet, and writes what happens.

@@ -111,3 +111,41 @@ func TestJobsThatBeginSuspendedWait(t *testing.T) {
 		t.Error("a job that a person suspends during its turn waits in line again")
 	}
 }
+
+func TestACopyHasNoTurn(t *testing.T) {
+	for owner, waits := range map[string]bool{"original": true, "copy": false, "": false} {
+		deployment, job := refused("1"), Job.object()
+		job.Object["spec"] = map[string]any{"suspend": true}
+		for object, kind := range map[*unstructured.Unstructured]Kind{deployment: Deployment, job: Job} {
+			object.SetUID("copy")
+			object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", Turn: "old/1-token", TurnFor: owner})
+			if isHeld(kind, object) != waits || kind.Kind == "Deployment" && isRefusalOld(object) == waits {
+				t.Errorf("a %s with the turn of %q should wait: %v", kind.Kind, owner, waits)
+			}
+		}
+	}
+}
+
+func TestACopyGetsATurnOfItsOwn(t *testing.T) {
+	object := refused("1")
+	object.SetUID("copy")
+	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", Turn: "old/1-token", TurnFor: "original"})
+	r := newRollouts(t, object)
+	_, _, err := r.begin(t.Context(), request)
+	if annotations := r.get(t).GetAnnotations(); err != nil || annotations[TurnFor] != "copy" || annotations[Revision] != "1" {
+		t.Error(annotations, err)
+	}
+}
+
+func TestTurnsOfAnOlderControllerGetTheirOwner(t *testing.T) {
+	for owner, want := range map[string]string{"": "mine", "original": "original"} {
+		object := runs()
+		object.SetUID("mine")
+		object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", TurnFor: owner})
+		r := newRollouts(t, object)
+		_, err := (&leftovers{r}).Reconcile(t.Context(), request)
+		if got := r.get(t).GetAnnotations()[TurnFor]; err != nil || got != want {
+			t.Errorf("the turn of %q is for %q: %v", owner, got, err)
+		}
+	}
+}

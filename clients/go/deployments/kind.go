@@ -59,6 +59,15 @@ func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure er
 	return isDone || err != nil, err
 }
 
+// isRunning reports whether an object has had a turn, and its rollout goes on. A Deployment that only lacks pods later does not run.
+func (k Kind) isRunning(object *unstructured.Unstructured) bool {
+	if own(object, Turn) == "" || conditionOf(object, "Progressing")["reason"] == "NewReplicaSetAvailable" {
+		return false
+	}
+	isOver, _ := k.isOver(object)
+	return !isOver
+}
+
 // deploymentProgress looks at the same fields as "kubectl rollout status".
 func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	progressing := conditionOf(object, "Progressing")

@@ -18,11 +18,13 @@ import (
 //   - Otherwise, they would still say why they wait.
 //   - If a resumed object kept its annotation, a later pause by a person would look like one by the policy.
 //   - An object without the label would be paused for ever, because it never gets a turn.
+//
+// It also adds [TurnFor] to the turns of earlier releases. Otherwise, copies of these objects would not wait.
 type leftovers struct{ *rollouts }
 
 func addLeftovers(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	kind := rollouts.kind
-	isLeftover := func(object client.Object) bool { return isLeftover(kind, object) }
+	isLeftover := func(object client.Object) bool { return isLeftover(kind, object) || lacksOwner(object) }
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-leftovers").
 		For(kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isLeftover))).
 		WithOptions(controller.Options{NeedLeaderElection: new(false)}).
@@ -34,16 +36,25 @@ func isLeftover(kind Kind, object client.Object) bool {
 	return (isMarked(object) || isExplained) && !isHeld(kind, object)
 }
 
+// lacksOwner reports whether an object has a turn that does not say whose it is.
+func lacksOwner(object client.Object) bool {
+	annotations := object.GetAnnotations()
+	return isQueued(object) && annotations[TurnFor] == "" && annotations[Turn]+annotations[Revision] != ""
+}
+
 // Reconcile removes the annotations, and ends the pause.
 func (l *leftovers) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	object := l.kind.object()
 	if err := l.objects.Get(ctx, request.NamespacedName, object); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	if !isLeftover(l.kind, object) {
-		return reconcile.Result{}, nil
+	var err error
+	switch {
+	case isLeftover(l.kind, object):
+		err = letGo(ctx, l.objects, l.kind, object, nil)
+	case lacksOwner(object):
+		err = l.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = string(object.GetUID()) })
 	}
-	err := letGo(ctx, l.objects, l.kind, object, nil)
 	if apierrors.IsConflict(err) {
 		// The newer version comes here, too. Often, another replica was faster.
 		return reconcile.Result{}, nil

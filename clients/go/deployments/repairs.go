@@ -26,11 +26,7 @@ func (r *rollouts) inLine() handler.EventHandler {
 			return
 		}
 		// Without a priority, objects that have waited since before the controller started would go last.
-		priority := 0
-		if isBroken(r.kind, object) {
-			priority = repairPriority
-		}
-		priorities.AddWithOpts(priorityqueue.AddOpts{Priority: &priority}, request)
+		priorities.AddWithOpts(priorityqueue.AddOpts{Priority: new(priorityOf(r.kind, object))}, request)
 	}
 	return handler.Funcs{
 		CreateFunc: func(_ context.Context, e event.CreateEvent, to queue) { add(e.Object, to) },
@@ -40,6 +36,13 @@ func (r *rollouts) inLine() handler.EventHandler {
 			go r.afterDeletion(context.WithoutCancel(ctx), e.Object)
 		},
 	}
+}
+
+func priorityOf(kind Kind, object client.Object) int {
+	if isBroken(kind, object) {
+		return repairPriority
+	}
+	return 0
 }
 
 // isBroken reports whether an object lacks pods that work, or has pods of two versions: its last rollout has failed, or was

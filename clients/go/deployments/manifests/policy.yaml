@@ -21,12 +21,25 @@ spec:
     expression: >-
       'willow.dev/queue' in object.metadata.?annotations.orValue({}) &&
       'deployment.kubernetes.io/revision' in object.metadata.annotations
+  # A ReplicaSet without an owner is no new version. It comes from a backup, for example.
+  - name: owned
+    expression: object.metadata.?ownerReferences.orValue([]).size() > 0
   - name: with-pods
     expression: object.metadata.annotations[?'deployment.kubernetes.io/desired-replicas'].orValue('') != '0'
+  variables:
+  # A copy of a Deployment has the annotations of the original, but another uid. Turns of earlier releases name no uid.
+  - name: isCopy
+    expression: >-
+      object.metadata.annotations[?'willow.dev/turn-for'].orValue('') != '' &&
+      !object.metadata.ownerReferences.exists(owner, owner.uid == object.metadata.annotations['willow.dev/turn-for'])
+  # Tools that restore a backup may give a ReplicaSet the new uid of its owner.
+  - name: byKubernetes
+    expression: >-
+      request.userInfo.username in ['system:serviceaccount:kube-system:deployment-controller', 'system:kube-controller-manager']
   validations:
   - expression: >-
       object.metadata.annotations[?'willow.dev/revision'].orValue('') ==
-      object.metadata.annotations['deployment.kubernetes.io/revision']
+      object.metadata.annotations['deployment.kubernetes.io/revision'] && !(variables.isCopy && variables.byKubernetes)
     # The controller reads this text.
     messageExpression: >-
       'revision ' + object.metadata.annotations['deployment.kubernetes.io/revision'] +

@@ -18,6 +18,8 @@ import (
 
 const (
 	adminToken = "admin-token"
+	// managerToken is that of the controller manager. The policy knows its name.
+	managerToken = "manager-token"
 	// controllers are those that the situations need.
 	controllers = "deployment,replicaset,statefulset,job,cronjob,garbagecollector,namespace,serviceaccount,ttl-after-finished"
 )
@@ -44,7 +46,8 @@ func startControlPlane(t testing.TB, programs string) *controlPlane {
 	address := freeAddress(t)
 	_, port, _ := net.SplitHostPort(address)
 	key := write(t, folder, "accounts.key", newKey(t))
-	tokens := write(t, folder, "tokens", []byte(adminToken+",admin,admin,system:masters\n"))
+	tokens := write(t, folder, "tokens", []byte(
+		adminToken+",admin,admin,system:masters\n"+managerToken+",system:kube-controller-manager,manager,system:masters\n"))
 	plane := &controlPlane{programs: programs, folder: folder, url: "https://" + address}
 	plane.apiServer = start(t, filepath.Join(folder, "apiserver.log"), nil, filepath.Join(programs, "kube-apiserver"),
 		"--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+port,
@@ -61,9 +64,10 @@ func startControlPlane(t testing.TB, programs string) *controlPlane {
 	}
 	plane.kube = kube
 	plane.waitUntilReady(t)
+	plane.kubeconfig(t, "admin", adminToken)
 	_, port, _ = net.SplitHostPort(freeAddress(t))
 	start(t, filepath.Join(folder, "manager.log"), nil, filepath.Join(programs, "kube-controller-manager"),
-		"--kubeconfig="+plane.kubeconfig(t, "admin", adminToken), "--bind-address=127.0.0.1", "--secure-port="+port,
+		"--kubeconfig="+plane.kubeconfig(t, "manager", managerToken), "--bind-address=127.0.0.1", "--secure-port="+port,
 		"--leader-elect=false", "--service-account-private-key-file="+key, "--controllers="+controllers,
 		"--kube-api-qps=1000", "--kube-api-burst=1000", "--concurrent-deployment-syncs=20", "--concurrent-replicaset-syncs=20")
 	plane.node = startFakeNode(t, kube)

@@ -1,0 +1,166 @@
+package deployments
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller/priorityqueue"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/log"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/wait"
+)
+
+const (
+	// compareEvery is how often a replica looks whether Willow still has what waits in Kubernetes.
+	compareEvery = 5 * time.Second
+	// regainTime is how long nothing begins in a new queue. Within it, all replicas of all kinds and clusters notice the new queue, and
+	// their running rollouts take their places again.
+	regainTime = 15 * time.Second
+	// runningPriority lets a rollout that runs already go before all others, also before repairs.
+	runningPriority = 2 * repairPriority
+)
+
+// places has what a replica needs to get back what people remove in Willow: Kubernetes alone says what waits and what runs.
+//
+//   - The item of a waiting object is gone: the object gets in line again.
+//   - The whole queue is gone: running rollouts get new items first, and nothing else begins for [regainTime].
+type places struct {
+	mu sync.Mutex
+	// line is the work queue of the controller, once this has started. It passes on only the objects of this replica.
+	line interface {
+		AddWithOpts(options priorityqueue.AddOpts, requests ...reconcile.Request)
+	}
+	// active has the objects that wait (false) or run (true), so that nobody has to look at all the others.
+	active map[client.ObjectKey]bool
+	// replaced is when this replica has last found a new queue in Willow.
+	replaced time.Time
+}
+
+// noteAll sees all events, and lets all pass.
+func (p *places) noteAll(kind Kind) predicate.Predicate {
+	note := func(object client.Object, exists bool) bool {
+		typed, isUnstructured := object.(*unstructured.Unstructured)
+		isRunning := isUnstructured && kind.isRunning(typed)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.active == nil {
+			p.active = map[client.ObjectKey]bool{}
+		}
+		if key := client.ObjectKeyFromObject(object); exists && (isRunning || isHeld(kind, object)) {
+			p.active[key] = isRunning
+		} else {
+			delete(p.active, key)
+		}
+		return true
+	}
+	return predicate.Funcs{
+		CreateFunc: func(e event.CreateEvent) bool { return note(e.Object, true) },
+		UpdateFunc: func(e event.UpdateEvent) bool { return note(e.ObjectNew, true) },
+		DeleteFunc: func(e event.DeleteEvent) bool { return note(e.Object, false) },
+	}
+}
+
+// add puts an object in line.
+func (p *places) add(key client.ObjectKey, priority int) {
+	p.mu.Lock()
+	line := p.line
+	p.mu.Unlock()
+	if line != nil {
+		line.AddWithOpts(priorityqueue.AddOpts{Priority: &priority}, reconcile.Request{NamespacedName: key})
+	}
+}
+
+// objects returns those that wait (false) or run (true).
+func (p *places) objects() map[client.ObjectKey]bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.active)
+}
+
+// lastReplaced returns when this replica has last found a new queue.
+func (p *places) lastReplaced() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.replaced
+}
+
+// regain gets new items for all running rollouts, because Willow has a new queue.
+func (p *places) regain() {
+	p.mu.Lock()
+	p.replaced = time.Now()
+	p.mu.Unlock()
+	for key, isRunning := range p.objects() {
+		if isRunning {
+			p.add(key, runningPriority)
+		}
+	}
+}
+
+// errTooEarly says that an object has its turn, but a running rollout may have the right to its place.
+var errTooEarly = errors.New("the queue is new, and running rollouts take their places first")
+
+// keeper compares Kubernetes and Willow. Each replica does this, because each adds only its own objects.
+type keeper struct {
+	*rollouts
+	// missed has the objects that had no item last time. Then it may have been on its way.
+	missed map[client.ObjectKey]bool
+}
+
+// NeedLeaderElection is false.
+func (k *keeper) NeedLeaderElection() bool { return false }
+
+// Start compares until ctx ends.
+func (k *keeper) Start(ctx context.Context) error {
+	for ctx.Err() == nil {
+		// The work queue logs it if Willow cannot be reached, or has no queue.
+		if err := k.compare(ctx); err != nil {
+			log.FromContext(ctx).V(1).Info("cannot look whether Willow has all that waits", "error", err.Error())
+		}
+		wait.For(ctx.Done(), compareEvery)
+	}
+	return nil
+}
+
+// compare puts the waiting objects in line again that have had no item twice in a row.
+func (k *keeper) compare(ctx context.Context) error {
+	missing, missed := k.places.objects(), k.missed
+	k.missed = nil
+	maps.DeleteFunc(missing, func(_ client.ObjectKey, isRunning bool) bool { return isRunning })
+	if len(missing) == 0 {
+		return nil
+	}
+	alive := willow.InStates(willow.ItemStateWaiting, willow.ItemStateDelayed, willow.ItemStateInFlight)
+	for item, err := range k.queue.Items(ctx, &willow.Search{Where: k.where(), Limit: mostSettled}, alive) {
+		if err != nil {
+			return err
+		}
+		delete(missing, keyOf(item))
+	}
+	var failures []error
+	for key := range missing {
+		if _, wasMissed := missed[key]; wasMissed {
+			failures = append(failures, k.lineUpAgain(ctx, key))
+		}
+	}
+	k.missed = missing
+	return errors.Join(failures...)
+}
+
+// lineUpAgain adds an object if it still waits. The reason that it shows is that of the item that is gone.
+func (k *keeper) lineUpAgain(ctx context.Context, key client.ObjectKey) error {
+	object := k.kind.object()
+	if err := k.objects.Get(ctx, key, object); err != nil || !isHeld(k.kind, object) {
+		return client.IgnoreNotFound(err)
+	}
+	k.places.add(key, priorityOf(k.kind, object))
+	return k.change(ctx, object, func(annotations map[string]string) { delete(annotations, Waiting) })
+}
