@@ -82,7 +82,8 @@ def test_a_held_lock_names_its_holders(server: testing.Server) -> None:
         text = said(lambda: client.lock({"deploy": "web"}))
         free = "free in 3 h at the latest, unless it is renewed"
         assert text == f"LOCK_HELD: the lock deploy=web is held by ci-7, {free}; wait with wait=…"
-        text = said(lambda: client.lock({"deploy": "app"}, {"deploy": "web"}, wait=0.01))
+        with willow_client.outside():  # Otherwise, it would wait for itself.
+            text = said(lambda: client.lock({"deploy": "app"}, {"deploy": "web"}, wait=0.01))
         assert "one of the locks deploy=app and deploy=web is held by ci-7" in text
         assert text.endswith("wait longer with wait=…")
         assert said(lambda: client.locks.acquire(key_values={"deploy": "web"})).endswith("wait with wait_ms=…")
