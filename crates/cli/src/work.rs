@@ -312,8 +312,7 @@ impl Work {
         let delivery = work.delivery();
         let mut command = supervisor::of(&self.command).map_err(anyhow::Error::from)?;
         // Otherwise, the command would continue the trace in which the worker was started.
-        command.env_remove(TRACEPARENT);
-        command.envs(self.consumer.iter().map(|name| (WORKER, name)));
+        command.env_remove(TRACEPARENT).envs(self.consumer.iter().map(|name| (WORKER, name)));
         let returned = NamedTempFile::new().map_err(anyhow::Error::from)?;
         command.envs(environment(&self.queue, delivery)).env("WILLOW_OUTPUT", returned.path()).stderr(Stdio::piped());
         let (stdin, data_end) = std::io::pipe().map_err(anyhow::Error::from)?;
