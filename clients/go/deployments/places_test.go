@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,7 +21,12 @@ import (
 // added has the priority with which each name was put in line.
 type added map[string]int
 
+// adding is held while something is added. Like a real queue, this one is used by several goroutines.
+var adding sync.Mutex
+
 func (a added) AddWithOpts(options priorityqueue.AddOpts, requests ...reconcile.Request) {
+	adding.Lock()
+	defer adding.Unlock()
 	for _, request := range requests {
 		a[request.Name] = *options.Priority
 	}
