@@ -84,6 +84,9 @@ fn crowd(stage: &mut Stage, limit: u64) -> anyhow::Result<()> {
     stage.each(1, |caller, _| {
         let rule = json!({"name": "crowded", "key_values": {"crowd": any()}, "limit": limit});
         caller.post("/v1/limiter/rules", &rule)?;
+        // If all kinds share a server, the rule is there already, with whatever limit the last neighbour gave it.
+        let limit = json!({"limit": limit, "mode": "enforce"});
+        caller.call("PUT", "/v1/limiter/rules/crowded", &serde_json::to_vec(&limit)?)?;
         caller.post("/v1/limiter/counters/increment", &json!({"key_values": {"crowd": 1}}))?;
         Ok(())
     })?;
