@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
 
-/// Fails if something that was promised is gone. The error names all of it.
+/// Fails if something that was promised is gone. The error names all of it. With `PROMISE=1`, it adds what is new to the page.
 ///
 /// # Errors
 /// If a promise is broken, or the page with the promises cannot be read.
@@ -30,7 +30,23 @@ pub fn check(page: &str, offered: &str) -> anyhow::Result<()> {
         "docs/promises/{page} promises what is gone. Programs use it, so bring it back, and let it do what it did:\n{}",
         broken.join("\n")
     );
+    if std::env::var_os("PROMISE").is_some() {
+        std::fs::write(&path, joined(&promised, offered)).with_context(|| path.display().to_string())?;
+    }
     Ok(())
+}
+
+/// The page with everything that it has, and everything that is offered.
+fn joined(promised: &str, offered: &str) -> String {
+    let (mut then, now) = (read(promised), read(offered));
+    let mut lines: Vec<_> = promised.lines().take_while(|line| line.starts_with('#')).map(str::to_owned).collect();
+    for name in offered.lines().filter(|line| now.contains_key(line)) {
+        let mut parts = then.remove(name).unwrap_or_default();
+        parts.extend(&now[name]);
+        lines.push(name.to_owned());
+        lines.extend(parts.iter().map(|part| format!("    {part}")));
+    }
+    lines.join("\n") + "\n"
 }
 
 /// One line for each promise that `offered` does not keep.
@@ -87,6 +103,13 @@ mod tests {
             "lock\n    takes name\n    takes wait\n    takes new\n    gives id\n    gives owner\n    has x\nunlock\n";
         assert_eq!(broken(PROMISED, PROMISED), [""; 0]);
         assert_eq!(broken(PROMISED, offered), [""; 0]);
+    }
+
+    #[test]
+    fn what_is_new_is_added_and_nothing_is_taken_away() {
+        let offered = "lock\n    takes name\n    takes wait\n    gives id\n    may give owner\n    has x\nunlock\n";
+        let parts = "    gives id\n    has x\n    may give owner\n    needs name\n    takes name\n    takes wait\n";
+        assert_eq!(joined(PROMISED, offered), format!("# A comment\nlock\n{parts}unlock\n"));
     }
 
     #[test]
