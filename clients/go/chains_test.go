@@ -104,7 +104,7 @@ func expectSteps(t *testing.T, chain *willow.Chain, expected ...string) {
 }
 
 func nameOf(lock *willow.Lock) string {
-	return fmt.Sprintf("lock:%s:%d", lock.Grants()[0].Lock, lock.Token())
+	return fmt.Sprintf("lock:%s:%d:%s", lock.Grants()[0].Lock, lock.Token(), string(lock.Session())[28:])
 }
 
 func nothing(context.Context, *willow.Lock) error { return nil }

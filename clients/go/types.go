@@ -1921,6 +1921,8 @@ type Overview struct {
 	IsRestricted bool `json:"is_restricted,omitzero"`
 	// What keeps work from running, the largest causes first. At most 10.
 	Causes []Cause `json:"causes,omitzero"`
+	// The calls that wait for each other, as GET /v1/deadlocks lists them.
+	Deadlocks *Deadlocks `json:"deadlocks,omitzero"`
 }
 
 // ParseQueryReply is the query, or what is wrong with its text.

@@ -19,7 +19,7 @@ const mostHoldings = 16
 
 const idPattern = `[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`
 
-var holdingPattern = regexp.MustCompile(`^((item|hold):` + idPattern + `|lock:` + idPattern + `:[0-9]{1,19})$`)
+var holdingPattern = regexp.MustCompile(`^((item|hold):` + idPattern + `|lock:` + idPattern + `:[0-9]{1,19}:[0-9a-f]{8})$`)
 
 // ofProgram is what the commands around this program have, such as "willow lock run".
 var ofProgram = readHoldings(os.Getenv("WILLOW_WITHIN"))
@@ -112,8 +112,9 @@ func (l *Lock) Within(ctx context.Context) context.Context {
 
 func (l *Lock) scope() scope {
 	inner := scope{client: l.client, lease: l.lease, locks: l.keyValues}
+	sessionEnd := l.session[max(len(l.session)-8, 0):]
 	for _, grant := range l.grants {
-		inner.holdings = append(inner.holdings, fmt.Sprintf("lock:%s:%d", grant.Lock, grant.Token))
+		inner.holdings = append(inner.holdings, fmt.Sprintf("lock:%s:%d:%s", grant.Lock, grant.Token, string(sessionEnd)))
 	}
 	return inner
 }
@@ -161,8 +162,7 @@ func (c *Client) within(ctx context.Context, request any) string {
 	return surroundingsOf(ctx).text(func(s scope) bool { return c.hasSpaceOf(s.client) && !(s.isInDoubt && needs(s)) })
 }
 
-// hasSpaceOf reports whether both call the same space. A lock of another one can have the same id and token, and the id of
-// a hold is a secret.
+// hasSpaceOf reports whether both call the same space. The id of a hold is a secret, which no other server may get.
 func (c *Client) hasSpaceOf(other *Client) bool {
 	isShared := func(server server) bool { return slices.Contains(other.core.servers, server) }
 	return c.space == other.space && slices.ContainsFunc(c.core.servers, isShared)

@@ -34,7 +34,7 @@ func TestEachRepeatOfAWaitSaysWithinWhatAndNoOtherCall(t *testing.T) {
 				errorOf(servers.client(t, "b").Locks().Acquire(ctx, waiting)),
 			)
 		})
-		lock := "lock:" + lockID + ":17"
+		lock := "lock:" + lockID + ":17:" + session[28:]
 		if expected := []string{"", lock, lock, lock, "", "", "", "", "", ""}; err != nil || !slices.Equal(sent, expected) {
 			t.Errorf("%v, %q", err, sent)
 		}
@@ -46,7 +46,7 @@ func errorOf[T any](_ T, err error) error { return err }
 func TestTheInnermostHoldingsCount(t *testing.T) {
 	var all []string
 	for token := range 18 {
-		all = append(all, fmt.Sprintf("lock:%s:%d", lockID, token))
+		all = append(all, fmt.Sprintf("lock:%s:%d:0123abcd", lockID, token))
 	}
 	around := surroundings{ofProgram: all[:9], scopes: []scope{{holdings: all[9:]}}}
 	if text := around.text(func(scope) bool { return true }); text != strings.Join(all[2:], ",") {

@@ -33,10 +33,9 @@ export async function addCircle(url) {
   const tests = await addQueue(url, 'smoke-tests', 3, (index) => ({ ...pool, suite: ['login', 'search', 'checkout'][index] }))
   const [{ item }] = (await call(url, `${tests}/dequeue`, { consumer: 'tester-3', lease_ms: HOUR })).items
   const { hold } = await call(url, '/v1/limiter/counters/increment', { key_values: pool, owner: 'ann', hold: { ttl_ms: HOUR } })
-  await lock(url, 'migrator-1', database)
-  const { id, holders } = (await call(url, '/v1/locks/query', { where: { database: { eq: 'users' } } })).items[0]
+  const { session, locks } = await call(url, '/v1/locks', { key_values: database, owner: 'migrator-1', ttl_ms: HOUR })
   wait('/v1/locks', `item:${item}`, { key_values: database, owner: 'tester-3', ttl_ms: HOUR })
-  wait('/v1/limiter/counters/increment', `lock:${id}:${holders[0].token}`, { key_values: pool, owner: 'migrator-1', hold: { ttl_ms: HOUR } })
+  wait('/v1/limiter/counters/increment', `lock:${locks[0].lock}:${locks[0].token}:${session.slice(-8)}`, { key_values: pool, owner: 'migrator-1', hold: { ttl_ms: HOUR } })
   await until('both wait', async () => (await call(url, `${tests}/items/${item}/chain`)).links.length === 2)
   await call(url, '/v1/limiter/rules/test-clusters', { mode: 'enforce', limit: 1 }, 'PUT')
   await call(url, '/v1/limiter/holds/release', { hold: hold.id })

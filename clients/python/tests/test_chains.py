@@ -61,7 +61,7 @@ def add(client: Client, number: int = 1) -> str:
 
 
 def name_of(lock: Lock) -> str:
-    return f"lock:{lock.grants[0]['lock']}:{lock.token}"
+    return f"lock:{lock.grants[0]['lock']}:{lock.token}:{lock.session[-8:]}"
 
 
 def steps(chain: Chain | None) -> list[tuple[str, str]]:
@@ -247,7 +247,7 @@ def test_each_repeat_of_a_wait_says_it_and_no_other_call() -> None:
         for call in calls:
             call()
         sent: list[httpx.Request] = fake.seen[1:]
-    assert [request.headers.get("Willow-Within") for request in sent] == [f"lock:{ID}:7"] * 3 + [None] * 4
+    assert [request.headers.get("Willow-Within") for request in sent] == [f"lock:{ID}:7:s"] * 3 + [None] * 4
 
 
 CHILD = """

@@ -53,7 +53,8 @@ export class Locks extends Part {
   }
 
   /**
-   * Finds locks that somebody holds or waits for.
+   * Finds locks that somebody holds or waits for. The query can also use `_willow_holding`, `_willow_waiting`, and of
+   * the first holder `_willow_owner` and `_willow_held_for_ms`.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.LockInfo> {
     return new Results<t.LockInfo>(this.core, query, "POST /v1/locks/query", [], options);
@@ -97,7 +98,7 @@ export class Locks extends Part {
 export class LockHistory extends Part {
   /**
    * Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first. The
-   * keys of the query are those of the locks. It can also use `_willow_owner`, `_willow_token`,
+   * keys of the query are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`,
    * `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
    * last 100 grants, and a space some ten thousand.
    */

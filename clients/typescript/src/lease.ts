@@ -306,7 +306,8 @@ export class Lock extends Held {
   }
 
   protected describe(): Omit<Possession, "core"> {
-    return { holdings: this.grants.map(({ lock, token }) => `lock:${lock}:${token}`), locks: this.keyValues };
+    const holdings = this.grants.map(({ lock, token }) => `lock:${lock}:${token}:${this.session.slice(-8)}`);
+    return { holdings, locks: this.keyValues };
   }
 
   protected async renew(core: Core): Promise<number> {

@@ -2188,6 +2188,8 @@ export interface Overview {
   age_ms: number;
   /** What keeps work from running, the largest causes first. At most 10. */
   causes?: Cause[];
+  /** The calls that wait for each other, as `GET /v1/deadlocks` lists them. */
+  deadlocks?: Deadlocks;
   /**
    * The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
    * refuse nothing are left out.

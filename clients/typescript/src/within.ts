@@ -10,7 +10,7 @@ import type { KeyValues, LockSpec } from "./types.js";
 const most = 16;
 
 const id = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}";
-const holding = new RegExp(`^((item|hold):${id}|lock:${id}:[0-9]{1,19})$`);
+const holding = new RegExp(`^((item|hold):${id}|lock:${id}:[0-9]{1,19}:[0-9a-f]{8})$`);
 
 /** An item, a lock or a hold that has not been given back. */
 export interface Possession {
@@ -116,7 +116,7 @@ export function headerOf(core: Core, { operation, body }: Call): (() => string) 
   const needs = ({ locks = [], counter = {} }: Possession) =>
     wanted.some((pairs) => (isAcquire ? locks.some((lock) => areSame(lock, pairs)) : pairsInCommon(counter, pairs)));
   const surroundings = current();
-  // A lock of another space can have the same id and token, and the id of a hold is a secret.
+  // The id of a hold is a secret, which no other server may get.
   return () => textOf(surroundings, (possession) => possession.core.hasSpaceOf(core) && !needs(possession));
 }
 

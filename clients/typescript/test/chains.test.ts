@@ -40,7 +40,7 @@ after(() => server.stop());
 
 const add = async (build = 1) => (await willow.queue("builds").enqueue({ key_values: { ...gpu, build } })).item;
 const work = (build: () => unknown) => willow.worker("builds", build, { consumer: "worker-3" }).runUntilEmpty();
-const nameOf = (lock: Lock) => `lock:${lock.grants[0]!.lock}:${lock.token}`;
+const nameOf = (lock: Lock) => `lock:${lock.grants[0]!.lock}:${lock.token}:${lock.session.slice(-8)}`;
 const steps = (chain?: Chain) => chain?.links.map(({ limit, party }) => `${limit?.rule_name ?? "lock"} ${party?.name}`);
 const line = () =>
   waitUntil(async () => (await willow.locks.find().page()).items.some((lock) => lock.waiting), "a wait for the lock");
@@ -138,8 +138,8 @@ test("what has ended counts no longer", async () => {
 
 test("the innermost 16 count", async () => {
   const locks = Array.from({ length: 18 }, (_, a) => ({ a }));
-  await willow.withLock(locks, {}, ({ grants }) => {
-    const names = grants.map(({ lock, token }) => `lock:${lock}:${token}`);
+  await willow.withLock(locks, {}, ({ grants, session }) => {
+    const names = grants.map(({ lock, token }) => `lock:${lock}:${token}:${session.slice(-8)}`);
     assert.equal(withinText(), names.slice(2).join(","));
   });
 });
@@ -157,7 +157,7 @@ test("each repeat of a wait says it, and no other call", async () => {
     await fake.client("http://b").locks.acquire(request);
   });
   const sent = fake.seen.slice(1, -1).map(({ headers }) => headers.get("Willow-Within"));
-  assert.deepEqual(sent, [...Array(3).fill("lock:l:7"), ...Array(4).fill(null)]);
+  assert.deepEqual(sent, [...Array(3).fill("lock:l:7:s"), ...Array(4).fill(null)]);
 });
 
 /** Runs a program that waits for the lock within another one. Returns what it was within, and how its wait has ended. */

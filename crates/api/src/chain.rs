@@ -154,7 +154,7 @@ pub enum ChainEnd {
 }
 
 /// Calls that wait for each other.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"circles": [], "is_cut_short": false}))]
 pub struct Deadlocks {
     /// At most 20. Of the circles through the same locks and limits, there is only one.

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::{
     cause::Cause,
+    chain::Deadlocks,
     history::Minute,
     keys::{Id, IdSchema, KeyValues, KeyValuesSchema},
     limiter::Bucket,
@@ -29,6 +30,7 @@ use crate::{
         "held_back": 0
     }],
     "causes": [{"kind": "no_worker", "waiting": 40, "queues": [{"queue": "builds", "waiting": 40}], "in_flight": 8, "consumers_waiting": 0}],
+    "deadlocks": {"circles": [], "is_cut_short": false},
     "age_ms": 800
 }))]
 pub struct Overview {
@@ -50,6 +52,9 @@ pub struct Overview {
     /// What keeps work from running, the largest causes first. At most 10.
     #[serde(default)]
     pub causes: Vec<Cause>,
+    /// The calls that wait for each other, as `GET /v1/deadlocks` lists them.
+    #[serde(default)]
+    pub deadlocks: Deadlocks,
     /// How many isolated queues are missing here, because their nodes do not answer. Absent if there are none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing_queues: u64,

@@ -34,7 +34,8 @@ impl LockGuard {
     /// Its locks, for [`within`].
     #[must_use]
     pub fn holdings(&self) -> Vec<Holding> {
-        self.grants().iter().map(|grant| Holding::Lock { lock: grant.lock, token: grant.token }).collect()
+        let session = self.session().0.to_u128();
+        self.grants().iter().map(|grant| Holding::of_grant(grant.lock, grant.token, session)).collect()
     }
 }
 

@@ -41,7 +41,7 @@ fn hold(key_values: &str, owner: &str, within: &[Holding]) -> Increment {
 fn granted(reply: Reply) -> Holding {
     match reply.unwrap() {
         Outcome::Lock(locker::Outcome::Acquired(got)) => {
-            Holding::Lock { lock: got.locks[0].lock, token: got.locks[0].token }
+            Holding::of_grant(got.locks[0].lock, got.locks[0].token, got.session.0)
         }
         Outcome::Limit(limiter::Outcome::Incremented(got)) => Holding::Hold(got.hold.unwrap().id),
         other => panic!("not granted: {other:?}"),
@@ -174,6 +174,50 @@ fn the_first_in_line_is_overtaken_once_it_waits_for_another_limit() {
     granted(bench.apply(Increment { amount: 2, ..hold("pool=a team=2", "busy", &[]) }));
     assert_eq!(wait(&mut bench, Increment { amount: 2, ..hold("pool=a team=1", "large", &[]) }), None);
     assert_eq!(wait(&mut bench, hold("pool=a team=3", "small", &[own])), None);
+}
+
+#[test]
+fn the_same_lock_and_token_in_another_space_is_somebody_else() {
+    let mut bench = bench();
+    let here = granted(bench.apply(lock("deploy=prod", "anna", &[])));
+    let Holding::Lock { lock: id, token, session_end } = here else { panic!() };
+    let elsewhere = Holding::Lock { lock: id, token, session_end: !session_end };
+    assert_eq!(wait(&mut bench, lock("deploy=prod", "ben", &[elsewhere])), None);
+    assert!(wait(&mut bench, lock("deploy=prod", "anna", &[here])).is_some());
+}
+
+#[test]
+fn locks_are_found_by_their_holders_and_waiters() {
+    let mut bench = bench();
+    for (name, owner) in [("db=1", "anna"), ("db=2", "ben"), ("db=3", "anna")] {
+        granted(bench.apply(lock(name, owner, &[])));
+        bench.logged.pass(10);
+    }
+    for name in ["db=2", "db=3", "db=3"] {
+        assert_eq!(wait(&mut bench, lock(name, "cleo", &[])), None);
+    }
+    let mut found = |query: &str| {
+        let locks = bench.logged.read(locker::QueryLocks { query: query.parse().unwrap() }).items;
+        locks.iter().map(|lock| lock.key_values.to_string()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(found("@waiting > 0 order by @waiting desc"), "db=3 db=2");
+    assert_eq!(found("@owner = \"anna\" and @holding = 1 order by @held_for_ms desc"), "db=1 db=3");
+}
+
+#[test]
+fn a_search_pays_for_each_limit_of_a_wait() {
+    let circle_of = |programs: u64, rules: u64| {
+        let mut bench = bench();
+        bench.rule("turn", "turn=*", 1);
+        (0..rules).for_each(|rule| bench.rule(&format!("wide-{rule}"), &format!("k{rule}=*"), 1000));
+        let wide: String = (0..rules).map(|rule| format!(" k{rule}=1")).collect();
+        let own: Vec<_> = (0..programs).map(|at| granted(bench.apply(hold(&format!("turn={at}"), "p", &[])))).collect();
+        let next = |at: u64| hold(&format!("turn={}{wide}", (at + 1) % programs), "p", &own[at as usize..][..1]);
+        (0..programs).map(|at| wait(&mut bench, next(at))).last().unwrap().is_some()
+    };
+    assert!(circle_of(250, 0));
+    assert!(circle_of(20, 30));
+    assert!(!circle_of(250, 30), "it gives up, instead of keeping others waiting");
 }
 
 #[test]

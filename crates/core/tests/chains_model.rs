@@ -137,7 +137,7 @@ impl World {
         match reply {
             Ok(Outcome::Waiting(waiter)) => program.waits = Some(waiter),
             Ok(Outcome::Lock(locker::Outcome::Acquired(got))) => {
-                let holding = Holding::Lock { lock: got.locks[0].lock, token: got.locks[0].token };
+                let holding = Holding::of_grant(got.locks[0].lock, got.locks[0].token, got.session.0);
                 program.has.push((holding, EndSession { session: got.session }.into()));
             }
             Ok(Outcome::Limit(limiter::Outcome::Incremented(got))) => {

@@ -50,6 +50,7 @@ fn it_is_known_who_had_a_lock_and_how_this_ended() {
     ];
     let all = all.map(|(owner, ms, end)| (owner.to_owned(), ms, end));
     assert_eq!(history(&mut logged, "deploy = \"prod\""), all);
+    assert_eq!(history(&mut logged, &format!("@lock = \"{lock}\"")), all);
     assert_eq!(history(&mut logged, "@began_ago_ms >= 4500 and @ended_ago_ms <= 4500"), all[2..3]);
     assert_eq!(history(&mut logged, "@began_ago_ms >= 3600 and @ended_ago_ms <= 3600"), []);
     check_replay_and_restore(&mut logged, 1);

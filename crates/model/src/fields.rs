@@ -145,10 +145,22 @@ pub const HOLDS: Fields = Fields {
     ],
 };
 
+/// The fields of locks. Of several holders, the one that came first counts.
+pub const LOCKS: Fields = Fields {
+    of: "locks",
+    all: &[
+        ("owner", Takes::Text),
+        ("held_for_ms", Takes::Number),
+        ("holding", Takes::Number),
+        ("waiting", Takes::Number),
+    ],
+};
+
 /// The fields of those who have had a lock.
 pub const PAST_HOLDERS: Fields = Fields {
     of: "past holders",
     all: &[
+        ("lock", Takes::Text),
         ("owner", Takes::Text),
         ("token", Takes::Number),
         ("began_ago_ms", Takes::Number),

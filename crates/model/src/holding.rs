@@ -9,7 +9,7 @@ use crate::{Id, Revision};
 /// Something that a program has. A call that waits can say that it runs *within* it: the program does not give it back
 /// before the call has ended.
 ///
-/// As text, it is `item:ID`, `lock:ID:TOKEN` or `hold:ID`.
+/// As text, it is `item:ID`, `lock:ID:TOKEN:SESSION_END` or `hold:ID`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Holding {
     /// An item in flight.
@@ -22,17 +22,27 @@ pub enum Holding {
         lock: Id,
         /// The fencing token of the grant.
         token: Revision,
+        /// The last eight characters of the id of its session. Another space or server can have a lock with the same id and token.
+        session_end: u32,
     },
 }
 
 /// A text that names no [`Holding`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("write each as item:ID, lock:ID:TOKEN or hold:ID, with commas between them")]
+#[error(
+    "write each as item:ID, hold:ID or lock:ID:TOKEN:SESSION_END (the last 8 characters of the session), with commas between them"
+)]
 pub struct HoldingError;
 
 impl Holding {
     /// The most that one call names. Of a longer list, the last ones count.
     pub const MOST: usize = 16;
+
+    /// The grant of a lock to a session.
+    #[must_use]
+    pub const fn of_grant(lock: Id, token: Revision, session: u128) -> Self {
+        Self::Lock { lock, token, session_end: session as u32 }
+    }
 
     /// Reads a list with commas. The outermost comes first.
     ///
@@ -60,7 +70,7 @@ impl fmt::Display for Holding {
         match self {
             Self::Item(item) => write!(f, "item:{item}"),
             Self::Hold(hold) => write!(f, "hold:{hold}"),
-            Self::Lock { lock, token } => write!(f, "lock:{lock}:{}", token.0),
+            Self::Lock { lock, token, session_end } => write!(f, "lock:{lock}:{}:{session_end:08x}", token.0),
         }
     }
 }
@@ -73,9 +83,11 @@ impl FromStr for Holding {
         match text.split(':').collect::<Vec<_>>()[..] {
             ["item", item] => id(item).map(Self::Item),
             ["hold", hold] => id(hold).map(Self::Hold),
-            ["lock", lock, token] => {
-                Ok(Self::Lock { lock: id(lock)?, token: Revision(token.parse().map_err(|_| HoldingError)?) })
-            }
+            ["lock", lock, token, end] if end.len() == 8 => Ok(Self::Lock {
+                lock: id(lock)?,
+                token: Revision(token.parse().map_err(|_| HoldingError)?),
+                session_end: u32::from_str_radix(end, 16).map_err(|_| HoldingError)?,
+            }),
             _ => Err(HoldingError),
         }
     }
@@ -88,12 +100,13 @@ mod tests {
     #[test]
     fn a_list_is_read_as_it_was_written() {
         let id = Id::from_u128(7);
-        let all = [Holding::Item(id), Holding::Lock { lock: id, token: Revision(17) }, Holding::Hold(id)];
+        let all = [Holding::Item(id), Holding::of_grant(id, Revision(17), 0xffff_0000_0abc), Holding::Hold(id)];
         let text = Holding::write_list(&all);
-        assert_eq!(text, format!("item:{id},lock:{id}:17,hold:{id}"));
+        assert_eq!(text, format!("item:{id},lock:{id}:17:00000abc,hold:{id}"));
         assert_eq!(Holding::read_list(&format!(" {}, \r\n", text.replace(',', " , "))), Ok(all.to_vec()));
         assert_eq!(Holding::read_list(""), Ok(Vec::new()));
-        for wrong in ["item".to_owned(), "item:7".to_owned(), format!("lock:{id}"), format!("lock:{id}:-1")] {
+        let locks = ["", ":17", ":-1:00000abc", ":17:abc"].map(|rest| format!("lock:{id}{rest}"));
+        for wrong in ["item".to_owned(), "item:7".to_owned()].into_iter().chain(locks) {
             assert_eq!(Holding::read_list(&wrong), Err(HoldingError), "{wrong}");
         }
     }

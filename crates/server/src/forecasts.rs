@@ -6,12 +6,10 @@
 //! ```
 
 use std::{
-    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use willow_api::{Consistency, Id};
 use willow_core::{
@@ -26,7 +24,7 @@ use willow_forecast::{
 };
 use willow_query::Query;
 
-use crate::{app::App, reply::Failure, space::InSpace, threads::ended_early};
+use crate::{app::App, reply::Failure, shared_answers::SharedAnswers, space::InSpace, threads::ended_early};
 
 /// A forecast is kept at least for this time.
 const KEPT_MIN: Duration = Duration::from_secs(1);
@@ -38,15 +36,13 @@ const KEPT_MAX: Duration = Duration::from_secs(60);
 const KEPT_FACTOR_IF_WRONG: u32 = 10;
 /// Who asks for a new item waits at most so long for this.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Forecasts that are kept at the same time, each with up to 300 KB. If there would be more, all are made anew.
+/// Forecasts that are kept at the same time, each with up to 300 KB.
 const QUEUES: usize = 100;
-
-type Place = Arc<tokio::sync::Mutex<Option<Kept>>>;
 
 /// The newest forecasts.
 #[derive(Debug)]
 pub(crate) struct Forecasts {
-    kept: Mutex<BTreeMap<(SpaceNumber, Id), Place>>,
+    kept: SharedAnswers<(SpaceNumber, Id), Kept, QUEUES>,
     /// One estimate and one what-if run at a time. This bounds their memory, and leaves processors to others.
     estimate_turn: Arc<Semaphore>,
     what_if_turn: Arc<Semaphore>,
@@ -75,7 +71,7 @@ struct WholeSpace {
 impl Default for Forecasts {
     fn default() -> Self {
         let turn = || Arc::new(Semaphore::new(1));
-        Self { kept: Mutex::default(), estimate_turn: turn(), what_if_turn: turn() }
+        Self { kept: SharedAnswers::default(), estimate_turn: turn(), what_if_turn: turn() }
     }
 }
 
@@ -89,7 +85,7 @@ impl Forecasts {
         consistency: Consistency,
     ) -> Result<Aged, Failure> {
         let asked = Instant::now();
-        let mut place = self.place((app.number(), queue)).lock_owned().await;
+        let mut place = self.kept.place((app.number(), queue)).await;
         if let Some(kept) = &*place {
             let took = kept.ready - kept.begun;
             let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
@@ -136,14 +132,6 @@ impl Forecasts {
             (workload.queue_names().map(str::to_owned).collect(), what_if::answer(&workload, &question))
         };
         tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
-    }
-
-    fn place(&self, queue: (SpaceNumber, Id)) -> Place {
-        let mut kept = self.kept.lock();
-        if kept.len() >= QUEUES && !kept.contains_key(&queue) {
-            kept.clear();
-        }
-        Arc::clone(kept.entry(queue).or_default())
     }
 }
 

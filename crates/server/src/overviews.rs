@@ -7,12 +7,10 @@
 //! ```
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, LazyLock},
+    sync::LazyLock,
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
 use willow_api::{
     Consistency, ErrorCode, Problem,
     cause::{Cause, CauseKind},
@@ -29,8 +27,10 @@ use willow_query::{Filter, Query};
 
 use crate::{
     app::App,
+    chains,
     convert::{self, history::minute, limiter::bucket},
     reply::Failure,
+    shared_answers::SharedAnswers,
     space::InSpace,
 };
 
@@ -43,7 +43,7 @@ const KEPT_FACTOR: u32 = 100;
 const KEPT_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 });
 /// How long an isolated queue may take to answer. Without a leader, it would keep everybody from the other queues for 8 s.
 const MOVED_QUEUE: Duration = Duration::from_secs(1);
-/// Answers that are kept at the same time, each with some KB. If there would be more, all are made anew.
+/// Answers that are kept at the same time, each with some KB.
 const ANSWERS: usize = 200;
 
 /// Users of a limit that an overview names.
@@ -63,7 +63,7 @@ type Sharers = (SpaceNumber, bool, Option<Right>);
 
 /// The newest answers.
 #[derive(Debug, Default)]
-pub(crate) struct Overviews(Mutex<BTreeMap<Sharers, Arc<tokio::sync::Mutex<Option<Kept>>>>>);
+pub(crate) struct Overviews(SharedAnswers<Sharers, Kept, ANSWERS>);
 
 #[derive(Debug)]
 struct Kept {
@@ -80,30 +80,25 @@ impl Overviews {
         let seen =
             [Permission::QueuesRead, Permission::LocksRead, Permission::LimitsRead].map(|may| app.seen_with(may));
         let right = if seen.iter().any(InSpace::is_restricted) { app.right() } else { None };
-        let place = self.place((app.number(), consistency == Consistency::Stale, right));
-        let mut kept = place.lock().await;
+        let mut kept = self.0.place((app.number(), consistency == Consistency::Stale, right)).await;
         if let Some(kept) = kept.as_ref().filter(|kept| Instant::now() < kept.until) {
             let age_ms = u64::try_from(kept.made.elapsed().as_millis()).unwrap_or(u64::MAX);
             return Ok(Overview { age_ms, ..kept.overview.clone()? });
         }
         let made = Instant::now();
-        let overview = read(&seen, consistency).await.map_err(|failure| *failure.0);
+        let overview = read(app, &seen, consistency).await.map_err(|failure| *failure.0);
         let kept_for = if overview.is_ok() { made.elapsed() * KEPT_FACTOR } else { Duration::ZERO };
         let until = Instant::now() + kept_for.clamp(KEPT_MIN, KEPT_MAX);
         *kept = Some(Kept { overview: overview.clone(), made, until });
         Ok(overview?)
     }
-
-    fn place(&self, sharers: Sharers) -> Arc<tokio::sync::Mutex<Option<Kept>>> {
-        let mut answers = self.0.lock();
-        if answers.len() >= ANSWERS && !answers.contains_key(&sharers) {
-            answers.clear();
-        }
-        Arc::clone(answers.entry(sharers).or_default())
-    }
 }
 
-async fn read([queues, locks, limits]: &[InSpace; 3], consistency: Consistency) -> Result<Overview, Failure> {
+async fn read(
+    app: &InSpace,
+    [queues, locks, limits]: &[InSpace; 3],
+    consistency: Consistency,
+) -> Result<Overview, Failure> {
     let mut sum = queues.read(GetOverview { queues: None }, consistency).await?;
     let moved = std::mem::take(&mut sum.moved).into_iter().map(|(space, queue)| {
         let read = App::read(queues, space, GetOverview { queues: Some(vec![queue]) }, consistency);
@@ -128,6 +123,7 @@ async fn read([queues, locks, limits]: &[InSpace; 3], consistency: Consistency) 
         oldest_waiting: sum.oldest_waiting.into_iter().map(waiting_channel).collect(),
         fullest_limits: tightest(&causes, fullest.into_iter().map(bucket)),
         causes,
+        deadlocks: chains::deadlocks(app, consistency).await?,
         missing_queues,
         age_ms: 0,
         is_restricted: [queues, locks, limits].into_iter().any(InSpace::is_restricted),

@@ -88,7 +88,9 @@ class Locks(Part[R]):
         return await self._core.read("GET /v1/locks/{lock}", lock)
 
     def find(self, query: str | t.Query = "") -> Results[R, t.LockInfo]:
-        """Finds locks that somebody holds or waits for."""
+        """Finds locks that somebody holds or waits for. The query can also use `_willow_holding`, `_willow_waiting`, and
+        of the first holder `_willow_owner` and `_willow_held_for_ms`.
+        """
         return Results(self, query, "POST /v1/locks/query")
 
     def follow(self, query: str = "") -> Events[R, t.LockInfo]:
@@ -130,9 +132,9 @@ class LockHistory(Part[R]):
 
     def find(self, query: str | t.Query = "") -> Results[R, t.PastHolder]:
         """Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first.
-        The keys of the query are those of the locks. It can also use `_willow_owner`, `_willow_token`,
-        `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
-        last 100 grants, and a space some ten thousand.
+        The keys of the query are those of the locks. It can also use `_willow_lock`, `_willow_owner`,
+        `_willow_token`, `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A
+        lock remembers its last 100 grants, and a space some ten thousand.
         """
         return Results(self, query, "POST /v1/locks/history/query")
 

@@ -309,7 +309,7 @@ class Lock(Held[R]):
         return self.grants[0]["token"]
 
     def _holdings(self) -> list[str]:
-        return [f"lock:{grant['lock']}:{grant['token']}" for grant in self.grants]
+        return [f"lock:{grant['lock']}:{grant['token']}:{self.session[-8:]}" for grant in self.grants]
 
     async def _renew(self, core: Core) -> float:
         # A lock can be taken away by force while its session lives on, so each needs a heartbeat.

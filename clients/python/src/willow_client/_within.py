@@ -25,7 +25,7 @@ MOST = 16
 """How many holdings the server reads. Of a longer list, the innermost count."""
 
 ID = "[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
-HOLDING = re.compile(f"(item|hold):{ID}|lock:{ID}:[0-9]{{1,19}}")
+HOLDING = re.compile(f"(item|hold):{ID}|lock:{ID}:[0-9]{{1,19}}:[0-9a-fA-F]{{8}}")
 
 
 @dataclass
@@ -148,7 +148,7 @@ def header(core: Core, wanted: KeyValues) -> str:
     """Returns `Willow-Within` for a call of this client. `wanted` has the key values of an increment."""
 
     def is_here(other: Core) -> bool:
-        # A lock of another space can have the same id and token, and the id of a hold is a secret.
+        # The id of a hold is a secret, which no other server may get.
         return other.space == core.space and not set(other.servers.urls).isdisjoint(core.servers.urls)
 
     return text_of([scope for scope in CURRENT.get().scopes if is_here(scope.lease._core) and scope.counts(wanted)])

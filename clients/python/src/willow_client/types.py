@@ -2699,6 +2699,9 @@ class Overview(TypedDict):
     causes: NotRequired[list[Cause]]
     """What keeps work from running, the largest causes first. At most 10."""
 
+    deadlocks: NotRequired[Deadlocks]
+    """The calls that wait for each other, as `GET /v1/deadlocks` lists them."""
+
     fullest_limits: list[Bucket]
     """The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
     refuse nothing are left out.

@@ -9,8 +9,9 @@ use willow_api::{
     lock::{AcquireRequest, HeldLockRequest, LockMode, LockSpec, ValidateRequest},
 };
 use willow_client::Client;
+use willow_model::fields;
 
-use super::{NO_FIELDS, answer, id_of, keys::KeysArguments, twins, watch::watch};
+use super::{answer, id_of, keys::KeysArguments, twins, watch::watch};
 use crate::{
     args::{QueryArguments, duration, key_values, ms, owner, read_query},
     failure::Failure,
@@ -170,7 +171,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Get(lock) => output.one(&locks.get(lock.id(client).await?).await?),
         Verb::Why(lock) => super::why::of_lock(client, lock.id(client).await?, output).await,
         Verb::History(arguments) => super::lock_history::run(client, arguments, output).await,
-        Verb::Query(query) => answer(&query, |query| locks.query_all(query), output, ("lock", &NO_FIELDS), LOCKS).await,
+        Verb::Query(query) => {
+            answer(&query, |query| locks.query_all(query), output, ("lock", &fields::LOCKS), LOCKS).await
+        }
         Verb::Keys(keys) => keys.show(async |request| locks.facets(request).await, output).await,
         Verb::Watch { query } => watch(locks.follow(&read_query(&query)?), output).await,
         Verb::ForceRelease { lock, by, reason } => {

@@ -18,8 +18,7 @@ pub(crate) async fn run(client: &Client, output: &Output) -> Result<(), Failure>
         return output.one(&overview);
     }
     output.line(&page(&overview))?;
-    // An older server does not know this call.
-    if !overview.causes.is_empty() && client.deadlocks().await.is_ok_and(|found| !found.circles.is_empty()) {
+    if !overview.deadlocks.circles.is_empty() {
         eprintln!("\nwarning: some calls wait for each other in a circle; `willow deadlock list` shows them");
     }
     Ok(())

@@ -1,9 +1,11 @@
 //! `willow why`, `willow lock why` and `willow deadlock`: who waits for whom.
 
 use clap::Subcommand;
+use serde::Serialize;
 use willow_api::{
     Id,
     chain::{Chain, ChainEnd, ChainLink, PartyKind},
+    channel::ItemExplanation,
     item::ItemState,
 };
 use willow_client::Client;
@@ -22,19 +24,31 @@ pub(crate) enum DeadlockVerb {
     List,
 }
 
+/// The answer of `willow why` for programs.
+#[derive(Serialize)]
+struct Why {
+    #[serde(flatten)]
+    chain: Chain,
+    /// Why the item does not run, if no lock and no limit is in its way.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    explanation: Option<ItemExplanation>,
+}
+
 /// `willow why`
 pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output) -> Result<(), Failure> {
     let (items, id) = (client.queue(&which.queue).items(), which.find_next(client).await?);
     let item = items.get(id).await?;
     let nothing = Chain { links: Vec::new(), end: ChainEnd::Works, back_to: None };
     let chain = if item.state == ItemState::Dead { nothing } else { items.chain(id).await? };
+    let has_other_reason = item.state != ItemState::InFlight && chain.links.is_empty() && chain.end == ChainEnd::Works;
     if output.format() != Format::Table {
-        return output.one(&chain);
+        let explanation = if has_other_reason { Some(items.explain(id).await?) } else { None };
+        return output.one(&Why { chain, explanation });
     }
     let who = match (item.state, &item.consumer) {
         (ItemState::InFlight, Some(consumer)) => format!("{consumer} has {}, and", item.key_values),
         (ItemState::InFlight, None) => format!("a worker has {}, and", item.key_values),
-        _ if chain.links.is_empty() && chain.end == ChainEnd::Works => {
+        _ if has_other_reason => {
             eprintln!("no lock and no limit is in its way");
             return explain_found(client, &which.queue, id, output).await;
         }

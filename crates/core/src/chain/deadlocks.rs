@@ -1,6 +1,9 @@
 //! Finds the circles that no call has closed. They come about if a limit is lowered, for example.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
+use willow_model::Id;
 
 use super::{Awaited, Chain, End, search::Search};
 use crate::{
@@ -53,11 +56,13 @@ impl Answer for FindDeadlocks {
             }
             *next = WaiterId(waiter.0 + 1);
             search.look_at(waiter);
+            let links = search.circle_of(waiter);
             found.is_cut_short |= !search.spend(1);
-            let Some(circle) = search.circle_of(waiter) else { continue };
-            let chain = Chain { links: circle.iter().map(|edge| search.link(edge)).collect(), end: End::Circle(0) };
+            let Some(links) = links else { continue };
+            let chain = Chain { links, end: End::Circle(0) };
             search.spend(chain.links.iter().map(|link| 16 + 2 * link.others_stuck as usize).sum());
-            if !found.circles.iter().any(|other| is_within(&chain, other) && is_within(other, &chain)) {
+            let way = way_of(&chain);
+            if !found.circles.iter().any(|other| way_of(other) == way) {
                 found.circles.push(chain);
             }
         }
@@ -65,11 +70,12 @@ impl Answer for FindDeadlocks {
     }
 }
 
-/// Whether `other` goes through all locks and limits of `chain`.
-fn is_within(chain: &Chain, other: &Chain) -> bool {
-    let name = |awaited: &Awaited| match awaited {
-        Awaited::Limit { rule, key_values, .. } => (*rule, key_values.clone()),
-        Awaited::Lock { lock, key_values } => (*lock, key_values.clone()),
-    };
-    chain.links.iter().all(|link| other.links.iter().any(|of_other| name(&of_other.awaited) == name(&link.awaited)))
+/// The locks and limits through which a chain goes.
+fn way_of(chain: &Chain) -> BTreeSet<(Id, &[u8])> {
+    let names = chain.links.iter().map(|link| match &link.awaited {
+        Awaited::Limit { rule: id, key_values, .. } | Awaited::Lock { lock: id, key_values } => {
+            (*id, key_values.as_bytes())
+        }
+    });
+    names.collect()
 }

@@ -53,7 +53,7 @@ impl Links {
 
     /// The grants of a lock within which somebody waits.
     pub(super) fn of_lock(&self, lock: Id) -> impl Iterator<Item = Holding> {
-        let [first, last] = [0, u64::MAX].map(|token| Holding::Lock { lock, token: Revision(token) });
+        let [first, last] = [0, u64::MAX].map(|end| Holding::of_grant(lock, Revision(end), end.into()));
         self.by_holding.range(first..=last).map(|(holding, _)| *holding)
     }
 

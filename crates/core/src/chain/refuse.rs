@@ -33,8 +33,7 @@ impl Space {
         let rows = self.cx.work.left().clamp(limits::CIRCLE_ROWS_MIN, limits::CIRCLE_ROWS);
         let mut search = Search::new(self, self.cx.now_ms, rows);
         search.look_at(waiter);
-        let circle = search.circle_of(waiter).filter(|_| !bugs::is_on(Bug::CircleNotSeen));
-        let links = circle.map(|edges| edges.iter().map(|edge| search.link(edge)).collect());
+        let links = search.circle_of(waiter).filter(|_| !bugs::is_on(Bug::CircleNotSeen));
         let spent = rows - search.rows;
         self.cx.work.spend(spent);
         let Some(links) = links else { return };

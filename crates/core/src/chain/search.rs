@@ -18,6 +18,10 @@ use crate::{
 
 /// What it costs to find out what a wait needs, in rows.
 const COST_OF_WAIT: usize = 16;
+/// What each limit that applies to a wait adds to this, in rows.
+const COST_OF_LIMIT: usize = 2;
+/// What it costs to describe a step of a circle, in rows.
+const COST_OF_LINK: usize = 8;
 /// What it costs to find out what a holding uses, in rows.
 const COST_OF_HOLDING: usize = 4;
 
@@ -84,12 +88,14 @@ pub(super) struct Search<'a> {
     /// Places in `users`. `None` until a wait needs a limit.
     users_of_buckets: Option<BTreeMap<BucketNumber, usize>>,
     stuck: BTreeSet<WaiterId>,
+    /// The stuck waits by what they wait within, the oldest first.
+    stuck_within: BTreeMap<Holding, Vec<WaiterId>>,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(space: &'a Space, now_ms: u64, rows: usize) -> Self {
         let (waits, stuck, users) = (BTreeMap::new(), BTreeSet::new(), vec![Users::default()]);
-        Self { space, now_ms, rows, waits, users, users_of_buckets: None, stuck }
+        Self { space, now_ms, rows, waits, users, users_of_buckets: None, stuck, stuck_within: BTreeMap::new() }
     }
 
     /// Returns whether rows are left after that.
@@ -101,7 +107,8 @@ impl<'a> Search<'a> {
     /// Finds out whether a wait is stuck.
     pub(super) fn look_at(&mut self, waiter: WaiterId) {
         if !self.waits.contains_key(&waiter) {
-            self.look_at_needs(waiter, self.needs_of(waiter));
+            let needs = self.needs_of(waiter);
+            self.look_at_needs(waiter, needs);
         }
     }
 
@@ -111,19 +118,24 @@ impl<'a> Search<'a> {
         self.add(waiter, needs, &mut open);
         while let Some(waiter) = open.pop() {
             if !self.waits.contains_key(&waiter) && self.spend(COST_OF_WAIT) {
-                self.add(waiter, self.needs_of(waiter), &mut open);
+                let needs = self.needs_of(waiter);
+                self.add(waiter, needs, &mut open);
             }
         }
         self.find_stuck();
     }
 
-    fn needs_of(&self, waiter: WaiterId) -> Vec<Need> {
+    fn needs_of(&mut self, waiter: WaiterId) -> Vec<Need> {
         let Space { cx, locker, limiter, .. } = self.space;
         // Its caller may be gone for good.
         if cx.callers.is_away(waiter) {
             return Vec::new();
         }
-        locker.needs_of(waiter).unwrap_or_else(|| limiter.needs_of(waiter, self.now_ms))
+        locker.needs_of(waiter).unwrap_or_else(|| {
+            let (needs, limits) = limiter.needs_of(waiter, self.now_ms);
+            self.spend(COST_OF_LIMIT * limits);
+            needs
+        })
     }
 
     /// Notes a wait, and adds those to `open` that could make it stuck.
@@ -191,10 +203,16 @@ impl<'a> Search<'a> {
         self.stuck = self.waits.keys().copied().collect();
         loop {
             let links = &self.space.cx.links;
-            let holdings: BTreeSet<_> = self.stuck.iter().flat_map(|waiter| links.around(*waiter)).collect();
-            let mut rows = holdings.len() + self.users.len();
+            let mut rows = self.users.len();
+            self.stuck_within.clear();
+            for waiter in &self.stuck {
+                for holding in links.around(*waiter) {
+                    self.stuck_within.entry(*holding).or_default().push(*waiter);
+                    rows += 1;
+                }
+            }
             for users in self.users.iter_mut().filter(|users| users.are_followed) {
-                let stuck = users.all.iter().filter(|user| holdings.contains(&user.holding));
+                let stuck = users.all.iter().filter(|user| self.stuck_within.contains_key(&user.holding));
                 users.stuck_amount = stuck.map(|user| u128::from(user.amount)).sum();
                 rows += users.all.len();
             }
@@ -225,7 +243,7 @@ impl<'a> Search<'a> {
 
     /// The stuck calls that wait within a holding.
     pub(super) fn stuck_within(&self, holding: Holding) -> impl Iterator<Item = WaiterId> {
-        self.space.cx.links.within(holding).take(crate::limits::CIRCLE_ROWS).filter(|waiter| self.is_stuck(*waiter))
+        self.stuck_within.get(&holding).into_iter().flatten().copied()
     }
 
     /// The first thing that a wait needs.
@@ -239,12 +257,10 @@ impl<'a> Search<'a> {
         for (at, (need, users)) in self.waits.get(&from).into_iter().flatten().enumerate() {
             if self.is_full(need, *users) && seen.insert(*users) {
                 for User { holding, .. } in &self.users[*users].all {
-                    edges.extend(self.stuck_within(*holding).map(|to| Edge {
-                        from,
-                        need: at,
-                        holding: Some(*holding),
-                        to,
-                    }));
+                    let edge = |to| Edge { from, need: at, holding: Some(*holding), to };
+                    edges.extend(
+                        self.stuck_within(*holding).map(edge).take((self.rows + 1).saturating_sub(edges.len())),
+                    );
                 }
             }
             edges.extend(self.stuck_first(need).map(|to| Edge { from, need: at, holding: None, to }));
@@ -253,11 +269,15 @@ impl<'a> Search<'a> {
     }
 
     /// The shortest circle that begins with this wait, and comes back to it.
-    pub(super) fn circle_of(&self, start: WaiterId) -> Option<Vec<Edge>> {
+    pub(super) fn circle_of(&mut self, start: WaiterId) -> Option<Vec<Link>> {
         let (mut reached, mut seen) = (BTreeMap::new(), BTreeSet::new());
         let mut open: VecDeque<_> = self.is_stuck(start).then_some(start).into_iter().collect();
         while !reached.contains_key(&start) {
-            for edge in self.edges(open.pop_front()?, &mut seen) {
+            let edges = self.edges(open.pop_front()?, &mut seen);
+            if !self.spend(edges.len()) {
+                return None;
+            }
+            for edge in edges {
                 if let Entry::Vacant(entry) = reached.entry(edge.to) {
                     open.push_back(entry.insert(edge).to);
                 }
@@ -266,7 +286,8 @@ impl<'a> Search<'a> {
         let before = |edge: &Edge| (edge.from != start).then(|| reached[&edge.from]);
         let mut circle: Vec<_> = std::iter::successors(Some(reached[&start]), before).collect();
         circle.reverse();
-        Some(circle)
+        self.spend(COST_OF_LINK * circle.len());
+        Some(circle.iter().map(|edge| self.link(edge)).collect())
     }
 
     /// An edge as people see it.
@@ -275,7 +296,7 @@ impl<'a> Search<'a> {
         let Some(holding) = edge.holding else {
             return Link { awaited: self.awaited(need), party: Some(self.first_in_line(edge.to)), others_stuck: 0 };
         };
-        let is_stuck = |user: &&User| user.holding != holding && self.stuck_within(user.holding).next().is_some();
+        let is_stuck = |user: &&User| user.holding != holding && self.stuck_within.contains_key(&user.holding);
         let others_stuck = self.users[*users].all.iter().filter(is_stuck).count() as u64;
         Link { awaited: self.awaited(need), party: self.party(holding), others_stuck }
     }
@@ -292,7 +313,7 @@ impl<'a> Search<'a> {
         match holding {
             Holding::Item(item) => self.space.queues.worker_of(item, self.now_ms),
             Holding::Hold(hold) => self.space.limiter.owner_of(hold),
-            Holding::Lock { lock, token } => self.space.locker.holder_of(lock, token, self.now_ms),
+            Holding::Lock { .. } => self.space.locker.holder_of(holding, self.now_ms),
         }
     }
 

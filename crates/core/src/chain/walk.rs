@@ -93,8 +93,7 @@ impl<'a> Walk<'a> {
         if self.search.rows == 0 || self.links.len() == LINKS || !self.visited.insert(waiter) {
             return Err(End::TooLong);
         }
-        if let Some(circle) = self.search.circle_of(waiter) {
-            let mut circle: Vec<_> = circle.iter().map(|edge| self.search.link(edge)).collect();
+        if let Some(mut circle) = self.search.circle_of(waiter) {
             // The way into the circle may be a part of it already.
             let is_in_it = self.links.last() == circle.last();
             let back_to = self.links.len() - usize::from(is_in_it);

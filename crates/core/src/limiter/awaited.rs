@@ -1,14 +1,12 @@
 //! Limits that have no room for somebody: which ones, and how many callers wait for each.
 
-use willow_model::KeyValues;
-
 use super::{
-    BucketId, BucketView, Limiter,
+    BucketId, BucketView, Claim, Limiter,
     bucket::{Line, pairs, values_of},
     fairness::NEWCOMER,
     rows::{BucketKey, LimitRef, WaiterKind},
 };
-use crate::{WaiterId, queue::Queues, scanned_rows::ScannedRow};
+use crate::{queue::Queues, scanned_rows::ScannedRow};
 
 /// Callers of one line that are looked at. Some of them may be channels, which the queue counts.
 const CALLERS_LOOKED_AT: usize = 1000;
@@ -61,17 +59,11 @@ impl Limiter {
     }
 
     /// The first limit that has no room for a claim.
-    pub(crate) fn limit_in_the_way(
-        &self,
-        key_values: &KeyValues,
-        weight: u64,
-        waiter: Option<WaiterId>,
-        now_ms: u64,
-    ) -> Option<(BucketId, BucketOfLimit)> {
-        let target = self.target(key_values, now_ms);
-        let applied = self.first_blocking(&target, weight, waiter.unwrap_or(NEWCOMER))?;
+    pub(crate) fn limit_in_the_way(&self, claim: &Claim, now_ms: u64) -> Option<(BucketId, BucketOfLimit)> {
+        let target = self.target(&claim.counter, now_ms);
+        let applied = self.first_blocking(&target, claim.weight, claim.waiter.unwrap_or(NEWCOMER))?;
         let mut values = Vec::new();
-        values_of(self.rule_set.pattern(applied.limit), &pairs(key_values), &mut values);
+        values_of(self.rule_set.pattern(applied.limit), &pairs(&claim.counter), &mut values);
         let bucket = BucketOfLimit { limit: applied.limit, values: values.into() };
         Some((self.derive_bucket_id(bucket.limit, &bucket.values), bucket))
     }

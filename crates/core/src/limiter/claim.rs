@@ -21,6 +21,15 @@ use super::{
 };
 use crate::{Context, WaiterId, table::Slot};
 
+/// What an item needs of the limits before it can begin.
+pub(crate) struct Claim {
+    /// The key values of its channel, and `_willow_queue_name`.
+    pub(crate) counter: KeyValues,
+    pub(crate) weight: u64,
+    /// The place of its channel in line, if it has one.
+    pub(crate) waiter: Option<WaiterId>,
+}
+
 impl Limiter {
     /// Counts an item of this weight as in flight, or returns the bucket that blocks it. It never waits.
     ///

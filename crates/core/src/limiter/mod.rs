@@ -69,6 +69,7 @@ mod window;
 pub(crate) use awaited::{AwaitedPosition, BucketOfLimit};
 pub use calendar::{CalendarPeriod, Zone};
 pub use check_hold::CheckHold;
+pub(crate) use claim::Claim;
 pub use command::{Command, Outcome};
 pub(crate) use copy::RuleCopy;
 pub use create_override::CreateOverride;

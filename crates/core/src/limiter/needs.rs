@@ -3,9 +3,9 @@
 use willow_model::{Id, KeyValues};
 
 use super::{
-    Limiter,
-    admission::AppliedLimit,
-    bucket::{pairs, values_of},
+    Claim, Limiter,
+    admission::{AppliedLimit, Target},
+    bucket::Bucket,
     fairness::NEWCOMER,
     rows::{Counter, LimitRef, WaiterKind},
     users::User,
@@ -14,6 +14,7 @@ use crate::{
     WaiterId,
     chain::{Awaited, Need, Party, PartyKind, Resource},
     limits,
+    table::Slot,
 };
 
 /// Stands for a bucket as long as nothing changes.
@@ -32,23 +33,22 @@ pub(crate) struct LimitNeed {
 }
 
 impl Limiter {
-    /// The limits that have no room for a waiter. There are none if it is not a waiter of the Limiter.
-    pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> Vec<Need> {
-        let Some(row) = self.waiters.by_key(&waiter) else { return Vec::new() };
-        self.needs(&row.key_values, row.amount, Some(waiter), now_ms)
+    /// The limits that have no room for a waiter. There are none if it is not a waiter of the Limiter. Also returns how many
+    /// limits apply to it.
+    pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> (Vec<Need>, usize) {
+        let Some(row) = self.waiters.by_key(&waiter) else { return (Vec::new(), 0) };
+        let target = self.target(&row.key_values, now_ms);
+        (self.needs(&target, row.amount, waiter), target.limits.len())
     }
 
-    /// The limits that have no room for this amount. `waiter` is its place in line, if it has one.
-    pub(crate) fn needs(
-        &self,
-        key_values: &KeyValues,
-        amount: u64,
-        waiter: Option<WaiterId>,
-        now_ms: u64,
-    ) -> Vec<Need> {
-        let (target, age) = (self.target(key_values, now_ms), waiter.unwrap_or(NEWCOMER));
-        let blocking = target.limits.iter().filter(|applied| !self.allows(&target, **applied, amount, age));
-        blocking.map(|applied| self.need(*applied, key_values, amount, age)).collect()
+    /// The limits that have no room for a claim.
+    pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> Vec<Need> {
+        self.needs(&self.target(&claim.counter, now_ms), claim.weight, claim.waiter.unwrap_or(NEWCOMER))
+    }
+
+    fn needs(&self, target: &Target, amount: u64, age: WaiterId) -> Vec<Need> {
+        let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, amount, age));
+        blocking.map(|applied| self.need(*applied, &target.key_values, amount, age)).collect()
     }
 
     fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need {
@@ -87,23 +87,24 @@ impl Limiter {
     }
 
     pub(crate) fn buckets_of_counter(&self, counter: Id) -> impl Iterator<Item = BucketNumber> {
-        let buckets = self.counters.rows.slot(&counter).map_or(&[][..], |slot| self.counters.buckets_of(slot));
-        buckets.iter().map(|bucket| BucketNumber(bucket.index()))
+        self.bucket_slots(counter).iter().map(|bucket| BucketNumber(bucket.index()))
+    }
+
+    fn bucket_slots(&self, counter: Id) -> &[Slot<Bucket>] {
+        self.counters.rows.slot(&counter).map_or(&[], |slot| self.counters.buckets_of(slot))
     }
 
     /// Whether somebody waits for room in one of the buckets of a counter.
     pub(crate) fn has_line_over(&self, counter: Id) -> bool {
-        let buckets = self.counters.rows.slot(&counter).map_or(&[][..], |slot| self.counters.buckets_of(slot));
-        let mut lines = buckets.iter().filter_map(|bucket| self.buckets.get(*bucket).line.as_deref());
+        let mut lines =
+            self.bucket_slots(counter).iter().filter_map(|bucket| self.buckets.get(*bucket).line.as_deref());
         lines.any(|line| !line.blocked_here.is_empty() || !line.blocked_elsewhere.is_empty())
     }
 
     /// Some of the counters that use a limit, each with up to `holds` holds.
     pub(crate) fn users_in_the_way(&self, need: &LimitNeed, holds: usize) -> Vec<User> {
-        let terms = self.rule_set.terms(need.limit);
-        let mut values = Vec::new();
-        values_of(self.rule_set.pattern(need.limit), &pairs(&need.key_values), &mut values);
-        let bucket = self.buckets.find(need.limit, &values).filter(|_| terms.limit.per_ms().is_none());
+        let has_window = self.rule_set.terms(need.limit).limit.per_ms().is_some();
+        let bucket = need.number.map(|number| Slot::at(number.0)).filter(|_| !has_window);
         let users = |bucket| self.users_in(bucket, &self.values_of_need(need), 0, limits::CIRCLE_ROWS / 8, holds).found;
         bucket.map(users).unwrap_or_default()
     }

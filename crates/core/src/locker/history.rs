@@ -6,6 +6,7 @@
 
 use std::{
     borrow::Cow,
+    cell::OnceCell,
     collections::{BTreeSet, VecDeque},
 };
 
@@ -165,6 +166,8 @@ impl Shown for PastHolder {
 
 struct GrantRow<'a> {
     lock: Id,
+    /// The id as text, if a query asks for it.
+    lock_text: OnceCell<String>,
     key_values: &'a KeyValues,
     owner: Option<&'a str>,
     mode: Mode,
@@ -209,6 +212,7 @@ fn latest_first(query: &Query) -> Query {
 fn past_rows(history: &LockHistory, now_ms: u64) -> impl Iterator<Item = GrantRow<'_>> {
     history.grants.iter().map(move |grant| GrantRow {
         lock: history.lock,
+        lock_text: OnceCell::new(),
         key_values: &history.key_values,
         owner: grant.owner.as_deref(),
         mode: grant.mode,
@@ -223,6 +227,7 @@ impl Locker {
     fn held_rows<'a>(&'a self, lock: &'a Lock, now_ms: u64) -> impl Iterator<Item = GrantRow<'a>> {
         lock.holders.iter().take(super::HOLDERS_SHOWN).map(move |holder| GrantRow {
             lock: lock.id,
+            lock_text: OnceCell::new(),
             key_values: &lock.key_values,
             owner: self.sessions.by_key(&holder.session).and_then(|session| session.owner.as_deref()),
             mode: holder.mode,
@@ -254,6 +259,7 @@ impl ScannedRow for GrantRow<'_> {
     fn value(&self, key: &str) -> Option<ValueRef<'_>> {
         match fields::field(key) {
             None => self.key_values.get(key),
+            Some("lock") => Some(ValueRef::String(self.lock_text.get_or_init(|| self.lock.to_string()))),
             Some("owner") => self.owner.map(ValueRef::String),
             Some("token") => Some(ValueRef::U64(self.token.0)),
             Some("began_ago_ms") => Some(ValueRef::U64(self.began_ago_ms)),

@@ -1,6 +1,6 @@
 //! What waiters need, and who is in their way, for [`crate::chain`].
 
-use willow_model::{Id, Revision};
+use willow_model::Id;
 
 use super::{
     Error, Locker, Mode, SessionId,
@@ -55,15 +55,21 @@ impl Locker {
 
     /// How much a grant takes of what somebody needs.
     pub(crate) fn in_the_way_of(&self, need: &LockNeed, holding: Holding) -> u64 {
-        let Holding::Lock { lock, token } = holding else { return 0 };
-        self.locks.by_key(&lock).and_then(|lock| lock.holders.get(token)).map_or(0, |holder| need.taken_by(holder))
+        self.holder_with(holding).map_or(0, |holder| need.taken_by(holder))
+    }
+
+    /// `None` if the grant has ended, or belongs to another space.
+    fn holder_with(&self, holding: Holding) -> Option<&Holder> {
+        let Holding::Lock { lock, token, .. } = holding else { return None };
+        let holder = self.locks.by_key(&lock)?.holders.get(token)?;
+        (holding == Holding::of_grant(lock, token, holder.session.0)).then_some(holder)
     }
 
     /// The grants that take a part of what somebody needs, the oldest first.
     pub(crate) fn holders_in_the_way(&self, need: &LockNeed) -> impl Iterator<Item = Holding> {
         let holders = self.locks.by_key(&need.lock).into_iter().flat_map(|lock| lock.holders.iter());
         let holders = holders.filter(|holder| need.taken_by(holder) > 0);
-        holders.map(|holder| Holding::Lock { lock: need.lock, token: holder.token })
+        holders.map(|holder| Holding::of_grant(need.lock, holder.token, holder.session.0))
     }
 
     pub(crate) fn has_line(&self, lock: Id) -> bool {
@@ -75,8 +81,8 @@ impl Locker {
         Awaited::Lock { lock: need.lock, key_values }
     }
 
-    pub(crate) fn holder_of(&self, lock: Id, token: Revision, now_ms: u64) -> Option<Party> {
-        let holder = self.locks.by_key(&lock)?.holders.get(token)?;
+    pub(crate) fn holder_of(&self, holding: Holding, now_ms: u64) -> Option<Party> {
+        let holder = self.holder_with(holding)?;
         let name = self.sessions.by_key(&holder.session)?.owner.clone();
         Some(Party { kind: PartyKind::Holder, name, for_ms: Some(now_ms.saturating_sub(holder.since_ms)) })
     }

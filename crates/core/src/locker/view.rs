@@ -1,7 +1,7 @@
 //! Locks as readers see them, without the secrets of sessions.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Revision};
+use willow_model::{Id, KeyValues, Revision, ValueRef};
 use willow_query::Query;
 
 use super::{Error, Locker, Mode, holders::Holder, rows::Lock};
@@ -11,6 +11,7 @@ use crate::{
     page::{Indexed, Listing, PageRead},
     read::{Answer, Answered, Lookup, Step},
     table::Slot,
+    with_fields::WithFields,
 };
 
 /// A lock, without the secret of its session.
@@ -112,7 +113,8 @@ impl Answer for QueryLocks {
     type Progress = PageRead<View>;
 
     fn answer(&self, page: &mut PageRead<View>, space: &Space, lookup: Lookup<'_>) -> Answered<Listing<View>> {
-        page.step(&self.query, &Self::of(space, lookup.now_ms), lookup)
+        let field = |doc, field: &str, at_ms| space.locker.field_of_lock(doc, field, at_ms);
+        page.step(&self.query, &WithFields::new(Self::of(space, lookup.now_ms), field, |_| 1), lookup)
     }
 }
 
@@ -174,6 +176,18 @@ impl Locker {
     /// What people see of a lock. `None` if there is none in this slot any more.
     pub(crate) fn describe(&self, slot: Slot<Lock>, now_ms: u64) -> Option<View> {
         self.locks.get(slot).map(|_| self.view(slot, now_ms))
+    }
+
+    /// One of [`willow_model::fields::LOCKS`].
+    pub(crate) fn field_of_lock(&self, doc: u32, field: &str, at_ms: u64) -> Option<ValueRef<'_>> {
+        let lock = self.lock(Slot::of_doc(doc));
+        Some(match field {
+            "owner" => ValueRef::String(self.sessions.by_key(&lock.holders.first()?.session)?.owner.as_deref()?),
+            "held_for_ms" => ValueRef::U64(at_ms.saturating_sub(lock.holders.first()?.since_ms)),
+            "holding" => ValueRef::U64(lock.holders.len() as u64),
+            "waiting" => ValueRef::U64(lock.line.len() as u64),
+            _ => return None,
+        })
     }
 
     fn view(&self, slot: Slot<Lock>, now_ms: u64) -> View {

@@ -263,10 +263,7 @@ impl Queues {
 
     /// The limit that has no room for the next item of a channel.
     fn limit_before(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<(Id, BucketOfLimit)> {
-        let channel = self.channel_row(slot);
-        let weight = u64::from(self.item_row(self.next_item(channel)?).options.weight);
-        let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
-        limiter.limit_in_the_way(&self.counter_of(slot), weight, waiter, now_ms)
+        limiter.limit_in_the_way(&self.next_claim(slot)?, now_ms)
     }
 }
 

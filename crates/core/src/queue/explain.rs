@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Space,
-    limiter::{Blocking, Limiter, Selector},
+    limiter::{Blocking, Claim, Limiter, Selector},
     limits,
     read::{Answer, Answered, Lookup, Step},
     table::Slot,
@@ -159,10 +159,8 @@ impl Queues {
     }
 
     fn limit_reason(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<Reason> {
-        let channel = self.channel_row(slot);
-        let weight = u64::from(self.item_row(self.next_item(channel)?).options.weight);
-        let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
-        let blocking = limiter.explain_claim(&self.counter_of(slot), weight, waiter, now_ms);
+        let Claim { counter, weight, waiter } = self.next_claim(slot)?;
+        let blocking = limiter.explain_claim(&counter, weight, waiter, now_ms);
         (!blocking.is_empty()).then_some(Reason::Limited(blocking))
     }
 }

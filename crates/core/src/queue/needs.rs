@@ -2,11 +2,15 @@
 
 use willow_model::{Id, KeyValues};
 
-use super::{Error, Queues, rows::State};
+use super::{
+    Error, Queues,
+    rows::{Channel, Item, State},
+};
 use crate::{
     Refusal,
     chain::{Need, Party, PartyKind},
-    limiter::{Limiter, Selector},
+    limiter::{Claim, Limiter, Selector},
+    table::Slot,
 };
 
 impl Queues {
@@ -21,14 +25,21 @@ impl Queues {
         let queue = self.queue_to_read(queue)?;
         let item = self.items.by_key(&item).filter(|item| self.channel_row(item.channel).queue == queue);
         let item = item.ok_or(Error::NoSuchItem)?;
-        let waiter = self.channel_row(item.channel).limit_history.as_ref().and_then(|history| history.waiter);
         Ok(match item.state {
-            State::Waiting => {
-                Some(limiter.needs(&self.counter_of(item.channel), item.options.weight.into(), waiter, now_ms))
-            }
+            State::Waiting => Some(limiter.needs_of_claim(&self.claim_of(item), now_ms)),
             State::Delayed { .. } => Some(Vec::new()),
             State::InFlight(_) => None,
         })
+    }
+
+    /// What the next item of a channel needs of the limits.
+    pub(super) fn next_claim(&self, channel: Slot<Channel>) -> Option<Claim> {
+        Some(self.claim_of(self.item_row(self.next_item(self.channel_row(channel))?)))
+    }
+
+    fn claim_of(&self, item: &Item) -> Claim {
+        let waiter = self.channel_row(item.channel).limit_history.as_ref().and_then(|history| history.waiter);
+        Claim { counter: self.counter_of(item.channel), weight: item.options.weight.into(), waiter }
     }
 
     /// The id of the counter of an item in flight, and the weight of the item.

@@ -63,8 +63,8 @@ fn unknown_fields_and_impossible_values_are_errors() {
         .assert_eq(&check("not @state = \"waiting\"", &CHANNELS));
     expect!["pick: a round robin can only test keys, not @state; use `pick random` or `order by`"]
         .assert_eq(&check("@state exists pick round robin \"c\"", &ITEMS));
-    expect!["order_by: @age_ms does not work here: queries for locks can only use keys"]
-        .assert_eq(&check("order by @age_ms", &Fields::none("queries for locks")));
+    expect!["order_by: @age_ms does not work here: queries for rules can only use keys"]
+        .assert_eq(&check("order by @age_ms", &Fields::none("queries for rules")));
 }
 
 proptest! {

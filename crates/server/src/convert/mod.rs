@@ -50,9 +50,6 @@ pub(crate) fn query_without_cursor(input: &QueryInput, fields: &Fields) -> Resul
 /// What can only look at keys, beside queries for resources without fields.
 pub(crate) const COMMANDS: Fields = Fields::none("dequeues and pauses");
 
-/// Locks have only keys.
-pub(crate) const LOCKS: Fields = Fields::none("queries for locks");
-
 /// Rules have only keys.
 pub(crate) const RULES: Fields = Fields::none("queries for rules");
 

@@ -93,7 +93,7 @@ fn argument(name: &str) -> Value {
 }
 
 /// The pattern of a [`willow_model::Holding`].
-const HOLDING: &str = "((item|hold):[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|lock:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}:[0-9]{1,19})";
+const HOLDING: &str = "((item|hold):[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|lock:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}:[0-9]{1,19}:[0-9a-f]{8})";
 
 fn add_headers(operation: &mut Value, endpoint: &Endpoint, may_wait: bool) {
     let mut added = Vec::new();
@@ -125,8 +125,9 @@ fn add_headers(operation: &mut Value, endpoint: &Endpoint, may_wait: bool) {
     if ["/v1/locks", "/v1/limiter/counters/increment"].contains(&endpoint.path) {
         added.push(json!({
             "name": "Willow-Within", "in": "header", "required": false,
-            "description": "What the caller has, and does not give back before this call has ended: `item:ID`, `lock:ID:TOKEN` or \
-                `hold:ID`, with commas between them. Of more than 16, the last ones count. If waiting would then close a circle, \
+            "description": "What the caller has, and does not give back before this call has ended: `item:ID`, `hold:ID` or \
+                `lock:ID:TOKEN:SESSION_END`, with commas between them. `SESSION_END` are the last 8 characters of the session. \
+                Of more than 16, the last ones count. If waiting would then close a circle, \
                 the call is refused at once, with `circle` in its answer.",
             "schema": {"type": "string", "pattern": format!("^{HOLDING}(,{HOLDING})*$")},
             "example": "item:0190163d-8694-739b-aea5-966c26f8ad99",

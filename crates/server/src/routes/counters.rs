@@ -19,9 +19,10 @@ use willow_core::{
 use willow_model::{Origin, fields};
 use willow_query::Filter;
 
-use super::{ReadParams, chains::with_circle, explain::add_holders};
+use super::{ReadParams, explain::add_holders};
 use crate::{
     access::{Allowed, LimitsManage, LimitsRead, LimitsUse},
+    chains::with_circle,
     convert::{self, limiter as to},
     extract::{Args, Body, Parameters, Within},
     reply::{self, Answer},

@@ -26,7 +26,7 @@ pub(crate) async fn find_lock_facets(
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
 ) -> Answer {
-    answer(&app, FacetsOf::Locks, body, &convert::LOCKS, params).await
+    answer(&app, FacetsOf::Locks, body, &fields::LOCKS, params).await
 }
 
 pub(crate) async fn find_rule_facets(

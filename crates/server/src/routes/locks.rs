@@ -14,10 +14,11 @@ use willow_core::locker::{
 };
 use willow_model::fields;
 
-use super::{ReadParams, chains::with_circle};
+use super::ReadParams;
 use crate::{
     access::{Allowed, LocksForce, LocksRead, LocksUse},
     caller::Caller,
+    chains::with_circle,
     convert,
     extract::{Args, Body, Parameters, Within},
     other_values,
@@ -68,7 +69,7 @@ pub(crate) async fn query_locks(
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
 ) -> Answer {
-    let query = convert::query(&body.value, &convert::LOCKS)?;
+    let query = convert::query(&body.value, &fields::LOCKS)?;
     let locks = app.query::<QueryLocks>(query.clone(), params.consistency).await?;
     let first = async |query| {
         let found = app.query::<QueryLocks>(query, params.consistency).await.ok()?.items.pop()?;

@@ -30,7 +30,8 @@ async fn a_circle_is_named_as_far_as_the_caller_may_see_it() {
     let (first, second) = (add(1).await["item"].clone(), add(2).await["item"].clone());
     post("/v1/queues/builds/dequeue", json!({"consumer": "worker-3"})).await.ok(200);
     let deploy = |owner| json!({"key_values": {"deploy": "prod"}, "owner": owner, "wait_ms": 60_000});
-    let grant = post("/v1/locks", deploy("ci-7")).await.ok(200)["locks"][0].clone();
+    let acquired = post("/v1/locks", deploy("ci-7")).await.ok(200);
+    let (grant, session_end) = (&acquired["locks"][0], &acquired["session"].as_str().unwrap()[28..]);
     let (lock, item) = (grant["lock"].as_str().unwrap(), format!("item:{}", first.as_str().unwrap()));
     let stranger = guarded.add("stranger", json!({"allow": ["locks.use", "limits.use"]})).await;
     let reader = guarded.add("reader", json!({"allow": ["queues.read", "limits.read"]})).await;
@@ -48,7 +49,7 @@ async fn a_circle_is_named_as_far_as_the_caller_may_see_it() {
         assert_eq!((&hidden["links"], &hidden["end"]), (&json!([chain["links"][0]]), &json!("hidden")));
         assert_eq!(get(admin, &format!("/v1/locks/{lock}/chain")).await["links"], json!([chain["links"][1]]));
 
-        let within = format!("lock:{lock}:{}", grant["token"]);
+        let within = format!("lock:{lock}:{}:{session_end}", grant["token"]);
         let room = json!({"key_values": {"pool": "a"}, "wait_ms": 60_000});
         let refused =
             post_within(server, admin, INCREMENT, &within, room.clone()).await.problem(ErrorCode::LimitReached);

@@ -48,7 +48,7 @@ impl Client<'_> {
     /// Waits for a lock within its own, and then gives everything back.
     async fn want(&self, lock: &str, own: Acquired) -> Result<(), CallError> {
         let within: Vec<_> =
-            own.locks.iter().map(|grant| Holding::Lock { lock: grant.lock, token: grant.token }).collect();
+            own.locks.iter().map(|grant| Holding::of_grant(grant.lock, grant.token, own.session.0)).collect();
         let other = self.acquire(lock, &within).await;
         for session in other.iter().chain([&own]).map(|acquired| acquired.session) {
             self.world.propose(self.node, Proposal::new(EndSession { session }, None)).await?;

@@ -36,7 +36,8 @@ endpoints! { "locks"
 
     /// Query locks
     ///
-    /// Finds locks that somebody holds or waits for.
+    /// Finds locks that somebody holds or waits for. The query can also use `_willow_holding`, `_willow_waiting`, and of the first
+    /// holder `_willow_owner` and `_willow_held_for_ms`.
     post "/v1/locks/query" locks::query_locks {
         allowed: LocksRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],
@@ -47,8 +48,9 @@ endpoints! { "locks"
     /// Query the history of locks
     ///
     /// Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first. The keys of the
-    /// query are those of the locks. It can also use `_willow_owner`, `_willow_token`, `_willow_began_ago_ms`, `_willow_ended_ago_ms`,
-    /// `_willow_held_for_ms` and `_willow_end`. A lock remembers its last 100 grants, and a space some ten thousand.
+    /// query are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`, `_willow_began_ago_ms`,
+    /// `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its last 100 grants, and a space some ten
+    /// thousand.
     post "/v1/locks/history/query" locks::query_lock_history {
         allowed: LocksRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],

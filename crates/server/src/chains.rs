@@ -1,0 +1,77 @@
+//! Who waits for whom, as far as the caller may see it.
+
+use willow_api::{
+    Consistency,
+    chain::{Chain, ChainEnd, ChainLink, Deadlocks, Party},
+};
+use willow_core::{
+    access::Permission::{LimitsRead, LimitsUse, LocksRead, LocksUse, QueuesRead},
+    chain::FindDeadlocks,
+    limiter::Selector,
+};
+
+use crate::{convert, reply::Failure, space::InSpace};
+
+/// The circles of which the caller may see every part.
+pub(crate) async fn deadlocks(app: &InSpace, consistency: Consistency) -> Result<Deadlocks, Failure> {
+    let found = app.read(FindDeadlocks, consistency).await?;
+    let mut circles = Vec::new();
+    for circle in found.circles {
+        let circle = seen(app, convert::chain::chain(circle)).await?;
+        circles.extend((circle.end != ChainEnd::Hidden).then_some(circle));
+    }
+    Ok(Deadlocks { circles, is_cut_short: found.is_cut_short })
+}
+
+/// If a call was refused because of a circle, this names the circle in its text.
+pub(crate) async fn with_circle(app: &InSpace, Failure(mut problem): Failure) -> Failure {
+    let Some(circle) = problem.facts.circle.take() else { return Failure(problem) };
+    let nothing = Chain { links: Vec::new(), end: ChainEnd::Hidden, back_to: None };
+    let circle = seen(app, circle).await.unwrap_or(nothing);
+    let you = if circle.end == ChainEnd::Circle { " (that is you)" } else { "" };
+    problem.detail = format!("{}: {circle}{you}", problem.detail);
+    let advice = "give back what you have before you wait, or let all programs ask in the same order";
+    problem.advise(advice).with(|facts| facts.circle = Some(circle)).into()
+}
+
+/// A chain up to the first thing that the caller may not see.
+pub(crate) async fn seen(app: &InSpace, mut chain: Chain) -> Result<Chain, Failure> {
+    for at in 0..chain.links.len() {
+        let link = &mut chain.links[at];
+        let shown = if !shows_awaited(app, link).await? {
+            at
+        } else if link.party.take_if(|party| !shows_party(app, party)).is_some() {
+            link.others_stuck = 0;
+            at + 1
+        } else {
+            continue;
+        };
+        chain.links.truncate(shown);
+        return Ok(Chain { links: chain.links, end: ChainEnd::Hidden, back_to: None });
+    }
+    Ok(chain)
+}
+
+/// Whoever may use a lock or a limit hears of it in refusals, too.
+async fn shows_awaited(app: &InSpace, link: &ChainLink) -> Result<bool, Failure> {
+    if let Some(lock) = &link.lock {
+        return Ok([LocksRead, LocksUse].into_iter().any(|may| app.scope_of(may).contains(&lock.key_values)));
+    }
+    for may in [LimitsRead, LimitsUse] {
+        let mut limits: Vec<_> = link.limit.iter().collect();
+        if app.seen_with(may).hide_rules(&mut limits, |limit| Some(limit.rule)).await? == 0 {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn shows_party(app: &InSpace, party: &Party) -> bool {
+    match (&party.queue, &party.key_values) {
+        (Some(queue), Some(key_values)) => {
+            app.scope_of(QueuesRead).of_queue(&Selector::Name(queue.as_str().into())).contains(key_values)
+        }
+        (None, Some(key_values)) => app.scope_of(LimitsRead).contains(key_values),
+        (_, None) => true,
+    }
+}
