@@ -136,5 +136,5 @@ fn what_earlier_versions_have_stored_opens_whole() {
         }
         releases += 1;
     }
-    assert!(releases >= 2, "there are recordings of versions 1 and 2 of the log");
+    assert!(releases >= 4, "there are recordings of versions 1, 2, 5 and 6 of the log");
 }
