@@ -10,6 +10,7 @@ const CHANNELS = 100_000
 const ITEMS_EACH = 10
 const BATCH = 1000
 const SENDERS = 8
+const WORKERS = 20
 
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
 const folder = mkdtempSync(join(tmpdir(), 'willow-bench-'))
@@ -19,14 +20,21 @@ const report = (what, figure) => console.log(`| ${what.padEnd(64)} | ${figure.pa
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
 const of = (values, part) => values.sort((a, b) => a - b)[Math.min(values.length - 1, Math.floor(values.length * part))]
 
+let isWorking = true
+let workers = []
+
 try {
   await fill()
+  workers = Array.from({ length: WORKERS }, (_, number) => work(number))
+  await pause(10_000)
   console.log(`| ${'measured in the browser'.padEnd(64)} | ${'figure'.padStart(16)} |\n|---|---:|`)
   await firstLoad()
   await pages()
   await bulk()
   await idle()
 } finally {
+  isWorking = false
+  await Promise.allSettled(workers)
   await browser.close()
   await server.stop('SIGKILL')
   rmSync(folder, { recursive: true })
@@ -49,6 +57,17 @@ async function fill() {
   }
   await Promise.all(Array.from({ length: SENDERS }, send))
   process.stderr.write('\n')
+}
+
+/** Ends an item every few seconds, and adds another. Without workers and a history, there would be nothing to estimate. */
+async function work(number) {
+  for (let round = number; isWorking; round++) {
+    const [{ item, lease_token, key_values }] = (await call(url, '/v1/queues/builds/dequeue', { consumer: `runner-${number}`, lease_ms: 60_000 })).items
+    await pause(1000 + (round % 7) * 500)
+    // The item may have been cancelled. Then the answer says so, and the call succeeds all the same.
+    await call(url, '/v1/queues/builds/items/ack', { items: [{ item, lease_token }] })
+    await call(url, '/v1/queues/builds/items', { key_values })
+  }
 }
 
 /** The bytes that the first visit needs, and the time until the page shows data, on a processor that is four times slower. */
@@ -116,7 +135,7 @@ async function bulk() {
   report('p99 of a lock call of others during the cancel', `${during.toFixed(1)} ms`)
 }
 
-async function lockCalls(work) {
+async function lockCalls(meanwhile) {
   const times = []
   let isOver = false
   const calls = (async () => {
@@ -127,15 +146,15 @@ async function lockCalls(work) {
       await pause(2)
     }
   })()
-  await work()
+  await meanwhile()
   isOver = true
   await calls
   return of(times, 0.99)
 }
 
-/** What ten open consoles cost the server while nothing happens. */
+/** What ten open consoles cost the server, besides the work. */
 async function idle() {
-  const seconds = 30
+  const seconds = 120
   const used = () => readFileSync(`/proc/${server.pid}/stat`, 'utf8').split(') ')[1].split(' ').slice(11, 13).reduce((sum, ticks) => sum + Number(ticks), 0)
   const measure = async () => {
     const before = used()

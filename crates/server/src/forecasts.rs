@@ -89,10 +89,11 @@ impl Forecasts {
         if let Some(kept) = &*place {
             let took = kept.ready - kept.begun;
             let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
-            // Items beyond the copy stay unknown. If each new one caused a new forecast, a long queue would cost too much.
-            let lacks_item = !kept.forecast.lacks_items && items.iter().any(is_new);
-            let factor =
-                if items.iter().any(|item| kept.is_overdue(item)) { KEPT_FACTOR_IF_WRONG } else { KEPT_FACTOR };
+            // In a long queue, some item is always new or late. If each caused a new forecast, this would cost too much.
+            let is_short = !kept.forecast.lacks_items;
+            let lacks_item = is_short && items.iter().any(is_new);
+            let is_wrong = is_short && items.iter().any(|item| kept.is_overdue(item));
+            let factor = if is_wrong { KEPT_FACTOR_IF_WRONG } else { KEPT_FACTOR };
             let is_fresh = kept.ready.elapsed() < (took * factor).clamp(KEPT_MIN, KEPT_MAX);
             if kept.begun >= asked || (is_fresh && !lacks_item) {
                 return Ok(kept.aged());
