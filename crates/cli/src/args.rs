@@ -198,6 +198,11 @@ pub(crate) fn probe(pairs: &[String]) -> Result<KeyValues, Failure> {
     read_pairs(Origin::Probe, pairs)
 }
 
+/// Key values to look for, where `*` is any value.
+pub(crate) fn pairs_or_any(pairs: &[String]) -> Result<KeyValues, Failure> {
+    read_pairs(Origin::Pattern, pairs)
+}
+
 /// Key values of a rule or an override, where `*` is any value.
 pub(crate) fn pattern(pairs: &[String]) -> Result<KeyValues, Failure> {
     for pair in pairs {
@@ -303,8 +308,9 @@ pub(crate) fn as_query(argument: &str) -> String {
     if argument.parse::<Id>().is_ok() {
         return format!("ids [{argument}]");
     }
-    let pairs = KeyValues::parse_args(Origin::User, [argument]).ok();
-    pairs.and_then(|pairs| query_of(&pairs)).map_or_else(|| argument.to_owned(), |query| query.to_string())
+    let (mark, pair) = argument.strip_prefix('@').map_or(("", argument), |pair| ("@", pair));
+    let pairs = KeyValues::parse_args(Origin::User, [pair]).ok();
+    pairs.and_then(|pairs| query_of(&pairs)).map_or_else(|| argument.to_owned(), |query| format!("{mark}{query}"))
 }
 
 /// The query for everything that has these pairs. For a wildcard, any value will do.
@@ -379,6 +385,7 @@ mod tests {
         let id = "0190163d-8694-739b-aea5-966c26f8ad91";
         let written = ["os=linux", "cpu:u8=4", "os = \"linux\" or cpu > 4", id].map(as_query);
         assert_eq!(written, ["os = \"linux\"", "cpu = 4u8", "os = \"linux\" or cpu > 4", &format!("ids [{id}]")]);
+        assert_eq!(as_query("@owner=r1"), "@owner = \"r1\"");
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Failure {
             Self::Lost(what) => eprintln!("error: the {what} was lost; its command was stopped"),
             Self::HeldByCaller(what, _) => eprintln!(
                 "error: this runs inside of a command that has {what}, and would wait for it for ever; call the inner command \
-                 without `willow`, or after the outer one"
+                 without `willow`, or after the outer one; if it goes on in the background, start it with `WILLOW_WITHIN= setsid`"
             ),
             Self::NotStarted(program, error) => eprintln!("error: {} cannot be started: {error}", program.display()),
             // There is no message, because the sender of the signal knows. End by the same signal, because otherwise a

@@ -181,7 +181,7 @@ impl Job {
                 Some(Event::Finished(status)) => break status,
                 Some(Event::Leftover) => eprintln!(
                     "note: ending the processes that the command has left running, because its lock, hold or \
-                     item is given back (start them with `setsid` to keep them)"
+                     item is given back (start them with `WILLOW_WITHIN= setsid` to keep them)"
                 ),
                 Some(_) => {}
                 None => {

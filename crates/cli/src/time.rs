@@ -60,7 +60,7 @@ fn read_past_at(text: &str, now: &ZonedDateTime) -> Result<(u64, u64), Failure> 
 }
 
 fn read_at(text: &str, now: &ZonedDateTime) -> Result<String, Failure> {
-    let text = text.trim();
+    let text = &with_two_digits(text.trim());
     let zone = now.time_zone();
     let time = if let Ok(time) = text.parse::<Timestamp>() {
         time.to_zoned_datetime(zone.clone())
@@ -75,6 +75,15 @@ fn read_at(text: &str, now: &ZonedDateTime) -> Result<String, Failure> {
         return Err(Failure::usage(format!("{text:?} is no time; write it like '2026-12-24 08:00' or 08:00")));
     };
     Ok(time.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string())
+}
+
+/// `9:00` as `09:00`, also after a date.
+fn with_two_digits(text: &str) -> String {
+    let hour = text.find(':').and_then(|colon| colon.checked_sub(1)).filter(|at| text.is_char_boundary(*at));
+    match hour.map(|at| text.split_at(at)) {
+        Some((date, clock)) if date.is_empty() || date.ends_with([' ', 'T']) => format!("{date}0{clock}"),
+        _ => text.to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -106,12 +115,14 @@ mod tests {
             ("2026-12-24", "2026-12-24T00:00:00+01:00"),
             ("19:00", "2026-12-22T19:00:00+01:00"),
             ("08:00", "2026-12-23T08:00:00+01:00"),
+            ("8:00", "2026-12-23T08:00:00+01:00"),
+            ("2026-12-24 8:00", "2026-12-24T08:00:00+01:00"),
             ("2026-12-24T08:00Z", "2026-12-24T09:00:00+01:00"),
             ("2026-12-24T08:00:00-05:00", "2026-12-24T14:00:00+01:00"),
         ] {
             assert_eq!(read_at(text, &now).expect("a time"), time, "{text}");
         }
-        for text in ["tomorrow", "", "24.12.2026", "25:00"] {
+        for text in ["tomorrow", "", "24.12.2026", "25:00", "é:00"] {
             assert!(read_at(text, &now).is_err(), "{text}");
         }
     }

@@ -91,6 +91,20 @@ pub(super) async fn print(
     Ok(())
 }
 
+/// Prints reasons below another answer, if there are any.
+pub(super) fn print_more<'a>(
+    reasons: impl Iterator<Item = &'a Reason>,
+    queue: &str,
+    output: &Output,
+) -> Result<(), Failure> {
+    let rows: Vec<_> = reasons.map(|reason| row(reason, queue)).collect();
+    if rows.is_empty() {
+        return Ok(());
+    }
+    output.line("")?;
+    output.list(&rows, REASONS)
+}
+
 /// What the workers of a queue do if none of them waits.
 fn workers(in_flight: u64, queue: &str) -> String {
     match in_flight {

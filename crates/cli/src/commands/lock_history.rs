@@ -2,12 +2,15 @@
 
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
-use willow_api::lock_history::{GrantEnd, PastHolder};
+use willow_api::{
+    KeyValues,
+    lock_history::{GrantEnd, PastHolder},
+};
 use willow_client::Client;
 use willow_query::{Filter, Query};
 
 use crate::{
-    args::{key_values, query_of, read_query},
+    args::{self, as_query, query_of, read_query},
     failure::Failure,
     output::{Columns, Format, Output},
     time,
@@ -17,7 +20,7 @@ const COLUMNS: Columns = &["from", "to", "held_for_ms", "owner", "end", "mode", 
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Only locks that have these key values, such as deploy=prod
+    /// Only locks that have these key values, such as deploy=prod; 'deploy=*' is for any value
     #[arg(value_name = "KEY=VALUE")]
     key_values: Vec<String>,
     /// Only those who had it at this time, such as 15:00, '2026-12-24 15:00:30' or '5m ago'; without seconds, in this minute
@@ -44,13 +47,14 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
     let zone = time::zone(arguments.time_zone.as_deref())?;
     let mut query = read_query(&arguments.query)?;
     if !arguments.key_values.is_empty() {
-        add(&mut query, query_of(&key_values(&arguments.key_values)?));
+        add(&mut query, query_of(&locks(&arguments)?));
     }
     let of_any_time = query.clone();
-    if let Some(at) = &arguments.at {
-        let (first_ago_ms, last_ago_ms) = time::read_past(at, &zone)?;
+    let at = arguments.at.as_ref().map(|at| time::read_past(at, &zone)).transpose()?;
+    if let Some((first_ago_ms, last_ago_ms)) = at {
         add(&mut query, format!("@began_ago_ms >= {last_ago_ms} and @ended_ago_ms <= {first_ago_ms}").parse().ok());
     }
+    let then = at.map(|(first_ago_ms, _)| clock(Timestamp::now(), first_ago_ms, &zone)).unwrap_or_default();
     let history = client.locks().history();
     let Some(page) = history.query_all(query).next_page().await? else { return Ok(()) };
     let now = Timestamp::now();
@@ -61,7 +65,7 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
             Some(oldest) => {
                 let since = clock(now, oldest.began_ago_ms, &zone);
                 eprintln!(
-                    "nobody had it then, as far as is known; the oldest grant that is remembered began at {since}"
+                    "nobody had it at {then}, as far as is known; the oldest grant that is remembered began at {since}"
                 );
             }
             None => eprintln!("no such lock was held lately"),
@@ -77,6 +81,22 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
         eprintln!("note: there are more; name a lock, or use --at or --query");
     }
     Ok(())
+}
+
+/// The key values of the locks that were asked for.
+fn locks(arguments: &Arguments) -> Result<KeyValues, Failure> {
+    for word in &arguments.key_values {
+        if word.starts_with('@') {
+            return Err(Failure::usage(format!(
+                "{word} is about a field; write --query {}",
+                args::word(&as_query(word))
+            )));
+        }
+        if let Some(day) = arguments.at.as_ref().filter(|_| word.contains(':') && !word.contains('=')) {
+            return Err(Failure::usage(format!("a time with a space needs quotes: --at '{day} {word}'")));
+        }
+    }
+    args::pairs_or_any(&arguments.key_values)
 }
 
 fn add(query: &mut Query, more: Option<Query>) {

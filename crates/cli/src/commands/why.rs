@@ -5,12 +5,12 @@ use serde::Serialize;
 use willow_api::{
     Id,
     chain::{Chain, ChainEnd, ChainLink, PartyKind},
-    channel::ItemExplanation,
+    channel::{ItemExplanation, Reason},
     item::ItemState,
 };
 use willow_client::Client;
 
-use super::{find_item::WhichItem, item::explain_found};
+use super::{explain, find_item::WhichItem, item::explain_found};
 use crate::{
     args::{arguments, word},
     failure::Failure,
@@ -29,7 +29,7 @@ pub(crate) enum DeadlockVerb {
 struct Why {
     #[serde(flatten)]
     chain: Chain,
-    /// Why the item does not run, if no lock and no limit is in its way.
+    /// All reasons why the item does not run. Absent if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     explanation: Option<ItemExplanation>,
 }
@@ -40,21 +40,31 @@ pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output)
     let item = items.get(id).await?;
     let nothing = Chain { links: Vec::new(), end: ChainEnd::Works, back_to: None };
     let chain = if item.state == ItemState::Dead { nothing } else { items.chain(id).await? };
-    let has_other_reason = item.state != ItemState::InFlight && chain.links.is_empty() && chain.end == ChainEnd::Works;
+    let explanation = if item.state == ItemState::InFlight { None } else { Some(items.explain(id).await?) };
     if output.format() != Format::Table {
-        let explanation = if has_other_reason { Some(items.explain(id).await?) } else { None };
         return output.one(&Why { chain, explanation });
     }
     let who = match (item.state, &item.consumer) {
         (ItemState::InFlight, Some(consumer)) => format!("{consumer} has {}, and", item.key_values),
         (ItemState::InFlight, None) => format!("a worker has {}, and", item.key_values),
-        _ if has_other_reason => {
+        _ if chain.links.is_empty() && chain.end == ChainEnd::Works => {
             eprintln!("no lock and no limit is in its way");
             return explain_found(client, &which.queue, id, output).await;
         }
+        _ if item.weight > 1 => format!("{}, with the weight {},", item.key_values, item.weight),
         _ => item.key_values.to_string(),
     };
-    output.line(&text(&who, &chain))
+    output.line(&text(&who, &chain))?;
+    // The chain has one limit. If nobody uses it, only the explanation says why it has no room.
+    let has_holder = chain.links.first().is_some_and(|link| link.party.is_some());
+    let is_news = |reason: &&Reason| match reason {
+        Reason::Limited { denied_by } => denied_by.len() > 1 || !has_holder,
+        Reason::NoConsumerMatches { .. } => false,
+        _ => true,
+    };
+    let channel = explanation.and_then(|explanation| explanation.channel);
+    let reasons = channel.iter().flat_map(|channel| &channel.reasons);
+    explain::print_more(reasons.filter(is_news), &which.queue, output)
 }
 
 /// `willow lock why`
@@ -66,10 +76,12 @@ pub(crate) async fn of_lock(client: &Client, lock: Id, output: &Output) -> Resul
 /// `willow deadlock list`
 pub(crate) async fn deadlocks(client: &Client, output: &Output) -> Result<(), Failure> {
     let found = client.deadlocks().await?;
-    if output.format() != Format::Table {
+    if output.format() == Format::Json {
         return output.one(&found);
     }
-    if found.circles.is_empty() {
+    if output.format() != Format::Table {
+        output.list(&found.circles, &["end", "back_to", "links"])?;
+    } else if found.circles.is_empty() {
         eprintln!("no calls wait for each other, as far as they say within which work they run");
     } else {
         let last = |circle: &Chain| circle.links.last().and_then(|link| Some(link.party.as_ref()?.to_string()));
@@ -98,7 +110,7 @@ fn text(who: &str, chain: &Chain) -> String {
         ChainEnd::Unlinked => {
             say("may wait, too: a call with this name does, but does not say within which work it runs");
         }
-        ChainEnd::Nobody => say("nobody has it who could give it back; `willow limit explain` says more"),
+        ChainEnd::Nobody => say("nobody has it who could give it back"),
         ChainEnd::TooLong => say("waits for more than one answer can show"),
         ChainEnd::Hidden if chain.links.last().is_some_and(|link| link.party.is_none()) => {
             say("you may not see who is in the way");

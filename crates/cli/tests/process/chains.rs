@@ -78,3 +78,33 @@ fn work_in_the_background_may_wait_for_the_lock_of_its_parent() {
     said(&server, &format!("$willow lock run a=1 -- sh -c '{inner} {until_it_waits}'"));
     wait_for(&server, "ls", "got");
 }
+
+#[test]
+fn a_limit_hides_no_other_reason() {
+    let server = Server::willow(PROGRAM).expect("a server");
+    said(&server, "$willow rule create gpu 'team=*' --limit 2; $willow queue create builds");
+    said(&server, "$willow item enqueue builds team=heavy --weight 5; $willow item enqueue builds team=ads");
+    let heavy = said(&server, "$willow why builds team=heavy");
+    assert!(heavy.contains("with the weight 5") && heavy.contains("limited"), "{heavy}");
+
+    said(&server, "$willow counter increment team=ads --amount 2; $willow queue pause builds");
+    let both = said(&server, "$willow why builds team=ads");
+    assert!(both.contains("waits for the limit gpu") && both.contains("willow queue resume builds"), "{both}");
+    let json = said(&server, "$willow why builds team=ads --output json");
+    assert!(json.contains(r#""links""#) && json.contains(r#""paused""#), "{json}");
+}
+
+#[test]
+fn the_history_of_locks_takes_what_people_type() {
+    let server = Server::willow(PROGRAM).expect("a server");
+    said(&server, "$willow lock run db=1 --owner anna -- true");
+    for (arguments, answer) in [
+        ("'db=*'", "anna"),
+        ("@owner=anna", r#"write --query '@owner = "anna"'"#),
+        ("--at 2020-12-24 15:00", "--at '2020-12-24 15:00'"),
+        ("--at '2020-12-24 9:00' --time-zone UTC", "nobody had it at 2020-12-24 09:0"),
+    ] {
+        let said = said(&server, &format!("$willow lock history {arguments} 2>&1"));
+        assert!(said.contains(answer), "{arguments}: {said}");
+    }
+}
