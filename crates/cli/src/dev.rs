@@ -6,7 +6,7 @@ use tokio::signal::unix::SignalKind;
 use willow_api::{
     ErrorCode,
     item::{EnqueueBatchRequest, NewItem, RawJson},
-    limiter::{CreateOverrideRequest, CreateRuleRequest, IncrementRequest, Limit},
+    limiter::{CreateOverrideRequest, CreateRuleRequest, Limit},
     lock::{AcquireRequest, CreateSessionRequest},
     queue::CreateQueueRequest,
 };
@@ -14,10 +14,14 @@ use willow_client::{Client, is_signal_ignored};
 use willow_model::{KeyValues, Origin};
 use willow_server::LogFormat;
 
-use crate::{connection::DEFAULT_SERVER, contexts::Contexts, sample_chain, sample_work, server};
+use crate::{
+    connection::DEFAULT_SERVER, contexts::Contexts, sample_chain, sample_circle, sample_videos, sample_work, server,
+};
 
 /// The lock that somebody has for an hour.
 pub(crate) const LOCK: &str = "deploy=web env=prod";
+/// The rule that allows one build of each branch.
+pub(crate) const BRANCH_RULE: &str = "one-build-per-branch";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -60,9 +64,12 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 return;
             }
             welcome(&url);
-            if let Err(error) = tokio::try_join!(sample_work::run(client.clone()), sample_chain::run(client)) {
-                eprintln!("the sample work has ended: {error:#}");
-            }
+            tokio::join!(
+                reported("checks", sample_work::run(client.clone())),
+                reported("videos", sample_videos::run(client.clone())),
+                reported("rollouts", sample_chain::run(client)),
+                reported("builds", sample_circle::run(&url)),
+            );
         });
         server.run(shutdown).await?;
         filled.abort();
@@ -77,6 +84,13 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
     })
 }
 
+/// A visitor may delete what a part of the sample needs. The other parts then go on.
+async fn reported(part: &str, work: impl Future<Output = anyhow::Result<()>>) {
+    if let Err(error) = work.await {
+        eprintln!("the sample work on {part} has ended: {error:#}");
+    }
+}
+
 fn welcome(url: &str) {
     // Commands without a server call that of the context in use, which may be anything but a toy.
     let has_context = Contexts::load().is_ok_and(|contexts| contexts.in_use.is_some());
@@ -85,11 +99,14 @@ fn welcome(url: &str) {
     eprintln!(
         "Willow runs, with sample data. Open {url} in a browser to see what goes on. Or try, in another shell:
 
-{elsewhere}  willow queue list
+{elsewhere}  willow overview
+  willow queue list
   willow channel query builds 'os = \"linux\" order by branch'
   willow item dequeue builds --query 'os = \"linux\"' --wait 5s
   willow limit explain repo=willow branch=main os=windows
   willow why rollouts app=web version=42
+  willow deadlock list
+  willow whatif rule two-checks-per-repo --limit 3
   willow lock list
   willow lock run deploy=web -- echo 'one at a time'
 
@@ -100,7 +117,7 @@ Ctrl-C ends it."
 /// Creates the data that a CI system could have. If the data directory was used before, most of it exists already.
 async fn fill(client: &Client) -> anyhow::Result<()> {
     there(client.queues().create(&CreateQueueRequest::new("builds")).await)?;
-    let rules = [("one-build-per-branch", "repo=* branch=*", 1), ("no-windows-builds", "os=windows", 0)];
+    let rules = [(BRANCH_RULE, "repo=* branch=*", 1), ("no-windows-builds", "os=windows", 0)];
     for (name, key_values, limit) in rules {
         let pattern = KeyValues::parse(Origin::Pattern, key_values)?;
         there(client.rules().create(&CreateRuleRequest::new(name, pattern, Limit::At(limit))).await)?;
@@ -126,16 +143,7 @@ async fn fill(client: &Client) -> anyhow::Result<()> {
     let acquire =
         AcquireRequest { key_values: Some(key_values.into()), session: Some(session), ..AcquireRequest::default() };
     there(client.locks().acquire(&acquire).await)?;
-    let key_values = KeyValues::parse(Origin::User, "repo=willow branch=fix-typo")?;
-    let increment = IncrementRequest {
-        key_values: key_values.into(),
-        amount: None,
-        hold: None,
-        wait_ms: None,
-        request_id: None,
-        owner: None,
-    };
-    there(client.counters().increment(&increment).await)?;
+    sample_videos::fill(client).await?;
     sample_chain::fill(client).await
 }
 

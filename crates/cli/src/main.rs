@@ -39,6 +39,8 @@ mod promises;
 mod relay;
 mod run_command;
 mod sample_chain;
+mod sample_circle;
+mod sample_videos;
 mod sample_work;
 mod secret;
 mod server;

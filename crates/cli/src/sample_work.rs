@@ -64,7 +64,10 @@ async fn add(client: Client) -> anyhow::Result<()> {
         let mut item = NewItem::new(KeyValues::parse_args(Origin::User, pairs)?);
         item.data = Some(RawJson::of(&Commit { mistake })?);
         client.queue(QUEUE).items().enqueue(&item.into_request(None)).await?;
-        tokio::time::sleep(PAUSE).await;
+        // The first ones come at once, so that a visitor finds a line.
+        if number as u64 >= MOST_WAITING {
+            tokio::time::sleep(PAUSE).await;
+        }
     }
     Ok(())
 }
@@ -78,6 +81,8 @@ async fn work(client: Client, runner: u64) -> anyhow::Result<()> {
     let mut worker = client.queue(QUEUE).items().worker(request);
     for number in 0.. {
         let Some(work) = worker.take().await? else { continue };
+        // If somebody has cancelled the check, this is refused. That does no harm.
+        let _ = work.report(&format!("https://ci.example.com/logs/runner-{runner}/{}", number + 1)).await;
         tokio::time::sleep(Duration::from_millis(1000 + (number * 1700 + runner * 900) % 6000)).await;
         let data = work.delivery().data.as_ref();
         let commit: Commit = data.map(|data| serde_json::from_str(data.0.get())).transpose()?.unwrap_or_default();
