@@ -15,7 +15,7 @@ const ENDED = 40
 
 const first = async (url, path, query = {}) => (await call(url, `/v1${path}/query`, query)).items[0]
 const blocked = async (url) => `#/queues/builds/item/${(await first(url, '/queues/builds/items', { where: { os: { eq: 'windows' }, branch: { eq: 'fix-typo' } } })).id}`
-const failed = async (url) => `#/queues/checks/item/${(await until('a check fails', () => first(url, '/queues/checks/history', { where: { _willow_result: { eq: 'failed' } } }))).item}`
+const retried = async (url) => `#/queues/checks/item/${(await until('a check is tried again', () => first(url, '/queues/checks/history', { where: { _willow_attempt: { eq: 2 } } }))).item}`
 const form = (button, fields) => (page) => fillIn(page, page.getByRole('button', { name: button }).first(), fields)
 
 /** For each server: the name of a picture, its address, and what to do there. */
@@ -37,20 +37,24 @@ const SCREENS = {
     ['schedules', async (url) => (await call(url, '/v1/queues/mails/schedules', { cron: ['0 2 * * *'], time_zone: 'Europe/Berlin', item: { key_values: { kind: 'digest' } } }, 'PUT')) && '#/queues/mails/schedules'],
   ],
   circle: [
-    ['circle', ''],
+    ['circle', '', (page) => page.getByRole('button', { name: 'Show the circle' }).click()],
     ['running-item', async (url) => `#/queues/smoke-tests/item/${(await first(url, '/queues/smoke-tests/items', { where: { _willow_state: { eq: 'in_flight' } } })).id}`],
   ],
   dev: [
     ['overview', ''],
     ['timeline', '#/queues/checks'],
     ['items', '#/queues/checks/items'],
+    ['videos', '#/queues/videos'],
+    ['paused-items', '#/queues/transcripts/items'],
+    ['what-if-workers', '#/what-if?queue=videos'],
+    ['past-holders', '#/locks'],
     ['channels', '#/queues/builds/channels'],
     ['history', '#/queues/checks/history'],
     ['given-up', '#/queues/checks/given-up'],
     ['blocked', blocked],
     ['item', async (url) => `#/queues/rollouts/item/${(await first(url, '/queues/rollouts/items', { where: { version: { eq: 42 } } })).id}`],
     ['what-if', '#/what-if?rule=two-checks-per-repo'],
-    ['life', failed],
+    ['life', retried],
     ['failures', '#/failures'],
     ['limits', '#/limits?q=repo = "willow" and branch = "fix-typo" and os = "windows"'],
     ['rule', '#/limits/one-build-per-branch'],
@@ -60,7 +64,7 @@ const SCREENS = {
   ],
 }
 /** The screens in the documents, with their sizes. */
-const IN_DOCS = { 'overview': [1280, 800], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 640] }
+const IN_DOCS = { 'overview': [1280, 915], 'timeline': [1280, 590], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 615] }
 
 const SERVERS = {
   empty: [startEmpty, () => {}],

@@ -70,7 +70,7 @@
     <svg viewBox="0 0 24 24" aria-hidden="true"><path d="M20 3C9 3 4 9 4 16c0 1.500.3 3 .8 4.300C8 13 12 9.500 16 8c-4 3-7.500 7-9 12.500C16 21 20 14 20 3Z" /></svg>
     Willow
   </a>
-  <nav aria-label="Screens" bind:this={nav}>
+  <nav class="fading" aria-label="Screens" bind:this={nav}>
     {#each shown as [path, [name]] (path)}
       <a href={route.to(path ? [path] : [])} aria-current={section === path ? 'page' : undefined}>{name}</a>
     {/each}

@@ -31,6 +31,7 @@ test('a circle is on the pages of its item and its lock, and on the start page w
   await page.goto(`${server.url}/#/`)
   const circle = page.getByRole('region', { name: 'Circle 1' })
   assert.match(await textOf(circle.getByRole('heading')), /^(tester-3 and migrator-1|migrator-1 and tester-3) wait for each other$/)
+  await circle.getByRole('button', { name: 'Show the circle' }).click()
   const allow = circle.getByRole('button', { name: 'Allow more' })
   await allow.waitFor()
   assert.deepEqual(await faultsOf(page), [])
@@ -55,7 +56,7 @@ test('a page asks once when its items begin, and says why that is unknown', asyn
   })
   await page.clock.setFixedTime(new Date(2030, 0, 15, 10, 35))
   await page.goto(`${server.url}/#/queues/mails/items`)
-  await page.getByText('start unknown: its channel is paused').nth(1).waitFor()
+  await page.getByText('no estimate: its channel is paused').nth(1).waitFor()
   await page.getByText('begins about 10:42 (10:38 to 10:55), two are before it').waitFor()
   assert.deepEqual(asked.map(({ length }) => length), [3])
   await page.locator('tbody a').first().click()
@@ -64,14 +65,50 @@ test('a page asks once when its items begin, and says why that is unknown', asyn
   await page.close()
 })
 
-test('a limit on the start page leads to what one more place would have changed', async () => {
+test('a large queue is asked seldom when its items begin, and a hidden tab asks nothing', async () => {
+  await addQueue(server.url, 'large', 1000)
+  const page = await open('#/cluster')
+  await page.clock.install()
+  // The calls are counted in the page, so that none is still on its way to this test.
+  await page.evaluate(() => {
+    const real = window.fetch
+    Object.assign(window, { asked: [], pending: 0 })
+    window.fetch = (address, ...rest) => (window.asked.push(String(address)), window.pending++, real(address, ...rest).finally(() => window.pending--))
+    location.hash = '#/queues/large/items'
+  })
+  const calls = (part) => page.evaluate((part) => window.asked.filter((address) => address.includes(part)).length, part)
+  const pass = async (seconds) => {
+    await until('all calls are answered', () => page.evaluate(() => !window.pending))
+    await page.clock.fastForward(seconds * 1000)
+  }
+  const hide = (value) => page.evaluate((value) => Object.defineProperty(document, 'hidden', { value, configurable: true }).dispatchEvent(new Event('visibilitychange')), value)
+  await page.locator('.when').first().waitFor()
+  for (const seconds of [20, 20, 20]) await pass(seconds)
+  assert.equal(await calls('/when'), 1)
+  await hide(true)
+  await pass(1)
+  const before = await calls('')
+  for (const seconds of [5, 600]) await pass(seconds)
+  assert.equal(await calls(''), before)
+  await hide(false)
+  await until('it asks again', async () => (await calls('/when')) === 2)
+  await page.close()
+})
+
+test('a limit on the start page leads to when its items begin, and to what one more place would have changed', async () => {
   await call(server.url, '/v1/limiter/rules', { name: 'per-repo', key_values: { repo: { any: true } }, limit: 1 })
   const path = await addQueue(server.url, 'builds', 5, (step) => ({ repo: step ? 'shop' : 'blog', step }))
   const [{ item, lease_token }] = (await call(server.url, `${path}/dequeue`, { consumer: 'builder', lease_ms: 3_600_000 })).items
   await call(server.url, `${path}/settle`, { items: [{ item, lease_token, action: 'ack' }] })
   await call(server.url, `${path}/dequeue`, { consumer: 'builder', lease_ms: 3_600_000 })
   const page = await open()
-  await page.getByRole('listitem').filter({ hasText: 'per-repo' }).getByRole('link', { name: 'What if one more?' }).click()
+  const cause = page.getByRole('listitem').filter({ hasText: 'per-repo' })
+  await cause.getByRole('link', { name: 'When?' }).click()
+  await page.getByText('3 items', { exact: false }).waitFor()
+  assert.equal(await page.getByRole('combobox', { name: 'Which items' }).inputValue(), 'repo = "shop" and @state = "waiting"')
+  await page.locator('.when').nth(2).waitFor()
+  await page.goBack()
+  await cause.getByRole('link', { name: 'What if one more?' }).click()
   const answer = page.getByRole('region', { name: 'The answer' })
   await answer.getByRole('heading', { name: 'With a limit of 2, work would have waited' }).waitFor()
   await answer.getByRole('row', { name: 'repo shop' }).waitFor()
@@ -103,6 +140,9 @@ test('a lock that nobody has shows who had it, and a time shows who had any lock
   await page.getByRole('heading', { name: 'deploy prod' }).waitFor()
   await page.goto(`${server.url}/#/locks`)
   await page.getByRole('heading', { name: 'Who had a lock lately?' }).waitFor()
+  await page.getByRole('link', { name: 'Held for' }).click()
+  await page.getByRole('link', { name: 'Held for ↓' }).waitFor()
+  await page.getByRole('region', { name: 'What was found' }).locator('tbody tr:last-child', { hasText: 'neighbour' }).waitFor()
   for (const [time, text] of [['14:00', 'Nobody, as far as is known.'], ['15:00', 'neighbour']]) {
     await holders.getByLabel('At this time').fill(`2030-01-15T${time}`)
     await holders.getByRole('button', { name: 'Show' }).click()

@@ -40,7 +40,7 @@ export async function addCircle(url) {
   await call(url, '/v1/limiter/rules/test-clusters', { mode: 'enforce', limit: 1 }, 'PUT')
   await call(url, '/v1/limiter/holds/release', { hold: hold.id })
   await until('it is a circle', async () => (await call(url, '/v1/deadlocks')).circles.length)
-  return { item, lock: id }
+  return { item, lock: locks[0].lock }
 }
 
 /** Fills an empty server with so many queues. The first ten causes are of all kinds. */

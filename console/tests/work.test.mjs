@@ -21,6 +21,22 @@ after(async () => {
   await server?.stop()
 })
 
+test('the sample shows a circle, most kinds of causes, estimates, past holders and logs', async () => {
+  const page = await open()
+  await page.getByRole('heading', { name: 'builder-3 and migrator-1 wait for each other' }).waitFor()
+  const cause = (hasText) => page.getByRole('list', { name: 'Causes' }).locator('> li').filter({ hasText })
+  for (const text of ['two-checks-per-repo', 'A pause', 'needs-gpu', 'deployer-7', /one-build-per-branch.*builder-3/s]) await cause(text).first().waitFor()
+  await until('a video is done', async () => (await call(server.url, '/v1/queues/videos/history/query', {})).items.length)
+  await cause('All workers are busy').getByRole('link', { name: 'When?' }).click()
+  await page.getByText(/^begins about/).first().waitFor()
+  const [{ item }] = await until('a check is done', () => ended('done').then((found) => found.length && found))
+  for (const [hash, text] of [['#/queues/videos/schedules', 'every day at 02:00'], ['#/locks', 'encoder-'], [`#/queues/checks/item/${item}`, 'https://ci.example.com/']]) {
+    await page.goto(`${server.url}/${hash}`)
+    await page.getByText(text).first().waitFor()
+  }
+  await page.close()
+})
+
 test('an item has a page after it has ended, with the log of each attempt', async () => {
   await call(server.url, '/v1/queues', { name: 'reports' })
   const { item } = await call(server.url, '/v1/queues/reports/items', { key_values: { report: 'sales' } })

@@ -57,13 +57,13 @@
 
 <style>
   .causes { container-type: inline-size; }
-  .all { --number: minmax(2.25rem, max-content); display: grid; grid-template-columns: 29% var(--number) minmax(0, 1.5fr) minmax(0, 1fr) max-content; column-gap: .85rem; }
+  .all { --number: minmax(2.25rem, max-content); display: grid; grid-template-columns: 26% var(--number) minmax(0, 1.75fr) minmax(0, 1fr) max-content; column-gap: .85rem; }
   .heads, ol, li { display: grid; grid-template-columns: subgrid; }
   .heads { grid-column: 1 / -1; color: var(--quiet); font-size: .82rem; font-weight: 550; padding-bottom: .25rem; }
   .heads :nth-child(2) { grid-column: span 2; }
   .flows { position: relative; }
   ol { grid-column: 2 / -1; list-style: none; margin: 0; padding: 0; min-height: var(--least); }
-  li { grid-column: 1 / -1; align-items: center; min-height: 4.75rem; padding: .55rem 0; }
+  li { grid-column: 1 / -1; align-items: center; min-height: 4rem; padding: .5rem 0; }
   li + li { border-top: 1px solid var(--line); }
   .number { font-size: 1.35rem; font-weight: 650; text-align: right; font-variant-numeric: tabular-nums; }
   @container (min-width: 56.01rem) { .number { padding-left: .3rem; } }

@@ -1,16 +1,21 @@
-<!-- The one button that helps against a cause. -->
+<!-- The one button that helps against a cause, and the questions that its history can answer. -->
 <script lang="ts">
   import { allowMore } from '../actions/limits'
   import { forceRelease } from '../actions/locks'
   import { endPause, pauseQueue, removeTaints, startWorker } from '../actions/queues'
   import type { Cause, Query } from '../lib/api'
   import type { After } from '../lib/ask.svelte'
+  import { otherPairs } from '../lib/common'
+  import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
+  import { narrowed, queryOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
 
   let { cause, after }: { cause: Cause; after: After } = $props()
   const { kind, limit, lock, query, taints = [] } = $derived(cause)
   const queue = $derived(cause.queues[0]?.queue ?? '')
+  /** The query for the items that wait for this. */
+  const held = $derived(narrowed(queryOf(otherPairs(limit?.key_values ?? {}, { [QUEUE]: queue })), '@state = "waiting"'))
   const resume = () => (query ? endPause(queue, query as Query, after) : pauseQueue({ name: queue, state: 'paused' }, after))
 </script>
 
@@ -22,9 +27,13 @@
 {:else if kind === 'earlier_item'}<a class="button help" href={route.to(['queues', queue, 'items'], { q: '@state != "waiting"' })}>Show which</a>
 {/if}
 <!-- Only the work of queues has a history that can be played. -->
-{#if limit && queue}<a class="what-if" href={route.to(['what-if'], { rule: limit.rule_name, override: limit.override })}>What if one more?</a>
-{:else if kind === 'no_worker' && cause.in_flight}<a class="what-if" href={route.to(['what-if'], { queue })}>What if one more?</a>{/if}
+{#if queue && (limit || (kind === 'no_worker' && cause.in_flight))}
+  <p>
+    <a href={route.to(['queues', queue, 'items'], { q: held })} title="When each of these items of {queue} begins">When?</a>
+    <a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if one more?</a>
+  </p>
+{/if}
 
 <style>
-  .what-if { font-size: .82rem; text-align: center; white-space: nowrap; padding-top: .2rem; }
+  p { display: flex; gap: .75rem; justify-content: center; margin: .2rem 0 0; font-size: .82rem; white-space: nowrap; }
 </style>

@@ -34,7 +34,7 @@
   <p>{query ? `This part of ${queue}` : `All of ${queue}`} is paused</p>
 {:else if kind === 'taints'}
   <div><a href={ofQueue}>{taints.length > 1 ? 'Taints' : 'A taint'}</a> {#each taints as taint (taint)}<span class="pill warn">{visible(taintText(taint))}</span>{' '}{/each}</div>
-  <p>No free worker tolerates this mark</p>
+  <p>No free worker tolerates it</p>
 {:else if kind === 'earlier_item'}
   <div><a href={ofQueue}>An earlier item</a></div>
   <p>Like items run strictly in order</p>

@@ -44,13 +44,14 @@
       </div>
     </li>
     {#if party}
+      {@const pairs = otherPairs(party.key_values ?? {}, limit?.key_values ?? {})}
       <li class:circle={isInCircle}>
         <i class="dot party"></i>
         <div>
           <span class="quiet">{party.kind === 'first_in_line' ? 'for which the first in line is' : `${first || index ? 'which is' : 'is'} ${limit ? 'taken' : 'held'} by`}</span>
           <b>{partyName(party)}</b>
           {#if party.queue && party.item}<span class="quiet">with</span> <a class="plain" href={route.to(['queues', party.queue, 'item', party.item])}>an item of {party.queue}</a>{/if}
-          {#if party.key_values}<Pairs pairs={party.key_values} most={PAIRS} />{/if}
+          {#if Object.keys(pairs).length}<Pairs {pairs} most={PAIRS} />{/if}
           {#if party.for_ms !== undefined}<small>for {duration(party.for_ms)}</small>{/if}
           {#if others_stuck}<small>and {many(others_stuck, 'other that is', 'others that are')} stuck, too</small>{/if}
           {#if isInCircle}<Cure {link} at="party" {after} />{/if}

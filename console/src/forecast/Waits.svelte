@@ -13,7 +13,9 @@
   /** What differs from reality without the change, too, is not its effect. */
   const hasEffect = $derived([total, ...groups].some(({ changed, unchanged }) => roughly(changed.mean_ms) !== roughly(unchanged.mean_ms)))
   const doubt = $derived(gaps.find(({ reason }) => reason === 'poor_fit' || reason === 'rule_unused'))
-  const played = $derived(queues.map(({ name, places, changed_places }) => `${visible(name)} (${places === changed_places ? '' : `${count(places)} → `}${many(changed_places, 'place')} of workers)`).join(', '))
+  /** A pause, for example, is in no history. Work that waited for one would seem to gain from any change. */
+  const isUnexplained = ({ real, unchanged }: typeof total) => Math.abs(real.mean_ms - unchanged.mean_ms) > Math.max(1000, real.mean_ms / 2)
+  const played = $derived(queues.map(({ name, places, changed_places }) => `${visible(name)} (workers for ${places === changed_places ? '' : `${count(places)} → `}${many(changed_places, 'item')} at once)`).join(', '))
 </script>
 
 {#snippet both(before: string, after: string)}
@@ -32,6 +34,7 @@
   <p class="quiet">The last {duration(reply.since_ms)} of {played}. Played without the change, the average is {roughly(total.unchanged.mean_ms)}.</p>
   {#if doubt}<p class="doubt">{sentence(doubt.detail)}</p>{/if}
   {#if total.count}
+    <p class="quiet legend" aria-hidden="true">Average wait: <i class="real"></i> as it was <i class="changed"></i> with the change</p>
     <Table label="Waits">
       <thead>
         <tr>
@@ -48,6 +51,7 @@
             <td class="bare long">
               <div class="bar quiet"><i class="real" style:--part={real.mean_ms / longest}></i><span class="unseen">was</span> {roughly(real.mean_ms)}</div>
               <div class="bar"><i class="changed" style:--part={changed.mean_ms / longest}></i><span class="unseen">would be</span> <b>{roughly(changed.mean_ms)}</b></div>
+              {#if isUnexplained(group)}<small>Played without the change, it is {roughly(group.unchanged.mean_ms)}. The history does not explain the real wait.</small>{/if}
             </td>
             {@render both(roughly(real.p90_ms), roughly(changed.p90_ms))}
             {@render both(roughly(real.max_ms), roughly(changed.max_ms))}
@@ -57,15 +61,15 @@
         {/each}
       </tbody>
     </Table>
-    <p class="quiet legend" aria-hidden="true">Average wait: <i class="real"></i> as it was <i class="changed"></i> with the change</p>
   {/if}
 </section>
 
 <style>
   section.card > .spread:has(> h2) { margin-bottom: 0; }
   h2 { font-size: 1.2rem; line-height: 1.3; overflow-wrap: anywhere; flex: 1 1 20rem; }
-  p { margin: .3rem 0 .75rem; overflow-wrap: anywhere; }
+  p { margin: .5rem 0 .75rem; overflow-wrap: anywhere; }
   .doubt { color: var(--warn); background: var(--warn-back); border-radius: 8px; padding: .5rem .9rem; }
+  small { color: var(--warn); display: block; line-height: 1.3; }
   .bars { width: 40%; }
   i { display: inline-block; width: .6rem; height: .6rem; border-radius: 3px; margin-left: .4rem; forced-color-adjust: none; }
   .real { background: color-mix(in srgb, var(--quiet) 55%, var(--card)); }
@@ -73,6 +77,6 @@
   .bar { display: flex; align-items: center; gap: .5rem; font-size: .87rem; line-height: 1.3; white-space: nowrap; }
   .bar i { width: calc((100% - 6rem) * var(--part)); min-width: 2px; margin: 0; }
   b { font-weight: 650; }
-  .legend { display: none; font-size: .82rem; margin: .75rem 0 0; }
+  .legend { display: none; font-size: .82rem; margin: 0 0 .6rem; }
   @media (max-width: 48rem) { .legend { display: block; } td.long { flex-basis: 100%; } }
 </style>

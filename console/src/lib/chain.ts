@@ -31,7 +31,7 @@ export function endOf({ end, links }: Chain): { title: string; text: string } {
 /** Who is in a circle, such as `anna and ben wait for each other`. */
 export function circleTitle({ links, back_to = 0 }: Chain): string {
   const circle = links.slice(back_to)
-  const names = circle.flatMap(({ party }) => (party ? [partyName(party)] : []))
+  const names = circle.flatMap(({ party }) => (party ? [partyName(party)] : [])).sort()
   const others = circle.reduce((sum, { others_stuck }) => sum + others_stuck, 0)
   if (others) names.push(`${count(others)} more`)
   return names.length === 1 ? `${names[0]} waits for itself` : `${new Intl.ListFormat('en-GB').format(names)} wait for each other`

@@ -13,7 +13,7 @@ export interface Source {
 /** Queues that a cause names at most. If it names so many, its rest may be in further queues. */
 const NAMED = 5
 /** The widest and the thinnest band, in pixels. */
-const [WIDEST, THINNEST] = [60, 2]
+const [WIDEST, THINNEST] = [52, 2]
 /** The height of the label of a source, and the room below it, in pixels. */
 const [LABEL, GAP] = [38, 8]
 

@@ -74,11 +74,21 @@ function restore(main: HTMLElement, { top, link }: Place): () => void {
   return end
 }
 
+/** The width of the edge in which a row of links fades out, in pixels. */
+const FADE = 48
+
 /** Keeps a row of links scrolled sideways to that of the current screen or tab, whose name is `_current`. Returns how to end this. */
 export function showCurrent(nav: HTMLElement, _current: string): () => void {
+  /** The row fades out where it has more. */
+  function fade() {
+    nav.style.setProperty('--fade-left', `${Math.min(FADE, nav.scrollLeft)}px`)
+    nav.style.setProperty('--fade-right', `${Math.min(FADE, nav.scrollWidth - nav.clientWidth - nav.scrollLeft)}px`)
+  }
+  nav.onscroll = fade
   const sizes = new ResizeObserver(() => {
     const link = nav.querySelector<HTMLElement>('[aria-current]')
     if (link) nav.scrollLeft = link.offsetLeft - nav.offsetLeft - (nav.clientWidth - link.offsetWidth) / 2
+    fade()
   })
   // Links grow when their counts come.
   for (const element of [nav, ...nav.children]) sizes.observe(element)

@@ -6,11 +6,15 @@
   import Marks from './Marks.svelte'
 
   /** `open` shows the work between two times. */
-  let { minutes, open }: { minutes: Minute[]; open?: (from: number, to: number) => void } = $props()
+  let { minutes: hour, open }: { minutes: Minute[]; open?: (from: number, to: number) => void } = $props()
   const MINUTE = 60_000
   /** The height of the highest bar. */
   const HIGH = 78
   const failed = (minute: Minute) => minute.failed + minute.dead
+  /** If nothing has ended before them, only so many minutes are drawn. */
+  const FEW = 20
+  const minutes = $derived(hour.slice(0, -FEW).some((minute) => minute.done + failed(minute) + minute.cancelled) ? hour : hour.slice(-FEW))
+  const step = $derived(600 / minutes.length)
   const most = $derived(Math.max(0, ...minutes.map((minute) => minute.done + failed(minute) + minute.cancelled)))
   const sum = (part: (minute: Minute) => number) => minutes.reduce((sum, minute) => sum + part(minute), 0)
   const cancelled = $derived(sum((minute) => minute.cancelled))
@@ -40,14 +44,14 @@
       <!-- svelte-ignore a11y_click_events_have_key_events, a11y_no_static_element_interactions -->
       <g class:open onclick={() => open?.(beginOf(index), beginOf(index + 1))}>
         <title>{clock.time(beginOf(index), 'minute')}: {words(minute)}</title>
-        <rect class="all" x={index * 10} y="0" width="10" height="80" />
-        {#each bars(minute) as { kind, top, height } (kind)}<rect class={kind} x={index * 10 + 1} y={top} width="8" {height} />{/each}
+        <rect class="all" x={index * step} y="0" width={step} height="80" />
+        {#each bars(minute) as { kind, top, height } (kind)}<rect class={kind} x={index * step + 1} y={top} width={step - 2} {height} />{/each}
       </g>
     {/each}
     <line x1="0" x2="600" y1="79.5" y2="79.5" />
   </svg>
   <div class="spread quiet axis">
-    {#each [0, 15, 30, 45] as index (index)}<span>{clock.time(beginOf(index), 'minute')}</span>{/each}
+    {#each [0, 1, 2, 3] as quarter (quarter)}<span>{clock.time(beginOf((quarter * minutes.length) / 4), 'minute')}</span>{/each}
     <span>now</span>
   </div>
   <figcaption class="spread quiet">

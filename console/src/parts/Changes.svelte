@@ -13,10 +13,10 @@
   }, 10_000)
 
   const WORDS = { 'dead_letters_redriven': 'given-up items retried', 'dead_letters_purged': 'given-up items deleted' }
-  /** Such as `queue paused`, for `queue.paused`. */
-  function done(what: string): string {
+  /** What was changed and how, such as `queue` and `paused` for `queue.paused`. */
+  function inWords(what: string): [kind: string, action: string] {
     const [kind = '', action = ''] = what.split('.')
-    return `${kind} ${WORDS[action as keyof typeof WORDS] ?? action.replaceAll('_', ' ')}`
+    return [kind, WORDS[action as keyof typeof WORDS] ?? action.replaceAll('_', ' ')]
   }
 </script>
 
@@ -25,9 +25,10 @@
     <h2>Changes</h2>
     <ul>
       {#each changes.value as change (change.number)}
+        {@const [kind, action] = inWords(change.what)}
         <li>
           <span class="quiet"><Time at={Date.parse(change.at)} /></span>
-          <span>{done(change.what)}{#if !id}{' '}<b>{visible(change.name ?? '')}</b>{/if}{#if change.by}{' '}by {change.by}{/if}{#if change.summary}: {change.summary}{/if}
+          <span>{kind} {#if change.name}<b>{visible(change.name)}</b>{/if} {action}{#if change.by}{' '}by {change.by}{/if}{#if change.summary}: {change.summary}{/if}
             {#if change.reason}<span class="quiet">“{change.reason}”</span>{/if}</span>
         </li>
       {/each}

@@ -1,9 +1,10 @@
 <!-- What a query finds: the query, a table with a page of the results, and the way to the next page. -->
 <script lang="ts" generics="T">
   import type { Snippet } from 'svelte'
-  import { parseQuery, QueryMistake, read, type KeyValues, type Page, type Query } from '../lib/api'
+  import { parseQuery, QueryMistake, read, type KeyValues, type Page } from '../lib/api'
   import { commonPairs } from '../lib/common'
   import { live } from '../lib/live.svelte'
+  import type { Order } from '../lib/order.svelte'
   import { route } from '../lib/route.svelte'
   import Pages from './Pages.svelte'
   import Pairs from './Pairs.svelte'
@@ -23,7 +24,7 @@
     more?: string
     nothing?: string
     /** The order of the list, unless the query has one. */
-    order?: { by: Query['order_by']; inWords: string } | undefined
+    order?: Order | undefined
     id: (row: T) => string
     head: Snippet
     /** It need not show the pairs that all rows have in common. */
@@ -55,7 +56,7 @@
   {#if found && !found.items.length}
     <p class="quiet">{route.param('q') ? 'Nothing matches.' : nothing}</p>
   {:else if found}
-    {#if Object.keys(common).length}<p><span class="quiet">All of these have</span> <Pairs pairs={common} filter /></p>{/if}
+    {#if Object.keys(common).length}<p class="row common"><span class="quiet">All of these have</span> <Pairs pairs={common} filter /></p>{/if}
     <Table label="What was found">
       <thead><tr>{@render head()}</tr></thead>
       <tbody>{#each found.items as item (id(item))}<tr>{@render row(item, common)}</tr>{/each}</tbody>
@@ -66,4 +67,6 @@
 
 <style>
   section { gap: .9rem; }
+  .common { gap: .3rem; font-size: .87rem; }
+  .common :global(.pairs) { display: contents; }
 </style>

@@ -28,6 +28,8 @@
   const NEAR = 4
   /** A shorter way is a click. */
   const DRAG = 6
+  /** A shorter wait is only the time of the calls, in ms. */
+  const NO_WAIT = 50
 
   let width = $state(0)
   let near = $state.raw<{ bar: Bar; x: number; y: number }>()
@@ -41,8 +43,10 @@
   const timeAt = (px: number) => begin + ((px - layout.left) / (layout.right - layout.left)) * (end - begin)
   const axis = $derived(width ? ticks(begin, end, Math.max(2, Math.floor((layout.right - layout.left) / 95))) : [])
 
-  const most = $derived(Math.max(1, ...depths.filter(([at]) => at >= begin && at <= end).map(([, items]) => items)))
-  const line = $derived(depths.map(([at, items]) => `${x(at).toFixed(1)},${(LOW - (Math.min(items, most * 1.2) / most) * (LOW - HIGH)).toFixed(1)}`).join(' '))
+  /** The points from which the line in the picture is drawn: also the next one beyond each edge. */
+  const drawn = $derived(depths.filter((_, index) => (depths[index + 1]?.[0] ?? Infinity) > begin && (depths[index - 1]?.[0] ?? 0) < end))
+  const most = $derived(Math.max(1, ...drawn.map(([, items]) => items)))
+  const line = $derived(depths.map(([at, items]) => `${x(at).toFixed(1)},${(LOW - (Math.min(items, most) / most) * (LOW - HIGH)).toFixed(1)}`).join(' '))
 
   function shape(bars: Bar[], top: number, kind: Bar['kind']): string {
     return bars.filter((bar) => bar.kind === kind).map(({ from, to }) => {
@@ -86,6 +90,7 @@
     if (bar) open(bar, event.metaKey || event.ctrlKey)
   }
   const share = ({ used = 0 }: Group) => `${Math.round(used * 100)}% ${by === WORKER ? 'busy' : 'used'}`
+  const waits = ({ waited_ms }: Group) => (waited_ms < NO_WAIT ? 'no wait' : `waits ${duration(waited_ms)}`)
   const isFull = ({ used = 0, limit }: Group) => limit !== undefined && used > 0.9
 </script>
 
@@ -127,9 +132,9 @@
         {#if layout.isWide && (group.limit !== undefined || group.hidden)}
           <text class="quiet" x="0" y={top + 33}>{group.hidden ? `${count(group.hidden)} more not drawn` : `${count(group.limit!)} at once`}</text>
         {/if}
-        {#if group.used !== undefined}<text class="name" class:full={isFull(group)} x={right} y={top + (layout.isWide ? 16 : 13)} text-anchor={anchor}>{share(group)}{#if !layout.isWide}<tspan class="quiet" dx="6">waits {duration(group.waited_ms)}</tspan>{/if}</text>{/if}
+        {#if group.used !== undefined}<text class="name" class:full={isFull(group)} x={right} y={top + (layout.isWide ? 16 : 13)} text-anchor={anchor}>{share(group)}{#if !layout.isWide}<tspan class="quiet" dx="6">{waits(group)}</tspan>{/if}</text>{/if}
         {#if layout.isWide && (group.limit !== undefined || group.used === undefined)}
-          <text class="quiet" x={right} y={top + (group.used === undefined ? 16 : 33)}>waits {duration(group.waited_ms)}<title>The median</title></text>
+          <text class="quiet" x={right} y={top + (group.used === undefined ? 16 : 33)}>{waits(group)}<title>The median</title></text>
         {/if}
       {/each}
 

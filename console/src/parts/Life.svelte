@@ -11,7 +11,7 @@
   const TOP = 26
   /** About the width of a letter, in pixels. */
   const LETTER = 6.7
-  const WORDS = { ...RESULTS, running: 'running', waited: 'waited', later: 'pause' }
+  const WORDS = { ...RESULTS, running: 'running', waited: 'waited', later: 'delayed' }
 
   let width = $state(0)
   const begin = $derived(steps[0]!.from)
@@ -19,7 +19,7 @@
   const x = (at: number) => ((at - begin) / length) * (width - 2) + 1
   const sum = (kinds: string[]) => steps.filter(({ kind }) => kinds.includes(kind)).reduce((sum, { from, to }) => sum + to - from, 0)
   const worked = $derived(steps.filter(({ attempt }) => attempt).reduce((sum, { from, to }) => sum + to - from, 0))
-  const summary = $derived(worked ? `${duration(length)}, of which it waited ${duration(sum(['waited']))} and ran ${duration(worked)}` : `${duration(length)}, without any work`)
+  const summary = $derived(worked ? `${duration(length)}, of which it waited ${duration(sum(['waited']))} and ran ${duration(worked)}` : `${duration(length)}, without an attempt`)
 
   interface Drawn extends Step {
     left: number

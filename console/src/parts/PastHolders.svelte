@@ -1,6 +1,6 @@
 <!-- Who has had one lock or any lock: lately, or in the minute that the address names. -->
 <script lang="ts">
-  import { read, type KeyValues, type Page, type PastHolder } from '../lib/api'
+  import { read, type Page, type PastHolder } from '../lib/api'
   import { clock, shiftOf } from '../lib/clock.svelte'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
@@ -10,8 +10,8 @@
   import Time from './Time.svelte'
   import Trouble from './Trouble.svelte'
 
-  /** Without the key values of a lock, this is about all locks. */
-  let { lock }: { lock?: KeyValues } = $props()
+  /** Without the id of a lock, this is about all locks. */
+  let { lock }: { lock?: string } = $props()
   const MINUTE = 60_000
   const PAUSE = 10_000
   const ENDS: Record<PastHolder['end'], [text: string, kind: string]> = { held: ['still held', 'running'], released: ['released', 'done'], expired: ['expired', 'failed'], forced: ['taken away', 'warn'] }
@@ -20,8 +20,7 @@
   const at = $derived(Date.parse(route.param('at')) || undefined)
   const found = live(() => {
     const from = at
-    const pairs = Object.entries(lock ?? {})
-    const which = lock && { and: [{ where: Object.fromEntries(pairs.map(([key, eq]) => [key, { eq }])) }], key_count: { min: pairs.length, max: pairs.length } }
+    const which = lock ? { and: [{ where: { _willow_lock: { eq: lock } } }] } : {}
     return async (signal) => {
       const query = (more: object) => read<Page<PastHolder>>('/locks/history/query', { ...which, ...more }, signal)
       const ago = from === undefined ? undefined : Date.now() - from

@@ -18,7 +18,7 @@
   <td class="number" class:none={!number}>{#if number && href}<a {href}>{count(number)}</a>{:else}{count(number)}{/if}</td>
 {/snippet}
 
-<Table label="Queues">
+<Table label="Queues" isSlim>
   <thead><tr><th>{@render sort('', 'Name')}</th>{#each Object.entries(COLUMNS) as [field, label] (field)}<th class="number">{@render sort(field, label)}</th>{/each}</tr></thead>
   <tbody>
     {#each queues as { id, name, state, counts, dead_letters, consumers_waiting } (id)}

@@ -1,8 +1,11 @@
 <!-- A table. If it is too wide, it scrolls sideways, also with the keyboard. On a phone, each row is a card. -->
 <script lang="ts">
   import type { Snippet } from 'svelte'
+  import { MediaQuery } from 'svelte/reactivity'
 
-  let { label, children }: { label: string; children: Snippet } = $props()
+  /** `isSlim`: it has so few or short columns that it fits a tablet. */
+  let { label, isSlim = false, children }: { label: string; isSlim?: boolean; children: Snippet } = $props()
+  const isCards = $derived(new MediaQuery(`max-width: ${isSlim ? 42 : 48}rem`))
 
   /** Gives each cell the heading of its column, which a card shows before it. */
   function labelCells(table: HTMLTableElement) {
@@ -18,7 +21,7 @@
 </script>
 
 <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
-<div role="region" aria-label={label} tabindex="0"><table {@attach labelCells}>{@render children()}</table></div>
+<div role="region" aria-label={label} tabindex="0" class:cards={isCards.current}><table {@attach labelCells}>{@render children()}</table></div>
 
 <style>
   div {
@@ -29,29 +32,27 @@
       linear-gradient(90deg, var(--line), transparent) 0 / 1rem 100% no-repeat scroll,
       linear-gradient(270deg, var(--line), transparent) 100% / 1rem 100% no-repeat scroll;
   }
-  @media (max-width: 48rem) {
-    div { background: none; }
-    table, table :global(:is(thead, tbody)) { display: block; }
-    table :global {
-      tr { display: flex; flex-wrap: wrap; gap: .2rem .9rem; align-items: baseline; }
-      tbody tr { padding: .65rem 0; border-top: 1px solid var(--line); }
-      tbody tr:last-child { padding-bottom: .15rem; }
-      th, td { display: block; padding: 0; border: 0; max-width: 100%; text-align: left; overflow-wrap: anywhere; }
-      /* Only headings that order the list are of use here. */
-      th:not(:has(a)), td.none { display: none; }
-      th { padding-bottom: .4rem; }
-      td::before { content: attr(data-label) " "; color: var(--quiet); font-size: .85rem; }
-      td:is(:first-child:not(.named), .bare, .name, :has(> .pairs, > .pill:first-child, button))::before { content: none; }
-      td:is(.name, .long) { min-width: 0; }
-      tr:not(:has(.pairs)) > td.name { flex-basis: 100%; }
-      /* What a row is comes first, and what it does in a new line. */
-      tr:has(.pairs)::after { content: ""; flex-basis: 100%; order: 1; margin-top: -.2rem; }
-      td:has(> .pairs) ~ td { order: 2; }
-      thead tr:has(a)::before { content: "Order by"; color: var(--quiet); font-size: .82rem; }
-      thead:not(:has(a)) + tbody tr:first-child { border-top: 0; padding-top: 0; }
-    }
+  div.cards { background: none; }
+  .cards table, .cards :global(:is(thead, tbody)) { display: block; }
+  .cards :global {
+    tr { display: flex; flex-wrap: wrap; gap: .2rem .9rem; align-items: baseline; }
+    tbody tr { padding: .65rem 0; border-top: 1px solid var(--line); }
+    tbody tr:last-child { padding-bottom: .15rem; }
+    th, td { display: block; padding: 0; border: 0; max-width: 100%; text-align: left; overflow-wrap: anywhere; }
+    /* Only headings that order the list are of use here. */
+    th:not(:has(a)), td.none { display: none; }
+    th { padding-bottom: .4rem; }
+    td::before { content: attr(data-label) " "; color: var(--quiet); font-size: .85rem; }
+    td:is(:first-child:not(.named), .bare, .name, :has(> .pairs, > .pill:first-child, button))::before { content: none; }
+    td:is(.name, .long) { min-width: 0; }
+    tr:not(:has(.pairs)) > td.name { flex-basis: 100%; }
+    /* What a row is comes first, and what it does in a new line. */
+    tr:has(.pairs)::after { content: ""; flex-basis: 100%; order: 1; margin-top: -.2rem; }
+    td:has(> .pairs) ~ td { order: 2; }
+    thead tr:has(a)::before { content: "Order by"; color: var(--quiet); font-size: .82rem; }
+    thead:not(:has(a)) + tbody tr:first-child { border-top: 0; padding-top: 0; }
   }
   @media (max-width: 36rem) {
-    table :global(td:is(.name, .long, :has(> .pairs))) { flex-basis: 100%; }
+    .cards :global(td:is(.name, .long, :has(> .pairs))) { flex-basis: 100%; }
   }
 </style>

@@ -1,8 +1,9 @@
 <!-- The dead letters of a queue: items that had their last attempt, or were too old. -->
 <script lang="ts">
   import { purgeFailures, redrive } from '../actions/items'
-  import type { Item } from '../lib/api'
+  import type { Item, Queue } from '../lib/api'
   import { otherPairs } from '../lib/common'
+  import { orderOf } from '../lib/order.svelte'
   import { reasonText } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { count, duration, pathOf } from '../lib/text'
@@ -12,12 +13,14 @@
   import Pairs from '../parts/Pairs.svelte'
   import Sort from '../parts/Sort.svelte'
 
-  let { queue }: { queue: string } = $props()
+  let { queue, of }: { queue: string; of: Queue | undefined } = $props()
+  const order = orderOf(() => of?.dead_letters, { by: [{ key: '_willow_age_ms', direction: 'asc' }], inWords: 'the newest first' })
   const path = $derived(`${pathOf(queue)}/dead-letters`)
   const fields = ['reason', 'death', 'attempts', 'age_ms', 'priority']
 </script>
 
-<Found {path} example={'@reason prefix "no space"'} {fields} one="item" nothing="No item was given up." id={(item: Item) => item.id}>
+{#if order.isKnown}
+<Found {path} order={order.value} example={'@reason prefix "no space"'} {fields} one="item" nothing="No item was given up." id={(item: Item) => item.id}>
   {#snippet tools(text, isUnclear, again)}
     <Groups {path} />
     <span class="gap actions">
@@ -34,3 +37,4 @@
     <td class="number">{duration(item.age_ms)}</td>
   {/snippet}
 </Found>
+{/if}

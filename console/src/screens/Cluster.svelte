@@ -25,7 +25,7 @@
   {#if cluster.value}
     <section class="card">
       <h2>Nodes</h2>
-      <Table label="Nodes">
+      <Table label="Nodes" isSlim>
         <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Entries behind</th><th class="number">Log</th><th class="number">Free disk</th>
           {#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
@@ -46,7 +46,7 @@
     </section>
     <section class="card">
       <h2>Groups</h2>
-      <Table label="Groups">
+      <Table label="Groups" isSlim>
         <thead><tr><th>Group</th><th>What it has</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.groups ?? [] as group (group.id)}
@@ -66,7 +66,7 @@
   {#if spaces.value}
     <section class="card">
       <h2>Spaces</h2>
-      <Table label="Spaces">
+      <Table label="Spaces" isSlim>
         <thead><tr><th>Name</th><th>State</th><th>Group</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each spaces.value as space (space.number)}

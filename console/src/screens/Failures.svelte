@@ -13,6 +13,8 @@
 
   /** The reasons of more queues would cost a call for each of them. */
   const QUEUES = 20
+  /** The time between two reads, in ms. Each one counts the history of all these queues. */
+  const PAUSE = 20_000
   const REASON = '_willow_reason'
 
   interface Failed {
@@ -37,7 +39,7 @@
       }),
     )
     return found.filter(({ queue, attempts }) => queue.dead_letters || attempts.length)
-  }, 10_000)
+  }, PAUSE)
   const to = (queue: Queue, tab: string, value: Group['value']) => route.to(['queues', queue.name, tab], { q: comparison('@reason', value) })
 </script>
 
@@ -82,6 +84,7 @@
 </div>
 
 <style>
+  @media (max-width: 48rem) { .actions { margin-top: .4rem; } }
   p { margin: .35rem 0 0; }
   .group { display: flex; gap: .5rem; }
   .group span { min-width: 2.4rem; text-align: right; white-space: nowrap; }

@@ -68,7 +68,7 @@
 </script>
 
 <div class="stack">
-  <div class="row quiet"><a href={route.to(['queues', queue])}>{queue}</a> / <code>{id}</code> <Copy text={id} what="the id" /></div>
+  <div class="row quiet"><a href={route.to(['queues', queue])}>{queue}</a> / <code title={id}>{id.slice(0, 8)}</code> <Copy text={id} what="the id" /></div>
   <div class="spread">
     <div class="row">
       <h1>{#if pairs}<Pairs {pairs} />{:else}Item{/if}</h1>
@@ -100,7 +100,7 @@
             <h2>Why is it not running?</h2>
             <Why of={found.value.explanation.channel} {queue} hasAhead={start?.ahead === undefined} />
           </section>
-          <When {start} isLarge />
+          {#if isWaiting}<When {start} isLarge />{/if}
         </div>
       {/if}
       {#if chain}
@@ -122,6 +122,7 @@
     <section class="card">
       <h2>Details</h2>
       <dl>
+        <dt>Id</dt><dd><code>{id}</code></dd>
         <dt>Age</dt><dd>{duration(item.age_ms)}</dd>
         <dt>Attempts</dt><dd>{count(item.attempts)} of {item.max_attempts}</dd>
         <dt>Priority</dt><dd>{item.priority}</dd>

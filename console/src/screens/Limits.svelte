@@ -44,16 +44,18 @@
   <section class="card stack">
     <div><h2>Would this pass?</h2>
       <QueryBar label="Key values of the work" verb="Check" example={'repo = "willow" and branch = "main"'} facets="/limiter/counters/query/facets" error={trial.error} /></div>
-    <div class="row quiet">
+    <div class="row quiet options">
       <label>As an item of
         <select value={route.param('queue')} onchange={(event) => go({ queue: event.currentTarget.value })}>
           <option value="">no queue</option>
           {#each new Set([...(queues.value ?? []), ...(route.param('queue') ? [route.param('queue')] : [])]) as name (name)}<option>{name}</option>{/each}
         </select></label>
-      <label>What if there was a rule for each
-        <input value={route.param('rule')} placeholder="repo=*" size="14" onchange={(event) => go({ rule: event.currentTarget.value.trim() })} /></label>
-      <label>with at most
-        <input type="number" min="0" value={route.param('most') || 1} onchange={(event) => go({ most: event.currentTarget.value })} /></label>
+      <div class="row">
+        <label>With a new rule for each
+          <input value={route.param('rule')} placeholder="repo=*" size="9" onchange={(event) => go({ rule: event.currentTarget.value.trim() })} /></label>
+        <label>that allows
+          <input type="number" min="0" value={route.param('most') || 1} onchange={(event) => go({ most: event.currentTarget.value })} /></label>
+      </div>
     </div>
     {#if isAsked}
       <Trouble of={trial} />
@@ -80,7 +82,7 @@
     <div class="spread"><h2>Rules</h2><Act needs="limits.manage" onclick={() => createRule(rules.again)}>New rule …</Act></div>
     <Trouble of={rules} />
     {#if rules.value?.items.length}
-      <Table label="Rules">
+      <Table label="Rules" isSlim>
         <thead><tr><th>Name</th><th>For each</th><th class="number">Allows</th><th class="number">Overrides</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each rules.value.items as rule (rule.id)}
@@ -106,6 +108,7 @@
 <style>
   ul { list-style: none; margin: 0; padding: 0; display: grid; gap: .5rem; }
   li { display: grid; grid-template-columns: minmax(0, 1fr) 12rem 8rem; gap: 1rem; align-items: center; }
+  .options { gap: .5rem 2.5rem; font-size: .87rem; margin-top: -.4rem; }
   label { max-width: 100%; }
   label select { max-width: min(14rem, 100%); }
   label input, label select { padding: .15rem .5rem; }

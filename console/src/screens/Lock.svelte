@@ -28,10 +28,8 @@
     if (!pairs && isFree) remembered().then((found) => (pairs ??= found), () => {})
   })
 
-  /** The history cannot be asked for an id, so this reads it, the latest grants first. Its size is bounded. */
-  async function remembered(page_token?: string): Promise<KeyValues | undefined> {
-    const { items, next_page_token } = await read<Page<PastHolder>>('/locks/history/query', { limit: 1000, page_token })
-    return items.find(({ lock }) => lock === id)?.key_values ?? (next_page_token ? remembered(next_page_token) : undefined)
+  async function remembered(): Promise<KeyValues | undefined> {
+    return (await read<Page<PastHolder>>('/locks/history/query', { where: { _willow_lock: { eq: id } }, limit: 1 })).items[0]?.key_values
   }
   named(() => pairs && pairsText(pairs))
 </script>
@@ -50,7 +48,7 @@
       <section class="card"><h2>Why is it not released?</h2><Chain chain={lock.value.chain} after={lock.again} /></section>
       <section class="card">
         <h2>Held by</h2>
-        <Table label="Holders">
+        <Table label="Holders" isSlim>
           <thead><tr><th>Owner</th><th>Mode</th><th>Held for</th><th>Lost, unless renewed within</th><th class="number">Fencing token</th></tr></thead>
           <tbody>
             {#each lock.value.holders as holder (holder.token)}
@@ -64,8 +62,8 @@
       <section class="card">
         <h2>In line</h2>
         {#if lock.value.waiters.length}
-          <Table label="In line">
-            <thead><tr><th>Owner</th><th>Mode</th><th>Waits for</th></tr></thead>
+          <Table label="In line" isSlim>
+            <thead><tr><th>Owner</th><th>Mode</th><th>In line for</th></tr></thead>
             <tbody>
               {#each lock.value.waiters as waiter (waiter.position)}
                 <tr><td class="name"><span class="quiet">{waiter.position}.</span> {visible(waiter.owner ?? 'somebody')}</td><td>{waiter.mode}</td><td>{duration(waiter.waiting_for_ms)}</td></tr>
@@ -77,7 +75,7 @@
       </section>
     {/if}
   {/if}
-  {#if pairs}<PastHolders lock={pairs} />{/if}
+  {#if pairs}<PastHolders lock={id} />{/if}
 </div>
 
 <style>

@@ -10,9 +10,12 @@
   import Found from '../parts/Found.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import PastHolders from '../parts/PastHolders.svelte'
+  import Sort from '../parts/Sort.svelte'
 
-  // Locks cannot be ordered by their lines, but the overview knows the longest.
-  const overview = live(() => (signal) => read<Overview>('/overview', undefined, signal))
+  /** The overview costs the server more than the list, so it is read less often, in ms. */
+  const PAUSE = 6000
+  const fields = ['owner', 'holding', 'waiting', 'held_for_ms']
+  const overview = live(() => (signal) => read<Overview>('/overview', undefined, signal), PAUSE)
   const causes = $derived(overview.value?.causes?.filter(({ kind }) => kind === 'lock') ?? [])
   const others = $derived(causes.reduce((others, { waiting }) => others - waiting, overview.value?.locks?.waiting ?? 0))
 </script>
@@ -25,8 +28,8 @@
       {#if others > 0}<p class="quiet">{many(others, 'more program waits', 'more programs wait')} for other locks.</p>{/if}
     </section>
   {/if}
-  <Found path="/locks" example={'env = "prod"'} one="lock" nothing="Nobody holds a lock." id={(lock: Lock) => lock.id}>
-    {#snippet head()}<th>Lock</th><th class="keys">Key values</th><th>Held by</th><th class="number">Held for</th><th class="number">In line</th>{/snippet}
+  <Found path="/locks" example={'env = "prod" and @waiting > 0'} {fields} one="lock" nothing="Nobody holds a lock." id={(lock: Lock) => lock.id}>
+    {#snippet head()}<th>Lock</th><th class="keys">Key values</th><th>Held by</th><th class="number"><Sort by="@held_for_ms">Held for</Sort></th><th class="number"><Sort by="@waiting">In line</Sort></th>{/snippet}
     {#snippet row(lock: Lock, common)}
       <td><a href={route.to(['locks', lock.id])}><code>{lock.id.slice(0, 8)}</code></a></td>
       <td><Pairs pairs={otherPairs(lock.key_values, common)} filter /></td>

@@ -17,9 +17,12 @@
   import QueueTable from '../parts/QueueTable.svelte'
   import Trouble from '../parts/Trouble.svelte'
   import Welcome from '../parts/Welcome.svelte'
+  import Reason from '../queue/Reason.svelte'
 
   /** Queues that are shown: those in which most waits. */
   const QUEUES = 8
+  /** Rows of the two lists that stand side by side. */
+  const LISTED = 4
 
   const overview = live(() => (signal) => read<Overview>('/overview', undefined, signal))
   const queues = live(() => {
@@ -50,7 +53,6 @@
 
 <div class="stack">
   <Welcome />
-  <Circles after={again} />
   <div class="spread">
     <h1>{heading}</h1>
     <ul class="totals">
@@ -60,6 +62,7 @@
     </ul>
   </div>
   <Trouble of={overview} />
+  <Circles found={overview.value?.deadlocks} after={again} />
   {#if overview.value}
     <section class="card" aria-label="What is in the way">
       {#if causes.length}
@@ -80,16 +83,20 @@
           <section class="card">
             <h2>Waits longest</h2>
             <ul class="oldest">
-              {#each overview.value.oldest_waiting as { queue, channel, key_values, waits_ms } (channel)}
-                <li><span><a href={route.to(['queues', queue, 'channel', channel])}>{queue}</a> <Pairs pairs={key_values} most={3} /></span> <span class="quiet time">{duration(waits_ms)}</span></li>
+              {#each overview.value.oldest_waiting.slice(0, LISTED) as { queue, channel, key_values, waits_ms } (channel)}
+                {@const href = route.to(['queues', queue, 'channel', channel])}
+                <li>
+                  <span><a {href}>{queue}</a> <Pairs pairs={key_values} most={3} /></span> <span class="quiet time">{duration(waits_ms)}</span>
+                  <span class="reason"><Reason {queue} {channel} {href} /></span>
+                </li>
               {/each}
             </ul>
           </section>
         {/if}
-        {#if hasLimits}<section class="card"><h2>The tightest limits</h2><Buckets given={overview.value} most={4} /></section>{/if}
+        {#if hasLimits}<section class="card"><h2>The tightest limits</h2><Buckets given={overview.value} most={LISTED} /></section>{/if}
       </div>
     {/if}
-    {#if all?.total}<section class="card"><h2>The last hour</h2><Activity minutes={overview.value.minutes} /></section>{/if}
+    {#if all?.total}<section class="card"><h2>What has ended</h2><Activity minutes={overview.value.minutes} /></section>{/if}
   {/if}
   <section class="card">
     <div class="spread"><h2>Queues</h2><Act needs="queues.manage" onclick={createQueue}>New queue …</Act></div>
@@ -119,9 +126,11 @@
   .note { font-size: .87rem; margin: .75rem 0 0; }
   .note:not(.bad) { color: var(--quiet); }
   .oldest { display: grid; gap: .6rem; grid-template-columns: minmax(0, 1fr); }
-  .oldest li { display: flex; justify-content: space-between; gap: 1rem; overflow-wrap: anywhere; }
+  .oldest li { display: grid; grid-template-columns: minmax(0, 1fr) max-content; gap: .15rem 1rem; overflow-wrap: anywhere; }
   .oldest li > :first-child { display: flex; flex-wrap: wrap; gap: .2rem .3rem; align-items: baseline; min-width: 0; }
   .oldest a { margin-right: .2rem; }
   .oldest :global(.pairs) { display: contents; font-size: .87rem; }
+  .reason { font-size: .87rem; }
+  .reason :global(a:not(:hover)) { color: var(--quiet); text-decoration: none; }
   .time { white-space: nowrap; font-variant-numeric: tabular-nums; }
 </style>

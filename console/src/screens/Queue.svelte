@@ -24,6 +24,8 @@
 
   const name = route.path[1]!
   const queue = live(() => (signal) => read<Queue>(pathOf(name), undefined, signal))
+  /** Those of a part of the queue. A pause of all of it is its state. */
+  const pauses = $derived((queue.value?.pauses ?? []).filter(({ query }) => query))
 
   // A query without a tab is for the items.
   const tab = $derived(route.path[2] ?? (route.param('q') ? 'items' : 'timeline'))
@@ -65,18 +67,22 @@
     {/if}
   </div>
   <Trouble of={queue} />
-  {#each (queue.value?.pauses ?? []).filter(({ query }) => query) as pause (pause)}
-    <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'no new items'}</span> <Which query={pause.query} />
-      <Act needs="queues.manage" queue={name} class="small" onclick={() => endPause(name, pause.query!, queue.again)}>End it …</Act></p>
-  {/each}
-  {#each queue.value?.query_taints ?? [] as tainted (tainted)}
-    {@const { query, taints } = tainted}
-    <p>{#each taints as taint (taint)}<span class="pill warn">taint {taintText(taint)}</span>{' '}{/each}<Which {query} />
-      <Act needs="queues.manage" queue={name} class="small" onclick={() => removeTaint(name, tainted, queue.again)}>Remove …</Act></p>
-  {/each}
+  {#if pauses.length || queue.value?.query_taints?.length}
+    <div class="row parts">
+      {#each pauses as pause, index (index)}
+        <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'no new items'}</span> <Which query={pause.query} />
+          <Act needs="queues.manage" queue={name} class="small" onclick={() => endPause(name, pause.query!, queue.again)}>Resume …</Act></p>
+      {/each}
+      {#each queue.value?.query_taints ?? [] as tainted, index (index)}
+        {@const { query, taints } = tainted}
+        <p>{#each taints as taint (taint)}<span class="pill warn">taint {taintText(taint)}</span>{' '}{/each}<Which {query} />
+          <Act needs="queues.manage" queue={name} class="small" onclick={() => removeTaint(name, tainted, queue.again)}>Remove it …</Act></p>
+      {/each}
+    </div>
+  {/if}
 
   {#if queue.value || !queue.error}
-    <nav aria-label="About this queue" bind:this={nav}>
+    <nav class="fading" aria-label="About this queue" bind:this={nav}>
       {#each tabs as [id, label, , number] (id)}
         <a href={route.to(['queues', name, id])} aria-current={tab === id ? 'page' : undefined}>
           {label}{#if number !== undefined}{' '}<span>{count(number)}</span>{/if}
@@ -89,6 +95,8 @@
 </div>
 
 <style>
+  .parts { gap: .5rem 2rem; }
+  .parts p { margin: 0; }
   nav { display: flex; gap: .25rem; scrollbar-width: none; border-bottom: 1px solid var(--line); overflow-x: auto; }
   nav a { padding: .4rem .9rem; color: var(--quiet); text-decoration: none; font-weight: 550; border-bottom: 2px solid transparent; white-space: nowrap; }
   nav a[aria-current] { color: var(--accent); border-color: var(--accent); }

@@ -46,7 +46,7 @@
       <div class="spread"><h2>Overrides: another limit for some</h2><Act needs="limits.manage" onclick={() => createOverride(rule.value!, overrides.again)}>New override …</Act></div>
       <Trouble of={overrides} />
       {#if others.length}
-        <Table label="Overrides">
+        <Table label="Overrides" isSlim>
           <thead><tr><th>Name</th><th>For</th><th class="number">Allows</th><th><span class="unseen">Actions</span></th></tr></thead>
           <tbody>
             {#each others as override (override.id)}
@@ -68,7 +68,7 @@
     <section class="card">
       <div class="spread"><h2>Shares: guaranteed, and lent while idle</h2><Act needs="limits.manage" onclick={() => createShare(rule.value!, overrides.again)}>New share …</Act></div>
       {#if shares.length}
-        <Table label="Shares">
+        <Table label="Shares" isSlim>
           <thead><tr><th>Name</th><th>For</th><th class="number">Guaranteed</th><th class="number">Used</th><th class="number">Borrowed</th><th><span class="unseen">Actions</span></th></tr></thead>
           <tbody>
             {#each shares as share (share.id)}

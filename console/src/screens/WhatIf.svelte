@@ -45,7 +45,7 @@
   const names = $derived([...new Set([...(queues.value ?? []), ...(given.queue ? [given.queue] : [])])])
   const OF_CHANGE: Record<string, [keyof Inputs, Asked][]> = {
     limit: [['limit', { label: 'Limit' }]],
-    workers: [['add', { label: 'More workers', help: 'Each for one item; -1 is one fewer' }]],
+    workers: [['add', { label: 'More workers', help: '-1 is one fewer' }]],
     share: [['for', { label: 'For', example: 'team=search' }], ['guarantee', { label: 'Guaranteed' }]],
   }
   const fields = $derived<[keyof Inputs, Asked][]>([
