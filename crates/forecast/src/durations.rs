@@ -1,59 +1,73 @@
 //! How long like work takes.
 //!
-//! Work is alike if it has the same values of the keys that explain its duration best. These keys are found in the history, one
-//! after the other: `suite` may tell much, and `commit` nothing. A duration is drawn from those of like work.
+//! Work is alike if the [keys](crate::keys) that explain its duration best say the same about it. A duration is drawn from those of
+//! like work that has run at least as long.
 //!
-//! Long work is rare in a history, because it is still in flight. So work in flight counts, too: "at least so long". If such a
-//! sample is drawn, another one is drawn from the longer ones. This is the estimator of Kaplan and Meier.
+//! Long work is rare in a history, because it is still in flight. So work in flight counts, too: "at least so long". But work that began
+//! before the history does is only known because it is long: the short work of its time is forgotten. So it counts only from the age
+//! that it had then. This is the estimator of Kaplan and Meier, with delayed entry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, rc::Rc};
 
 use willow_model::KeyValues;
 
-use crate::{random::Random, workload::Attempt};
+use crate::{
+    keys::{Class, SAMPLES_MIN, Telling, telling_keys},
+    random::Random,
+    workload::Attempt,
+};
 
-/// Keys that tell kinds of work apart, and keys that are tried for this.
-const KEYS_MAX: usize = 3;
-const KEYS_TRIED: usize = 16;
-/// A kind needs so many samples that have ended. Otherwise, a wider kind is used.
-const SAMPLES_MIN: usize = 3;
 /// The newest samples of a kind that count. Older ones describe work that may have changed since.
 const SAMPLES_MAX: usize = 300;
-/// A key must reduce the error to this part.
-const ERROR_LEFT: f64 = 0.95;
 /// Even work that always took the same time may take a few percent more or less.
 const SPREAD_MIN: f64 = 0.03;
 /// The spread that is assumed before there are samples. It counts like one sample.
 const SPREAD_ASSUMED: f64 = 0.3;
-
 /// The error of a mean, in standard errors. It is more than one, because the first work that ends is the short one, and because a
 /// kind may be several that cannot be told apart yet.
-const DOUBT: f64 = 1.5;
-
-/// The values of some keys.
-type Values<'a> = Vec<Option<&'a [u8]>>;
+const DOUBT: f64 = 2.0;
+/// How far the mean of the next work may be from that of the last, as a part of the spread. Like work often comes in batches.
+const DRIFT: f64 = 0.2;
+/// For a kind that varies as much as the next wider one, that one counts like so many samples.
+const BORROWED: f64 = 3.0;
+/// The most by which the logarithm of a duration grows on average, once it is the longest of its kind: for work that may get so
+/// far, and for work that has.
+const TAIL_MAX: f64 = 1.0;
+const TAIL_OF_OVERDUE_MAX: f64 = 4.0;
 
 /// The durations of the work in one queue.
 #[derive(Debug)]
 pub(crate) struct Durations<'a> {
-    keys: Vec<&'a str>,
-    /// By the values of the first keys. The kind without values has all work.
-    kinds: BTreeMap<Values<'a>, Kind>,
+    keys: Vec<Telling<'a>>,
+    /// By the classes of the first keys. The kind without classes has all work.
+    kinds: BTreeMap<Vec<Class<'a>>, Rc<Kind>>,
 }
 
 /// Work that is alike.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Kind {
-    /// The shortest first.
-    samples: Vec<Sample>,
-    /// The standard deviation of the logarithms.
+    /// The samples that have ended, the shortest first.
+    ends: Vec<End>,
+    /// The standard deviation of their logarithms.
     spread: f64,
+    /// By how much the logarithm of a duration exceeds that of the longest one on average, if it does.
+    tail: f64,
+    wider: Option<Rc<Self>>,
     /// Tells its random numbers from those of other kinds.
     seed: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug)]
+struct End {
+    ms: u64,
+    has_failed: bool,
+    /// The part of all work that takes longer.
+    longer: f64,
+}
+
+#[derive(Clone, Copy, Debug)]
 struct Sample {
+    started_ms: u64,
     ms: u64,
     goes_on: bool,
     has_failed: bool,
@@ -68,85 +82,109 @@ pub(crate) struct Work {
 }
 
 impl<'a> Durations<'a> {
-    /// Learns from attempts. Those that have ended come in the order of their ends.
-    pub(crate) fn new(attempts: &[Attempt<'a>], now_ms: u64) -> Self {
+    /// Learns from attempts. Those that have ended come in the order of their ends. Those that ended before `since_ms` are missing.
+    pub(crate) fn new(attempts: &[Attempt<'a>], since_ms: u64, now_ms: u64) -> Self {
         let sample = |attempt: &Attempt<'a>| {
-            let ms = attempt.ended_ms.unwrap_or(now_ms).saturating_sub(attempt.started_ms?);
-            Some((
-                attempt.key_values,
-                Sample { ms, goes_on: attempt.ended_ms.is_none(), has_failed: attempt.has_failed },
-            ))
+            let (started_ms, goes_on) = (attempt.started_ms?, attempt.ended_ms.is_none());
+            let ms = attempt.ended_ms.unwrap_or(now_ms).saturating_sub(started_ms);
+            Some((attempt.key_values, Sample { started_ms, ms, goes_on, has_failed: attempt.has_failed }))
         };
         let samples: Vec<(&KeyValues, Sample)> = attempts.iter().filter_map(sample).collect();
         let ended = samples.iter().filter(|(_, sample)| !sample.goes_on);
         let keys = telling_keys(&ended.map(|(of, sample)| (*of, logarithm(sample.ms))).collect::<Vec<_>>());
-        let mut groups: BTreeMap<Values<'a>, Vec<Sample>> = BTreeMap::new();
+        let mut this = Self { keys, kinds: BTreeMap::new() };
+        let mut groups: BTreeMap<Vec<Class<'a>>, Vec<Sample>> = BTreeMap::new();
         for (key_values, sample) in samples {
-            for depth in 0..=keys.len() {
-                groups.entry(values(key_values, &keys[..depth])).or_default().push(sample);
+            let classes = this.classes(key_values);
+            (0..=classes.len()).for_each(|depth| groups.entry(classes[..depth].to_vec()).or_default().push(sample));
+        }
+        // A kind comes after the wider ones. If it has all samples of the next one, it is the same.
+        let mut sizes = vec![0; this.keys.len() + 2];
+        for (classes, samples) in groups {
+            sizes[classes.len() + 1] = samples.len();
+            if samples.len() != sizes[classes.len()] {
+                let kind = Kind::new(samples, since_ms, this.narrowest(&classes).cloned(), seed_of(&classes));
+                this.kinds.extend(kind.map(|kind| (classes, Rc::new(kind))));
             }
         }
-        let kinds = groups.into_iter().filter_map(|(values, samples)| {
-            let kind = Kind::new(&values, samples)?;
-            Some((values, kind))
-        });
-        Self { keys, kinds: kinds.collect() }
+        this
     }
 
     /// The narrowest kind with enough samples. `None` if no work has ended yet.
     pub(crate) fn of(&self, key_values: &'a KeyValues) -> Option<&Kind> {
-        let values = values(key_values, &self.keys);
-        (0..=values.len()).rev().find_map(|depth| self.kinds.get(&values[..depth]))
+        self.narrowest(&self.classes(key_values)).map(Rc::as_ref)
+    }
+
+    fn classes(&self, key_values: &'a KeyValues) -> Vec<Class<'a>> {
+        self.keys.iter().map(|key| key.class(key_values)).collect()
+    }
+
+    fn narrowest(&self, classes: &[Class<'a>]) -> Option<&Rc<Kind>> {
+        (0..=classes.len()).rev().find_map(|depth| self.kinds.get(&classes[..depth]))
     }
 }
 
 impl Kind {
-    fn new(values: &Values<'_>, samples: Vec<Sample>) -> Option<Self> {
+    fn new(samples: Vec<Sample>, since_ms: u64, wider: Option<Rc<Self>>, seed: u64) -> Option<Self> {
         let (in_flight, mut samples): (Vec<Sample>, Vec<Sample>) = samples.into_iter().partition(|one| one.goes_on);
-        if samples.len() < if values.is_empty() { 1 } else { SAMPLES_MIN } {
+        if samples.len() < if wider.is_none() { 1 } else { SAMPLES_MIN } {
             return None;
         }
-        samples.drain(..samples.len().saturating_sub(SAMPLES_MAX));
+        let too_old = samples.drain(..samples.len().saturating_sub(SAMPLES_MAX)).next_back();
+        let since_ms = too_old.map_or(since_ms, |sample| sample.started_ms + sample.ms);
         let count = samples.len() as f64;
         let mean = samples.iter().map(|sample| logarithm(sample.ms)).sum::<f64>() / count;
         let squares = samples.iter().map(|sample| (logarithm(sample.ms) - mean).powi(2)).sum::<f64>();
         let spread = ((squares + SPREAD_ASSUMED.powi(2)) / count).sqrt().max(SPREAD_MIN);
-        samples.extend(in_flight);
-        samples.sort_unstable();
-        let bytes = values.iter().flatten().copied().flatten();
-        let seed = bytes.fold(0_u64, |seed, byte| seed.wrapping_mul(257).wrapping_add(u64::from(*byte)));
-        Some(Self { samples, spread, seed })
+        samples.extend(&in_flight);
+        samples.sort_by_key(|sample| (sample.ms, sample.goes_on));
+        let first_seen_ms = |sample: &Sample| since_ms.saturating_sub(sample.started_ms).min(sample.ms);
+        let mut entries: Vec<u64> = samples.iter().map(first_seen_ms).collect();
+        entries.sort_unstable();
+        let (mut ends, mut longer) = (Vec::new(), 1.0);
+        for (shorter, Sample { ms, has_failed, .. }) in samples.iter().enumerate().filter(|(_, one)| !one.goes_on) {
+            // Those that were seen at this age. Even if it was the only one, older ones show that some work goes on.
+            let seen = entries.partition_point(|entry_ms| entry_ms <= ms) - shorter;
+            longer *= 1.0 - 1.0 / seen.max((samples.len() - shorter).min(2)) as f64;
+            ends.push(End { ms: *ms, has_failed: *has_failed, longer });
+        }
+        // The further other work has got beyond the longest duration without an end, the rarer are ends there.
+        let longest_ms = ends[ends.len() - 1].ms;
+        let beyond = |one: &Sample| (logarithm(one.ms) - logarithm(longest_ms.max(first_seen_ms(one)))).max(0.0);
+        let tail = spread + in_flight.iter().map(beyond).sum::<f64>();
+        Some(Self { ends, spread, tail, wider, seed })
     }
 
     /// Draws how work goes that has run for `worked_ms` already.
     pub(crate) fn draw(&self, worked_ms: u64, run: u64, random: &mut Random) -> Work {
+        if let Some(wider) = &self.wider {
+            let own = self.ends.len() - self.ends.partition_point(|end| end.ms < worked_ms);
+            let likeness = (self.spread / wider.spread).min(1.0).powi(4);
+            if random.unit() < likeness * BORROWED / (BORROWED + own as f64) {
+                return wider.draw(worked_ms, run, random);
+            }
+        }
         // The samples show the true mean only roughly. This error is the same for all work of a run, so it does not even out.
-        let doubt = ((DOUBT * self.spread).powi(2) / self.samples.len() as f64 + SPREAD_MIN.powi(2)).sqrt();
-        let factor = (doubt * Random::new(run, self.seed).normal()).exp();
-        let mut from = self.samples.partition_point(|sample| sample.ms < worked_ms);
-        let mut at_least_ms = worked_ms;
-        let sample = loop {
-            if from == self.samples.len() {
-                break Sample { ms: self.beyond(at_least_ms, random), goes_on: false, has_failed: false };
-            }
-            let at = from + random.below(self.samples.len() - from);
-            if !self.samples[at].goes_on {
-                break self.samples[at];
-            }
-            (from, at_least_ms) = (at + 1, self.samples[at].ms);
+        let count = self.ends.len() as f64;
+        let doubt = ((DOUBT * self.spread).powi(2) / count + (DRIFT * self.spread).powi(2) + SPREAD_MIN.powi(2)).sqrt();
+        // And a few samples do not have all durations that there are.
+        let factor = (doubt * Random::even_normal(run, self.seed) + self.spread / count * random.normal()).exp();
+        let age_ms = worked_ms as f64 / factor;
+        let shorter = self.ends.partition_point(|end| (end.ms as f64) < age_ms);
+        let part = random.unit() * shorter.checked_sub(1).map_or(1.0, |last| self.ends[last].longer);
+        let later = &self.ends[shorter..];
+        let (ms, fails) = match later.get(later.partition_point(|end| end.longer > part)) {
+            Some(end) => (end.ms as f64, end.has_failed),
+            None => (self.beyond(age_ms, random), false),
         };
-        // A few samples do not have all durations that there are.
-        let factor = factor * (self.spread / self.samples.len() as f64 * random.normal()).exp();
-        let ms = ((sample.ms as f64 * factor).round() as u64).max(worked_ms + (sample.ms - worked_ms) / 2);
-        Work { ms, fails: sample.has_failed }
+        Work { ms: ((ms * factor).round() as u64).max(worked_ms), fails }
     }
 
-    /// A duration of work that runs longer than all like work before. The longer it is overdue, the longer it may go on.
-    fn beyond(&self, at_least_ms: u64, random: &mut Random) -> u64 {
-        let longest = self.samples.iter().rfind(|sample| !sample.goes_on).map_or(0, |sample| sample.ms);
-        let overdue = logarithm(at_least_ms) - logarithm(longest);
-        let more = random.unit().powf(-self.spread.max(overdue).min(1.0));
-        ((at_least_ms as f64 * more) as u64).max(at_least_ms)
+    /// A duration of work that runs longer than all like work that has ended.
+    fn beyond(&self, age_ms: f64, random: &mut Random) -> f64 {
+        let longest_ms = self.ends[self.ends.len() - 1].ms as f64;
+        let tail = self.tail.min(if age_ms > longest_ms { TAIL_OF_OVERDUE_MAX } else { TAIL_MAX });
+        age_ms.max(longest_ms) * random.unit().powf(-tail)
     }
 }
 
@@ -154,52 +192,10 @@ fn logarithm(ms: u64) -> f64 {
     (ms as f64).ln_1p()
 }
 
-fn values<'a>(key_values: &'a KeyValues, keys: &[&str]) -> Values<'a> {
-    keys.iter().map(|key| key_values.get_encoded(key)).collect()
-}
-
-/// The keys that explain the durations best, the most telling one first. Each sample is predicted from the others of its kind,
-/// so a key with many rare values gains nothing.
-fn telling_keys<'a>(samples: &[(&'a KeyValues, f64)]) -> Vec<&'a str> {
-    let all: BTreeSet<&str> = samples.iter().flat_map(|(of, _)| of.encoded_pairs().map(|(key, _)| key)).collect();
-    let mut unused: Vec<&str> = all.into_iter().take(KEYS_TRIED).collect();
-    let mut fit = Fit { kinds: vec![0; samples.len()], predicted: vec![0.0; samples.len()], error: 0.0 };
-    fit = fit.divided(samples, None);
-    let mut keys = Vec::new();
-    while keys.len() < KEYS_MAX {
-        let tried = unused.iter().enumerate().map(|(at, key)| (at, fit.divided(samples, Some(key))));
-        let best = tried.min_by(|(_, one), (_, other)| one.error.total_cmp(&other.error));
-        let Some((at, better)) = best.filter(|(_, better)| better.error < ERROR_LEFT * fit.error) else { break };
-        keys.push(unused.remove(at));
-        fit = better;
-    }
-    keys
-}
-
-/// How well some kinds predict the samples.
-struct Fit {
-    kinds: Vec<usize>,
-    predicted: Vec<f64>,
-    error: f64,
-}
-
-impl Fit {
-    fn divided(&self, samples: &[(&KeyValues, f64)], key: Option<&str>) -> Self {
-        let mut numbers = BTreeMap::new();
-        let mut sums: Vec<(usize, f64)> = Vec::new();
-        let mut kinds = Vec::with_capacity(samples.len());
-        for ((key_values, value), kind) in samples.iter().zip(&self.kinds) {
-            let kind = *numbers.entry((*kind, key.and_then(|key| key_values.get_encoded(key)))).or_insert(sums.len());
-            sums.resize(sums.len().max(kind + 1), (0, 0.0));
-            sums[kind] = (sums[kind].0 + 1, sums[kind].1 + value);
-            kinds.push(kind);
-        }
-        let predict = |at: usize| match sums[kinds[at]] {
-            (count, sum) if count >= SAMPLES_MIN => (sum - samples[at].1) / (count - 1) as f64,
-            _ => self.predicted[at],
-        };
-        let predicted: Vec<f64> = (0..samples.len()).map(predict).collect();
-        let error = samples.iter().zip(&predicted).map(|((_, value), predicted)| (value - predicted).powi(2)).sum();
-        Self { kinds, predicted, error }
-    }
+fn seed_of(classes: &[Class<'_>]) -> u64 {
+    let add = |seed: u64, number: u64| seed.wrapping_mul(257).wrapping_add(number + 1);
+    classes.iter().fold(0, |seed, class| match class {
+        Class::Value(value) => value.unwrap_or_default().iter().fold(seed, |seed, byte| add(seed, (*byte).into())),
+        Class::Range(range) => add(seed, *range as u64),
+    })
 }

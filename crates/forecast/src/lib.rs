@@ -15,6 +15,7 @@
 #![warn(missing_docs)]
 
 mod durations;
+mod keys;
 mod player;
 mod random;
 mod stage;

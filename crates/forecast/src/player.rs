@@ -88,6 +88,8 @@ pub(crate) struct Played {
     pub(crate) is_cut_short: bool,
     /// Whether a pool once had no free place.
     pub(crate) were_all_busy: bool,
+    /// The most items that each pool of each queue had at once.
+    pub(crate) peaks: Vec<Vec<u32>>,
     pub(crate) work: usize,
 }
 
@@ -101,6 +103,7 @@ struct Running {
 #[derive(Clone, Copy, Default)]
 struct Places {
     busy: u32,
+    peak: u32,
     is_asking: bool,
 }
 
@@ -149,7 +152,9 @@ pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Wo
     };
     player.set_up();
     let is_cut_short = player.run();
-    Played { started_ms: player.started_ms, is_cut_short, were_all_busy: player.were_all_busy, work: player.stage.work }
+    let Player { started_ms, were_all_busy, places, stage, .. } = player;
+    let peaks = places.iter().map(|pools| pools.iter().map(|places| places.peak).collect()).collect();
+    Played { started_ms, is_cut_short, were_all_busy, peaks, work: stage.work }
 }
 
 /// The starts before `before_ms` that rules with a window still count then.
@@ -246,6 +251,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         for batch in batches.flat_map(|batch| batch.chunks(BATCH_ITEMS)) {
             let queue = &workload.queues[tasks[batch[0]].queue];
             let items = batch.iter().map(|task| self.new_item(*task)).collect();
+            self.stage.work += batch.len();
             let answers = self.stage.ask(Enqueue { queue: selector(queue), items }).unwrap_or_default();
             for (task, answer) in batch.iter().zip(answers) {
                 self.ids[*task] = answer.ok().map(|enqueued| enqueued.item);
@@ -327,7 +333,8 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
 
     fn start(&mut self, delivery: &Delivery, pool: usize, at_ms: u64) {
         let task = task_of(delivery);
-        self.places[self.script.tasks[task].queue][pool].busy += 1;
+        let places = &mut self.places[self.script.tasks[task].queue][pool];
+        (places.busy, places.peak) = (places.busy + 1, places.peak.max(places.busy + 1));
         self.entitled.remove(&task);
         if self.started_ms[task].is_none() {
             self.started_ms[task] = Some(at_ms);

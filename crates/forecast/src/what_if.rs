@@ -2,6 +2,9 @@
 //!
 //! Each attempt in the history becomes due when it did, and takes as long as it did. The past is played twice: as it was, and with
 //! the changes. The first play shows how well the machine can tell what really happened.
+//!
+//! Workers have as many places as they show now, or as they ever used. But under a limit of 1, a worker with four places uses one. If
+//! it has left, nothing says that it had no more, so it gets as many as the work needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +28,10 @@ use crate::{
 pub const HISTORY_ENTRIES: usize = 20_000;
 /// The work of the machine in one play.
 const WORK: usize = 400_000;
+/// Pools for which a further play finds out whether their places ever held work up. Others keep the places that they used.
+const POOLS_TRIED: usize = 3;
+/// Work was held up if it could have begun so much earlier. Less may be the time between two calls.
+const HELD_UP_MS: u64 = 250;
 /// Groups in an answer.
 pub const GROUPS_MAX: usize = 100;
 /// Keys of the groups.
@@ -153,6 +160,8 @@ pub enum Gap {
     OtherUsers,
     /// With the change, all workers were busy at times. They may have had more places than they ever used.
     Places,
+    /// With the change, some workers have more items at once than they ever had. Nobody knows whether they have so many places.
+    AssumedPlaces,
     /// Some consumers have not called since the node started, so nobody knows what they ask for.
     Queries,
     /// Some entries are too old to have a priority and a weight.
@@ -182,17 +191,26 @@ pub fn answer(workload: &Workload, question: &Question) -> Result<Answer, Error>
     }
     let mut trial = Stage::new(from_ms);
     rules.iter().try_for_each(|rule| trial.add_rule(rule)).map_err(Error::Refused)?;
-    let (unchanged, changed) = (past.play(&workload.rules, &past.pools), past.play(&rules, &pools));
+    let unchanged = past.play(&workload.rules, &past.pools);
+    let changes_places = question.changes.iter().any(|change| matches!(change, Change::Workers { .. }));
+    // Who changes the workers of the first queue says how many places they have.
+    let mut open = if question.changes.is_empty() { Vec::new() } else { past.pools_never_full(&unchanged) };
+    open.retain(|(queue, _)| *queue > 0 || !changes_places);
+    let changed = past.play(&rules, &without_bounds(&pools, &open));
+    for (queue, pool) in open {
+        let (places, used) = (&mut pools[queue][pool].places_now, changed.peaks[queue][pool]);
+        gaps.extend((used > *places).then_some(Gap::AssumedPlaces));
+        *places = used.max(*places);
+    }
     let real: Vec<Option<u64>> = past.tasks.iter().map(|task| task.attempt.started_ms).collect();
     let starts = [&*real, &unchanged.started_ms, &changed.started_ms];
     let group_by = question.group_by.clone().unwrap_or_else(|| keys_of(&question.changes, workload, &past.tasks));
     let total = past.group(Vec::new(), &past.scored().collect::<Vec<_>>(), starts);
-    let changes_places = question.changes.iter().any(|change| matches!(change, Change::Workers { .. }));
     let off_ms = total.real.mean_ms.abs_diff(total.unchanged.mean_ms);
     let found = [
         (Gap::PoorFit, off_ms > total.real.mean_ms / 5 + 1000),
         (Gap::TooMuch, unchanged.is_cut_short || changed.is_cut_short),
-        (Gap::Places, !changes_places && changed.were_all_busy),
+        (Gap::Places, !changes_places && changed.were_all_busy && !gaps.contains(&Gap::AssumedPlaces)),
         (Gap::Queries, past.pools.iter().flatten().any(|pool| pool.is_assumed && pool.peak > 0)),
     ];
     gaps.extend(found.into_iter().filter_map(|(gap, is_there)| is_there.then_some(gap)));
@@ -224,8 +242,7 @@ fn beginning(
     gaps: &mut BTreeSet<Gap>,
 ) -> u64 {
     let asked_ms = workload.now_ms.saturating_sub(since_ms.unwrap_or(u64::MAX));
-    let oldest = workload.queues.iter().filter_map(|queue| queue.history.first());
-    let known_ms = oldest.filter(|entry| entry.number > 0).map(|entry| entry.ended_ms).max().unwrap_or_default();
+    let known_ms = workload.queues.iter().map(QueueCopy::known_since_ms).max().unwrap_or_default();
     let is_empty = workload.queues.iter().all(|queue| queue.history.is_empty());
     if is_empty || (since_ms.is_some() && known_ms > asked_ms) {
         gaps.insert(Gap::ShortHistory);
@@ -253,7 +270,8 @@ impl<'a> Past<'a> {
                 .filter(|one| one.ended_ms.is_none_or(|ended_ms| ended_ms >= from_ms))
                 .copied()
                 .collect();
-            let (mut workers, durations) = (Workers::new(copy, &attempts), Durations::new(&attempts, workload.now_ms));
+            let mut workers = Workers::new(copy, &attempts);
+            let durations = Durations::new(&attempts, from_ms, workload.now_ms);
             for (attempt, pool) in attempts.into_iter().zip(workers.pool_of) {
                 let pool = pool.filter(|_| attempt.started_ms < Some(from_ms));
                 let task = Task { queue, attempt, at_ms: attempt.due_ms, pool, is_wanted: pool.is_none(), item: None };
@@ -272,6 +290,21 @@ impl<'a> Past<'a> {
         let (from_ms, until_ms) = (*from_ms, workload.now_ms);
         let script = Script { workload, rules, pools, tasks, begun, from_ms, until_ms, is_future: false, budget: WORK };
         player::play(script, |task, _| self.work[task])
+    }
+
+    /// The pools whose places nobody knows, each with its queue: they hide them, and were never full while work was free to run.
+    fn pools_never_full(&self, unchanged: &player::Played) -> Vec<(usize, usize)> {
+        let of_queue = |queue: usize| (0..self.pools[queue].len()).map(move |pool| (queue, pool));
+        let hiding = (0..self.pools.len()).flat_map(of_queue).filter(|at| self.pools[at.0][at.1].hides_places);
+        let was_never_full = |pool: &(usize, usize)| {
+            let roomy = self.play(&self.workload.rules, &without_bounds(&self.pools, &[*pool]));
+            !self.scored().any(|task| {
+                let starts = [self.tasks[task].attempt.started_ms, unchanged.started_ms[task]];
+                let is_later = |at_ms: u64| starts.iter().all(|ms| ms.unwrap_or(self.workload.now_ms) > at_ms);
+                roomy.started_ms[task].is_some_and(|at_ms| is_later(at_ms + HELD_UP_MS))
+            })
+        };
+        hiding.take(POOLS_TRIED).filter(was_never_full).collect()
     }
 
     /// The tasks that had not begun when the play begins.
@@ -317,6 +350,13 @@ impl<'a> Past<'a> {
         });
         Group { values, count: tasks.len() as u64, real, unchanged, changed }
     }
+}
+
+/// The same pools, but the chosen ones have a place for every item.
+fn without_bounds(pools: &[Vec<Pool>], chosen: &[(usize, usize)]) -> Vec<Vec<Pool>> {
+    let mut pools = pools.to_vec();
+    chosen.iter().for_each(|(queue, pool)| pools[*queue][*pool].places_now = u32::MAX);
+    pools
 }
 
 /// How an attempt went, or how it will probably go. Its retries are attempts of their own, so it never fails.

@@ -1,7 +1,7 @@
 //! When the items that wait now will begin.
 //!
 //! The future is played many times. Each run draws other durations, and other work that arrives meanwhile and may overtake. The
-//! estimate of an item is the middle of its starts, and the range leaves out the earliest and the latest ones.
+//! estimate of an item is the middle of its starts, and its range is the shortest one that holds most of them.
 
 use std::collections::BTreeMap;
 
@@ -20,18 +20,21 @@ use crate::{
 pub const HISTORY_ENTRIES: usize = 1000;
 /// Runs of a short queue. Longer ones get fewer, down to [`RUNS_MIN`]. Their waits are sums of many durations, which vary less.
 const RUNS_MAX: usize = 39;
-const RUNS_MIN: usize = 9;
-/// The work of the machines of all runs, after which no further run begins.
-const WORK: usize = 40_000;
-/// The work of one run.
+const RUNS_MIN: usize = 3;
+/// The work of the machines of all runs together, unless the fewest runs need more. An optimized build does it in a fifth of a second.
+const WORK: usize = 45_000;
+/// The work of one run. It is enough for all waiting items, and all that arrive meanwhile.
 const WORK_OF_RUN: usize = 20_000;
 /// Items that arrive in a run: so many, and twice as many as wait.
 const ARRIVALS: usize = 100;
 /// The fewest past arrivals from which a run takes its rate, and their shortest span.
 const ARRIVALS_SEEN: usize = 20;
 const SPAN_MIN_MS: u64 = 1000;
-/// The part of the runs that the range leaves out at each end.
-const LEFT_OUT: f64 = 0.05;
+/// The parts of the past whose rates of arrivals are compared, and the most by which the logarithm of a future rate deviates.
+const PERIODS: usize = 8;
+const UNSTEADY_MAX: f64 = 0.7;
+/// The part of the runs that a range holds. It is more than four of five, because the future is not quite like the past.
+const HELD: f64 = 0.87;
 
 /// When the items of a queue begin.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +45,8 @@ pub struct Forecast {
     pub items: BTreeMap<Id, Start>,
     /// Whether the queue has further ones, which were too many to copy.
     pub lacks_items: bool,
+    /// What it took to make, in entries and items of the machines.
+    pub work: usize,
 }
 
 /// When an item begins.
@@ -86,20 +91,22 @@ pub enum Unknown {
 #[must_use]
 pub fn estimate(workload: &Workload) -> Forecast {
     let Some(queue) = workload.queues.first() else { return Forecast::default() };
-    let mut forecast = Forecast { made_ms: workload.now_ms, items: BTreeMap::new(), lacks_items: queue.lacks_waiting };
+    let mut forecast = Forecast { made_ms: workload.now_ms, lacks_items: queue.lacks_waiting, ..Forecast::default() };
     if queue.waiting.is_empty() {
         return forecast;
     }
     let attempts: Vec<Vec<Attempt<'_>>> = workload.queues.iter().map(QueueCopy::attempts).collect();
     let future = Future::new(workload, &attempts);
-    let (starts, is_cut_short) = future.play_all();
+    let Runs { starts, is_cut_short, work } = future.play_all();
+    forecast.work = work;
     let mut times = BTreeMap::new();
     for (number, item) in future.items.iter().enumerate() {
         let task = &future.tasks[number];
         if task.queue == 0 && task.pool.is_none() {
             let found = match future.obstacle(item) {
                 Some(unknown) => Err(unknown),
-                None => range(&starts[number]).ok_or_else(|| future.why_not(item, &starts[number], is_cut_short)),
+                None => range(&starts[number], workload.now_ms + item.due_in_ms.unwrap_or_default())
+                    .ok_or_else(|| future.why_not(item, &starts[number], is_cut_short)),
             };
             times.insert(item.id, found);
         }
@@ -119,9 +126,21 @@ struct Future<'a> {
     tasks: Vec<Task<'a>>,
 }
 
+/// How the runs went.
+struct Runs {
+    /// The starts of each task, the earliest first. `u64::MAX` stands for none.
+    starts: Vec<Vec<u64>>,
+    /// Whether a run had too much work.
+    is_cut_short: bool,
+    work: usize,
+}
+
 impl<'a> Future<'a> {
     fn new(workload: &'a Workload, attempts: &'a [Vec<Attempt<'a>>]) -> Self {
-        let durations = attempts.iter().map(|attempts| Durations::new(attempts, workload.now_ms)).collect();
+        let learn = |(queue, attempts): (&QueueCopy, &Vec<Attempt<'a>>)| {
+            Durations::new(attempts, queue.known_since_ms(), workload.now_ms)
+        };
+        let durations = workload.queues.iter().zip(attempts).map(learn).collect();
         let mut this = Self { workload, attempts, durations, pools: Vec::new(), items: Vec::new(), tasks: Vec::new() };
         let mut live: Vec<(usize, &ItemView, Option<usize>)> = Vec::new();
         for (number, (queue, attempts)) in workload.queues.iter().zip(attempts).enumerate() {
@@ -187,14 +206,15 @@ impl<'a> Future<'a> {
         }
     }
 
-    /// The starts of each task in all runs, the earliest first. `u64::MAX` stands for none. Also says whether a run was cut short.
-    fn play_all(&self) -> (Vec<Vec<u64>>, bool) {
+    fn play_all(&self) -> Runs {
         let now_ms = self.workload.now_ms;
         let begun = player::begun(self.workload, self.attempts, now_ms + 1);
         let (mut starts, mut is_cut_short, mut work) = (vec![Vec::new(); self.tasks.len()], false, 0);
-        let past = self.past_arrivals();
+        let (past, mut largest) = (self.past_arrivals(), 0);
         for run in 0..RUNS_MAX as u64 {
-            if work > WORK && run >= RUNS_MIN as u64 || !self.tasks.iter().any(|task| task.is_wanted) {
+            // A run that the total cuts short would look like one in which nothing begins. So each gets its full budget.
+            let is_enough = run >= RUNS_MIN as u64 && work + largest > WORK;
+            if is_enough || !self.tasks.iter().any(|task| task.is_wanted) {
                 break;
             }
             let tasks: Vec<Task<'_>> = self.tasks.iter().cloned().chain(self.arrivals(&past, run)).collect();
@@ -221,9 +241,10 @@ impl<'a> Future<'a> {
                 starts.push(started_ms.unwrap_or(u64::MAX));
             }
             (is_cut_short, work) = (is_cut_short || played.is_cut_short, work + played.work);
+            largest = played.work.max(largest);
         }
         starts.iter_mut().for_each(|starts| starts.sort_unstable());
-        (starts, is_cut_short)
+        Runs { starts, is_cut_short, work }
     }
 
     /// The items that came while the history looked on, the oldest first. None if newer work cannot hold up what waits now.
@@ -246,20 +267,21 @@ impl<'a> Future<'a> {
         past
     }
 
-    /// What arrives in a run: what came in a recent span of time, again and again. Each run has another span.
+    /// What arrives in a run: what came in a recent span of time, again and again. Each run has another span, and another pace.
     fn arrivals(&self, past: &[(usize, Attempt<'a>)], run: u64) -> Vec<Task<'a>> {
         let now_ms = self.workload.now_ms;
         let ends = self.attempts.iter().flatten().filter_map(|attempt| attempt.ended_ms);
         let known_ms = now_ms.saturating_sub(ends.min().unwrap_or(now_ms));
-        let mut random = Random::new(run, u64::MAX);
-        let count = ARRIVALS_SEEN + (past.len() as f64 * random.unit()) as usize;
+        let count = ARRIVALS_SEEN + (past.len() as f64 * Random::even(run, u64::MAX)) as usize;
         let (older, recent) = past.split_at(past.len().saturating_sub(count));
         let span_ms =
             older.last().map_or(known_ms, |(_, attempt)| now_ms.saturating_sub(attempt.due_ms)).max(SPAN_MIN_MS);
-        let skipped_ms = (span_ms as f64 * random.unit()) as u64;
+        let skipped_ms = (span_ms as f64 * Random::new(run, u64::MAX).unit()) as u64;
+        let slower = (unsteadiness(past) * Random::even_normal(run, u64::MAX - 1)).exp();
         let again = (1..).take_while(|_| !recent.is_empty()).flat_map(|round: u64| {
             recent.iter().map(move |(queue, attempt)| {
-                let at_ms = (attempt.due_ms + round * span_ms).saturating_sub(skipped_ms);
+                let in_ms = (attempt.due_ms + round * span_ms).saturating_sub(now_ms + skipped_ms);
+                let at_ms = now_ms + (in_ms as f64 * slower) as u64;
                 Task { queue: *queue, attempt: *attempt, at_ms, pool: None, is_wanted: false, item: None }
             })
         });
@@ -268,11 +290,30 @@ impl<'a> Future<'a> {
     }
 }
 
-/// The range of sorted starts. `None` if the item did not begin in too many runs.
-fn range(starts: &[u64]) -> Option<Times> {
-    let left_out = (((starts.len() + 1) as f64 * LEFT_OUT).round() as usize).saturating_sub(1);
-    let latest_ms = *starts.iter().nth_back(left_out).filter(|ms| **ms < u64::MAX)?;
-    Some(Times { earliest_ms: starts[left_out], likely_ms: starts[starts.len() / 2], latest_ms })
+/// How much the rate of arrivals has changed from period to period: the standard deviation of its logarithm.
+fn unsteadiness(past: &[(usize, Attempt<'_>)]) -> f64 {
+    let periods = past.chunks_exact((past.len() / PERIODS).max(ARRIVALS_SEEN));
+    let length = |period: &[(usize, Attempt<'_>)]| period[period.len() - 1].1.due_ms - period[0].1.due_ms;
+    let lengths: Vec<f64> = periods.map(|period| (length(period).max(SPAN_MIN_MS) as f64).ln()).collect();
+    let count = lengths.len().max(1) as f64;
+    let mean = lengths.iter().sum::<f64>() / count;
+    (lengths.iter().map(|length| (length - mean).powi(2)).sum::<f64>() / count).sqrt().min(UNSTEADY_MAX)
+}
+
+/// The shortest range that holds enough of these sorted starts. `None` if the item did not begin in too many runs.
+///
+/// Another start is equally likely to fall into each gap between them, before the first, and after the last. These two outer gaps get
+/// an end, too, so that a few runs give a range that is wider than they are apart.
+fn range(starts: &[u64], due_ms: u64) -> Option<Times> {
+    let (count, first_ms, last_ms) = (starts.len(), *starts.first()?, *starts.last()?);
+    let middle_half_ms = starts[count - 1 - count / 4] - starts[count / 4];
+    let outer_ms = (middle_half_ms / count as u64).saturating_mul(3);
+    let before_ms = first_ms.saturating_sub(outer_ms).max(due_ms.min(first_ms));
+    let ends = [&[before_ms], starts, &[last_ms.saturating_add(outer_ms)]].concat();
+    let gaps = ((count + 1) as f64 * HELD).ceil() as usize;
+    let ranges = ends.iter().zip(&ends[gaps..]).filter(|(_, latest_ms)| **latest_ms < u64::MAX);
+    let (earliest_ms, latest_ms) = ranges.min_by_key(|(earliest_ms, latest_ms)| *latest_ms - *earliest_ms)?;
+    Some(Times { earliest_ms: *earliest_ms, likely_ms: starts[count / 2], latest_ms: *latest_ms })
 }
 
 /// Counts for each item how many are before it.

@@ -33,6 +33,8 @@ pub(crate) struct Pool {
     pub(crate) peak: u32,
     /// Whether nobody knows what they ask for. Then they take everything.
     pub(crate) is_assumed: bool,
+    /// Whether some that have had items do not show their free places: they have left, or they ask without waiting.
+    pub(crate) hides_places: bool,
 }
 
 /// The consumers of a queue.
@@ -50,6 +52,8 @@ struct Worker {
     spans: Vec<(u64, u64)>,
     idle_places: u32,
     seen_ms: u64,
+    /// Whether its calls wait. Then it is full if it works and has no call that waits.
+    waits: bool,
 }
 
 impl Workers {
@@ -62,7 +66,8 @@ impl Workers {
         for RecentRequest { dequeue, asked_ms } in requests {
             let (name, pool) = (dequeue.consumer.as_deref().unwrap_or_default(), this.pool_for(queue, Some(dequeue)));
             pools_of.entry(name).or_default().push(pool);
-            workers.entry((pool, name)).or_insert_with(|| Worker { seen_ms: *asked_ms, ..Worker::default() });
+            let worker = || Worker { seen_ms: *asked_ms, waits: dequeue.wait_ms > 0, ..Worker::default() };
+            workers.entry((pool, name)).or_insert_with(worker);
         }
         for consumer in &queue.consumers {
             let name = consumer.consumer.as_deref().unwrap_or_default();
@@ -115,6 +120,7 @@ impl Workers {
                 let busy = worker.spans.iter().filter(|(_, ended_ms)| *ended_ms == u64::MAX).count();
                 let recent = &worker.spans[worker.spans.len().saturating_sub(RECENT_ATTEMPTS + 3 * busy)..];
                 let seen = busy as u32 + worker.idle_places;
+                pool.hides_places |= !recent.is_empty() && worker.idle_places == 0 && (busy == 0 || !worker.waits);
                 if seen > 0 {
                     certain += seen.max(peak(recent));
                 } else if worker.seen_ms + GONE_AFTER_MS >= now_ms {
@@ -136,6 +142,7 @@ impl Pool {
             places_now: 0,
             peak: 0,
             is_assumed: asked.is_none(),
+            hides_places: false,
         }
     }
 

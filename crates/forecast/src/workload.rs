@@ -258,6 +258,11 @@ impl QueueCopy {
         ended.chain(self.in_flight.iter().chain(due).map(|item| self.attempt_of(item))).collect()
     }
 
+    /// From when the history has all ends. It has forgotten earlier ones, or they were not copied.
+    pub(crate) fn known_since_ms(&self) -> u64 {
+        self.history.first().filter(|entry| entry.number > 0).map_or(0, |entry| entry.ended_ms)
+    }
+
     /// The present or next attempt of an item.
     pub(crate) fn attempt_of<'a>(&self, item: &'a ItemView) -> Attempt<'a> {
         let started_ms = item.worked_ms.map(|worked_ms| self.now_ms.saturating_sub(worked_ms));

@@ -1,7 +1,7 @@
 //! The past with a change is the same as a world that has had this change.
 
 use willow_core::limiter::Limit;
-use willow_forecast::what_if::{Change, Gap, Places, Waits};
+use willow_forecast::what_if::{Answer, Change, Gap, Places, Waits};
 use willow_model::Id;
 
 use crate::{
@@ -72,6 +72,36 @@ fn other_workers_give_the_waits_of_a_world_with_these() {
         let answer = world.what_if("q", None, vec![Change::Workers { like: like.map(Into::into), places }]);
         assert_eq!(answer.places, [(3, (workers.0 + workers.1) as u32)]);
         assert_near(answer.total.changed, real(&day(9, 9, workers).0));
+    }
+}
+
+/// One worker with so many places has done eight items of a minute each under a limit. Returns the answer for a limit of 4.
+fn with_limit_of_four(places: usize, limit: u64, has_left: bool) -> Answer {
+    let mut world = World::new();
+    let rule = world.rule("gpu", "team=*", Limit::At(limit));
+    world.workers_with(places, "w", |request| request.consumer = Some("w".into()));
+    world.plan(vec![Job::new(0, "team=ads", MINUTE); 8]);
+    world.finish();
+    if has_left {
+        world.workers_leave();
+    }
+    world.what_if("q", None, vec![Change::Limit { rule, override_: None, limit: Some(4) }])
+}
+
+#[test]
+fn a_worker_that_has_left_may_have_had_more_places_than_a_limit_let_it_use() {
+    let answer = with_limit_of_four(4, 1, true);
+    assert_eq!((answer.total.unchanged.max_ms, answer.total.changed.max_ms), (7 * MINUTE, MINUTE));
+    assert_eq!(answer.places, [(1, 4)]);
+    assert_eq!(Vec::from_iter(answer.gaps), [Gap::AssumedPlaces, Gap::NotInHistory]);
+}
+
+#[test]
+fn places_are_known_if_a_worker_shows_them_or_was_full_while_work_was_free_to_run() {
+    for (limit, has_left) in [(1, false), (3, true)] {
+        let answer = with_limit_of_four(2, limit, has_left);
+        assert_eq!((answer.total.changed.max_ms, &*answer.places), (3 * MINUTE, &[(2, 2)][..]));
+        assert_eq!(Vec::from_iter(answer.gaps), [Gap::Places, Gap::NotInHistory]);
     }
 }
 

@@ -60,6 +60,54 @@ fn like_work_takes_as_long_as_like_work() {
 }
 
 #[test]
+fn a_number_tells_how_long_work_takes_even_if_it_is_another_each_time() {
+    let mut world = World::new();
+    world.workers(1, "w", "");
+    let job = |pages: u64| Job::new(0, &format!("pages={pages}"), pages * SECOND);
+    world.plan((1..=400).map(|number| job(number * 37 % 401)));
+    world.finish();
+    let at_ms = world.now_ms;
+    world.plan((401..411).map(|pages| Job { at_ms, ..job(pages) }));
+    world.run_until(at_ms);
+    check(world, &[405, 409]);
+}
+
+#[test]
+fn work_that_began_before_the_history_does_not_make_new_work_look_long() {
+    let mut world = World::new();
+    world.workers(41, "w", "");
+    world.plan(vec![Job::new(0, "kind=pod", 20_000 * MINUTE); 40]);
+    world.plan(jobs(1230, "kind=pod"));
+    world.run_until(1200 * MINUTE + SECOND);
+    check(world, &[1260, 1269]);
+}
+
+#[test]
+fn a_range_begins_now_if_a_place_is_most_likely_to_be_free_soon() {
+    let (mut world, mut random) = (World::new(), score::Random(1));
+    world.workers(10, "w", "");
+    world.plan((0..600).map(|_| Job::new(0, "kind=any", (-10.0 * MINUTE as f64 * random.unit().ln()) as u64)));
+    world.run_until(500 * MINUTE);
+    // The next of ten places is free after a minute on average. Of these waits, 87% are shorter than two minutes.
+    let times = start_of(&world, world.started_ms.len()).times.unwrap();
+    let [earliest, latest] = [times.earliest_ms, times.latest_ms].map(|at_ms| at_ms - START_MS - world.now_ms);
+    assert!(earliest < 5 * SECOND && (80 * SECOND..170 * SECOND).contains(&latest), "{earliest} to {latest}");
+}
+
+#[test]
+fn a_long_queue_takes_bounded_work_and_all_its_items_get_a_range() {
+    let mut world = World::new();
+    world.workers(20, "w", "");
+    world.plan(jobs(2100, "kind=any"));
+    world.run_until(4 * MINUTE + SECOND);
+    let forecast = world.forecast();
+    assert_eq!(forecast.items.values().filter(|start| start.times.is_ok()).count(), 2000);
+    assert!((18_000..=45_000).contains(&forecast.work), "{}", forecast.work);
+    let last = forecast.items[&world.items[2099]].times.unwrap();
+    assert!((last.earliest_ms..=last.latest_ms).contains(&(START_MS + 104 * MINUTE)), "{last:?}");
+}
+
+#[test]
 fn busy_workers_keep_their_queries() {
     let mut world = World::new();
     world.workers(4, "linux", r#"os = "linux""#);

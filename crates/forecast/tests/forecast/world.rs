@@ -118,6 +118,12 @@ impl World {
         self.serve();
     }
 
+    /// All workers that wait go away when their calls end.
+    pub(crate) fn workers_leave(&mut self) {
+        self.asking.clear();
+        self.run_until(self.now_ms + WAIT_MAX_MS + MINUTE);
+    }
+
     /// The jobs come in the order of their times.
     pub(crate) fn plan(&mut self, jobs: impl IntoIterator<Item = Job>) {
         self.to_come.extend(jobs);
@@ -203,7 +209,7 @@ impl World {
         applied.replies
     }
 
-    fn copy(&self, queue: &str, entries: usize) -> Workload {
+    pub(crate) fn copy(&self, queue: &str, entries: usize) -> Workload {
         let queues = [Selector::Name(queue.into())];
         match std::pin::pin!(Workload::copy(self, &queues, entries)).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(workload) => workload.unwrap(),

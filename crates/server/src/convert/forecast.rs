@@ -142,6 +142,10 @@ fn gap(gap: Gap) -> WhatIfGap {
         Gap::TooMuch => ("too_much", "there was too much to play, so some work, queues or rules are left out"),
         Gap::OtherUsers => ("other_users", "holds, counters or further queues use the same limits, and are left out"),
         Gap::Places => ("places", "workers were all busy at times; they may have more places than they have ever used"),
+        Gap::AssumedPlaces => (
+            "places",
+            "nobody knows how many places some workers had, because they were never full; here they have enough",
+        ),
         Gap::Queries => ("queries", "some workers have not called since the server started; here they take any item"),
         Gap::Options => ("options", "older entries have no priority and weight; here they have those of the queue"),
         Gap::Durations => ("durations", "work that has not ended takes as long as like work did"),
