@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use willow_core::queue::{ItemState, ItemView, Order, PauseKind};
+use willow_core::queue::{ItemState, ItemView, Order};
 use willow_model::{Id, KeyValues};
 
 use crate::{
@@ -176,8 +176,7 @@ impl<'a> Future<'a> {
     /// What keeps an item of the first queue from beginning, whatever others do.
     fn obstacle(&self, item: &ItemView) -> Option<Unknown> {
         let queue = &self.workload.queues[0];
-        let mut pauses = queue.view.pauses.iter().filter(|(kind, _)| *kind == PauseKind::Dequeue);
-        if pauses.any(|(_, query)| query.as_ref().is_none_or(|query| query.selects(item.channel, &item.key_values))) {
+        if queue.is_paused(item) {
             Some(Unknown::Paused)
         } else if queue.lacks_in_flight || self.workload.lacks_rules {
             Some(Unknown::TooFar)

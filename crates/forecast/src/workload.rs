@@ -10,8 +10,9 @@ use willow_core::{
         RuleView, Selector, State, Zone,
     },
     queue::{
-        ChannelView, GetQueryTaints, GetQueue, GetRecentConsumers, HistoryEntry, ItemState, ItemView, QueryChannels,
-        QueryConsumers, QueryHistory, QueryItems, QueryTaints, QueueView, RecentRequest, WaitingConsumer, WorkResult,
+        ChannelView, GetQueryTaints, GetQueue, GetRecentConsumers, HistoryEntry, ItemState, ItemView, PauseKind,
+        QueryChannels, QueryConsumers, QueryHistory, QueryItems, QueryTaints, QueueView, RecentRequest,
+        WaitingConsumer, WorkResult,
     },
 };
 use willow_model::{
@@ -254,8 +255,14 @@ impl QueueCopy {
                 revision: entry.revision.0,
             }
         });
-        let due = self.waiting.iter().filter(|item| item.state == ItemState::Waiting);
+        // A play of the past has no pauses. Paused items would begin there, and seem to gain from every change.
+        let due = self.waiting.iter().filter(|item| item.state == ItemState::Waiting && !self.is_paused(item));
         ended.chain(self.in_flight.iter().chain(due).map(|item| self.attempt_of(item))).collect()
+    }
+
+    pub(crate) fn is_paused(&self, item: &ItemView) -> bool {
+        let mut pauses = self.view.pauses.iter().filter(|(kind, _)| *kind == PauseKind::Dequeue);
+        pauses.any(|(_, query)| query.as_ref().is_none_or(|query| query.selects(item.channel, &item.key_values)))
     }
 
     /// From when the history has all ends. It has forgotten earlier ones, or they were not copied.

@@ -1,6 +1,9 @@
 //! The past with a change is the same as a world that has had this change.
 
-use willow_core::limiter::Limit;
+use willow_core::{
+    limiter::{Limit, Selector},
+    queue::{Pause, PauseKind},
+};
 use willow_forecast::what_if::{Answer, Change, Gap, Places, Waits};
 use willow_model::Id;
 
@@ -123,7 +126,7 @@ fn a_share_takes_room_back_from_those_who_have_borrowed_it() {
 fn an_answer_begins_where_it_was_asked_to_or_where_the_history_does() {
     let mut world = World::new();
     world.queue("short", 2000);
-    world.workers_with(1, "w", |request| request.queue = willow_core::limiter::Selector::Name("short".into()));
+    world.workers_with(1, "w", |request| request.queue = Selector::Name("short".into()));
     world.plan((0..60).map(|number| Job { queue: "short", ..Job::new(number * MINUTE, "n=1", 2 * MINUTE) }));
     world.run_until(100 * MINUTE + 1);
     let answer = world.what_if("short", Some(1440 * MINUTE), Vec::new());
@@ -132,4 +135,17 @@ fn an_answer_begins_where_it_was_asked_to_or_where_the_history_does() {
     assert!(!answer.gaps.contains(&Gap::ShortHistory) && answer.gaps.contains(&Gap::Durations), "{answer:?}");
     assert_eq!((answer.since_ms, answer.total.count, answer.total.real.still_waiting), (9 * MINUTE, 14, 9));
     assert_eq!(answer.total.unchanged, answer.total.real);
+}
+
+#[test]
+fn paused_work_gains_nothing() {
+    let mut world = World::new();
+    let rule = world.rule("gpu", "team=*", Limit::At(1));
+    let query = r#"team = "paused""#.parse().ok();
+    world.ask(Pause { queue: Selector::Name("q".into()), query, kind: PauseKind::Dequeue });
+    world.workers(2, "w", "");
+    world.plan([Job::new(0, "team=paused", MINUTE), Job::new(0, "team=ads", MINUTE)]);
+    world.run_until(60 * MINUTE);
+    let total = world.what_if("q", None, vec![Change::Limit { rule, override_: None, limit: Some(2) }]).total;
+    assert_eq!((total.count, total.changed), (1, total.real));
 }
