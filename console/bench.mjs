@@ -154,18 +154,19 @@ async function lockCalls(meanwhile) {
 
 /** What ten open consoles cost the server, besides the work. */
 async function idle() {
-  const seconds = 120
   const used = () => readFileSync(`/proc/${server.pid}/stat`, 'utf8').split(') ')[1].split(' ').slice(11, 13).reduce((sum, ticks) => sum + Number(ticks), 0)
-  const measure = async () => {
+  // A tick is a hundredth of a second, so this is in percent of a core.
+  const measure = async (seconds) => {
     const before = used()
     await pause(seconds * 1000)
-    return used() - before
+    return (used() - before) / seconds
   }
   await pause(5000)
-  const alone = await measure()
+  const alone = await measure(60)
   const hashes = ['#/', '#/queues/builds', '#/queues/builds/channels', '#/limits', '#/locks', '#/cluster', '#/failures', '#/', '#/queues', '#/queues/builds/items']
   await Promise.all(hashes.map(async (hash) => (await browser.newContext()).newPage().then((page) => page.goto(`${url}/${hash}`))))
   await pause(3000)
-  // A tick is a hundredth of a second, so this is in percent of a core.
-  report('ten open consoles, in the share of a core', `${(((await measure()) - alone) / seconds).toFixed(1)}%`)
+  report('the work alone, in the share of a core', `${alone.toFixed(1)}%`)
+  // Within this time, each console asks for all that it shows at least once.
+  report('ten open consoles, besides the work', `${((await measure(330)) - alone).toFixed(1)}%`)
 }
