@@ -26,6 +26,11 @@ test('the sample shows a circle, most kinds of causes, estimates, past holders a
   await page.getByRole('heading', { name: 'builder-3 and migrator-1 wait for each other' }).waitFor()
   const cause = (hasText) => page.getByRole('list', { name: 'Causes' }).locator('> li').filter({ hasText })
   for (const text of ['two-checks-per-repo', 'A pause', 'needs-gpu', 'deployer-7', /one-build-per-branch.*builder-3/s]) await cause(text).first().waitFor()
+  assert.equal(await cause('one-rollout-per-app').getByRole('link', { name: 'When?' }).count(), 0, 'no rollout has ended')
+  const [{ id }] = (await call(server.url, '/v1/queues/builds/channels/query', { where: { branch: { eq: 'fix-typo' }, os: { eq: 'linux' } } })).items
+  await page.goto(`${server.url}/#/queues/builds/channel/${id}`)
+  await page.getByText('migrator-1').first().waitFor()
+  await page.goBack()
   await until('a video is done', async () => (await call(server.url, '/v1/queues/videos/history/query', {})).items.length)
   await cause('All workers are busy').getByRole('link', { name: 'When?' }).click()
   await page.getByText(/^begins about/).first().waitFor()

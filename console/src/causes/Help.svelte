@@ -3,12 +3,13 @@
   import { allowMore } from '../actions/limits'
   import { forceRelease } from '../actions/locks'
   import { endPause, pauseQueue, removeTaints, startWorker } from '../actions/queues'
-  import type { Cause, Query } from '../lib/api'
+  import { read, type Cause, type HistoryEntry, type Page, type Query } from '../lib/api'
   import type { After } from '../lib/ask.svelte'
   import { otherPairs } from '../lib/common'
+  import { live } from '../lib/live.svelte'
   import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
-  import { narrowed, queryOf } from '../lib/text'
+  import { narrowed, pathOf, queryOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
 
   let { cause, after }: { cause: Cause; after: After } = $props()
@@ -16,6 +17,15 @@
   const queue = $derived(cause.queues[0]?.queue ?? '')
   /** The query for the items that wait for this. */
   const held = $derived(narrowed(queryOf(otherPairs(limit?.key_values ?? {}, { [QUEUE]: queue })), '@state = "waiting"'))
+  const canBePlayed = $derived(Boolean(queue && (limit || (kind === 'no_worker' && cause.in_flight))))
+  /** Estimates and what-if need work that has ended. Once there is some, this hardly changes. */
+  const hasPast: { value?: boolean } = live(
+    () => {
+      const path = canBePlayed && `${pathOf(queue)}/history/query`
+      return async (signal) => Boolean(path && (await read<Page<HistoryEntry>>(path, { limit: 1 }, signal)).items.length)
+    },
+    () => (hasPast.value ? 300_000 : 6000),
+  )
   const resume = () => (query ? endPause(queue, query as Query, after) : pauseQueue({ name: queue, state: 'paused' }, after))
 </script>
 
@@ -26,8 +36,7 @@
 {:else if kind === 'no_worker'}<button class="help" onclick={() => startWorker(queue)}>Start a worker …</button>
 {:else if kind === 'earlier_item'}<a class="button help" href={route.to(['queues', queue, 'items'], { q: '@state != "waiting"' })}>Show which</a>
 {/if}
-<!-- Only the work of queues has a history that can be played. -->
-{#if queue && (limit || (kind === 'no_worker' && cause.in_flight))}
+{#if hasPast.value}
   <p>
     <a href={route.to(['queues', queue, 'items'], { q: held })} title="When each of these items of {queue} begins">When?</a>
     <a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if one more?</a>

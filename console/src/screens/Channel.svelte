@@ -1,6 +1,7 @@
 <!-- One channel: how much waits in it, and why. -->
 <script lang="ts">
-  import { read, type Channel, type ChannelExplanation } from '../lib/api'
+  import Chain from '../chain/Chain.svelte'
+  import { read, type Chain as Links, type Channel, type ChannelExplanation, type Item, type Page } from '../lib/api'
   import { taintQueue } from '../actions/queues'
   import { live } from '../lib/live.svelte'
   import { pairsText } from '../lib/pairs'
@@ -19,8 +20,19 @@
       read<Channel>(path, undefined, signal),
       read<ChannelExplanation>(`${path}/explain`, undefined, signal),
     ])
-    return { channel, explanation }
+    const isLimited = explanation.reasons.some(({ reason }) => reason === 'limited')
+    // The item may begin meanwhile. The next read has another one.
+    return { channel, explanation, chain: isLimited ? await chainOf(channel, signal).catch(() => undefined) : undefined }
   })
+
+  /** Who is in the way of the next item, if anybody is. */
+  async function chainOf({ key_values }: Channel, signal: AbortSignal): Promise<Links | undefined> {
+    const where = Object.fromEntries(Object.entries({ ...key_values, _willow_state: 'waiting' }).map(([key, eq]) => [key, { eq }]))
+    const { items } = await read<Page<Item>>(`${pathOf(queue)}/items/query`, { where, limit: 20 }, signal)
+    const item = items.find(({ channel }) => channel === id)
+    const chain = item && (await read<Links>(`${pathOf(queue)}/items/${item.id}/chain`, undefined, signal))
+    return chain?.links.some(({ party }) => party) ? chain : undefined
+  }
   const channel = $derived(found.value?.channel)
   const query = $derived(queryOf(channel?.key_values ?? {}))
   named(() => channel && `${pairsText(channel.key_values)} · ${queue}`)
@@ -40,6 +52,12 @@
       <h2>Who gets the next item?</h2>
       <Why of={found.value!.explanation} {queue} />
     </section>
+    {#if found.value?.chain}
+      <section class="card">
+        <h2>Who waits for whom?</h2>
+        <Chain chain={found.value.chain} first="The next item" after={found.again} />
+      </section>
+    {/if}
     <section class="card">
       <h2>Details</h2>
       <dl>
