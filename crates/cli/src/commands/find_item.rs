@@ -9,7 +9,7 @@ use willow_query::Query;
 
 use super::{as_many_keys, find_all, twins};
 use crate::{
-    args::{key_values, query_of, quoted},
+    args::{arguments, key_values, query_of, quoted, word},
     failure::{Failure, code},
     output::{human_ms, printable},
 };
@@ -59,11 +59,28 @@ impl WhichItem {
     /// The id of the only item that has these key values among others. Only for questions: a change needs all of them.
     async fn with_more_keys(&self, client: &Client) -> Result<Option<Id>, Failure> {
         let Some(query) = key_values(&self.item).ok().and_then(|pairs| query_of(&pairs)) else { return Ok(None) };
-        let mut items = client.queue(&self.queue).items().query_all(Query { limit: 2, ..query });
-        let Some(item) = items.next().await? else { return Ok(None) };
-        if items.next().await?.is_some() {
-            return Ok(None);
-        }
+        let queue = client.queue(&self.queue);
+        let page = queue.items().query_all(Query { limit: LISTED as u32 + 1, ..query.clone() }).next_page().await?;
+        let items = page.map(|page| page.items).unwrap_or_default();
+        let item = match &*items {
+            [item] => item,
+            [] => {
+                let Ok(Some(ended)) = queue.history().query_all(query).next().await else { return Ok(None) };
+                let pairs = printable(&ended.key_values.to_string());
+                let detail =
+                    format!("the item {pairs} has ended; `willow history list {}` says how", word(&self.queue));
+                return Err(Error::Refused(Box::new(Problem::new(ErrorCode::ItemNotFound, detail))).into());
+            }
+            several => {
+                let line =
+                    |item: &Item| format!("\n  {}  ({})", printable(&arguments(&item.key_values)), item.state.as_str());
+                let lines: String = several.iter().take(LISTED).map(line).collect();
+                let more = if several.len() > LISTED { "\n  …" } else { "" };
+                return Err(Failure::usage(format!(
+                    "several items have these key values; name one of them:{lines}{more}"
+                )));
+            }
+        };
         eprintln!(
             "note: this is about {}, the only item with these key values",
             printable(&item.key_values.to_string())

@@ -108,3 +108,17 @@ fn the_history_of_locks_takes_what_people_type() {
         assert!(said.contains(answer), "{arguments}: {said}");
     }
 }
+
+#[test]
+fn a_question_about_several_items_or_an_ended_one_says_so() {
+    let server = Server::willow(PROGRAM).expect("a server");
+    said(
+        &server,
+        "$willow queue create builds; for at in 1 2; do $willow item enqueue builds branch=main commit=$at; done",
+    );
+    let several = said(&server, "$willow why builds branch=main 2>&1");
+    assert!(several.contains("several items") && several.contains("branch=main commit=2  (waiting)"), "{several}");
+    said(&server, "$willow item work builds --until-empty -- true");
+    let ended = said(&server, "$willow item when builds commit=1 2>&1");
+    assert!(ended.contains("the item branch=main commit=1 has ended"), "{ended}");
+}
