@@ -1543,7 +1543,8 @@ type LimitHolder struct {
 	Item ID `json:"item,omitzero"`
 	// The name of the consumer that has the item, or of the owner of the hold, if it gave one.
 	Consumer string `json:"consumer,omitzero"`
-	// The time since the item was delivered, in ms. Absent if a later item of the same channel was delivered since.
+	// The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was
+	// delivered since.
 	HeldFor *Millis `json:"held_for_ms,omitzero"`
 	// The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
@@ -1941,7 +1942,7 @@ type ParseQueryRequest struct {
 
 // Party is somebody who is in the way.
 type Party struct {
-	// For how long it has had the item or the lock, in ms.
+	// For how long it has had the item, the lock or the hold, in ms.
 	For *Millis `json:"for_ms,omitzero"`
 	// The id of an item.
 	Item ID `json:"item,omitzero"`

@@ -1809,7 +1809,10 @@ export interface LimitHolder {
   consumer?: string;
   /** The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none. */
   expires_in_ms?: number;
-  /** The time since the item was delivered, in ms. Absent if a later item of the same channel was delivered since. */
+  /**
+   * The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was
+   * delivered since.
+   */
   held_for_ms?: number;
   /** The id of an item. */
   item?: Id;
@@ -2227,7 +2230,7 @@ export interface ParseQueryRequest {
 
 /** Somebody who is in the way. */
 export interface Party {
-  /** For how long it has had the item or the lock, in ms. */
+  /** For how long it has had the item, the lock or the hold, in ms. */
   for_ms?: number;
   /** The id of an item. */
   item?: Id;

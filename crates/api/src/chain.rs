@@ -111,7 +111,7 @@ pub struct Party {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
     pub key_values: Option<KeyValues>,
-    /// For how long it has had the item or the lock, in ms.
+    /// For how long it has had the item, the lock or the hold, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub for_ms: Option<u64>,

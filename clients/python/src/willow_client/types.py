@@ -2208,7 +2208,9 @@ class LimitHolder(TypedDict):
     """The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none."""
 
     held_for_ms: NotRequired[int]
-    """The time since the item was delivered, in ms. Absent if a later item of the same channel was delivered since."""
+    """The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was
+    delivered since.
+    """
 
     item: NotRequired[Id]
     """The id of an item."""
@@ -2747,7 +2749,7 @@ class Party(TypedDict):
     """Somebody who is in the way."""
 
     for_ms: NotRequired[int]
-    """For how long it has had the item or the lock, in ms."""
+    """For how long it has had the item, the lock or the hold, in ms."""
 
     item: NotRequired[Id]
     """The id of an item."""

@@ -31,7 +31,7 @@ pub struct LimitHolder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub consumer: Option<String>,
-    /// The time since the item was delivered, in ms. Absent if a later item of the same channel was delivered since.
+    /// The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was delivered since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub held_for_ms: Option<u64>,

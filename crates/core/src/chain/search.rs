@@ -312,7 +312,7 @@ impl<'a> Search<'a> {
     pub(super) fn party(&self, holding: Holding) -> Option<Party> {
         match holding {
             Holding::Item(item) => self.space.queues.worker_of(item, self.now_ms),
-            Holding::Hold(hold) => self.space.limiter.owner_of(hold),
+            Holding::Hold(hold) => self.space.limiter.owner_of(hold, self.now_ms),
             Holding::Lock { .. } => self.space.locker.holder_of(holding, self.now_ms),
         }
     }

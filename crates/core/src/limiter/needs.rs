@@ -128,10 +128,14 @@ impl Limiter {
         }
     }
 
-    pub(crate) fn owner_of(&self, hold: Id) -> Option<Party> {
+    pub(crate) fn owner_of(&self, hold: Id, now_ms: u64) -> Option<Party> {
         let hold = self.counters.holds.by_key(&hold)?;
         let kind = PartyKind::Hold(self.counters.row(hold.counter).key_values.clone());
-        Some(Party { kind, name: hold.owner.clone(), for_ms: None })
+        Some(Party {
+            kind,
+            name: hold.owner.clone(),
+            for_ms: hold.since_ms.map(|since_ms| now_ms.saturating_sub(since_ms)),
+        })
     }
 
     pub(crate) fn name_of_waiter(&self, waiter: WaiterId) -> Option<&str> {

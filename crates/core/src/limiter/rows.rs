@@ -184,6 +184,9 @@ pub(crate) struct Hold {
     /// Who has it, for others.
     #[serde(rename = "+6 owner")]
     pub(super) owner: Option<Box<str>>,
+    /// When it began.
+    #[serde(rename = "+7 since_ms")]
+    pub(super) since_ms: Option<u64>,
 }
 
 impl Row for Hold {

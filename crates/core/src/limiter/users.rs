@@ -37,6 +37,7 @@ pub(crate) struct UsersHold {
     /// A secret.
     pub(crate) id: Id,
     pub(crate) amount: u64,
+    pub(crate) since_ms: Option<u64>,
     pub(crate) expires_ms: u64,
     pub(crate) owner: Option<Box<str>>,
 }
@@ -98,7 +99,13 @@ impl Limiter {
         let ends = self.counters.holds_by_end.range((slot, 0, Slot::MIN)..=(slot, u64::MAX, Slot::MAX)).take(holds);
         let holds = ends.filter_map(|(_, at_ms, hold)| {
             let hold = self.counters.holds.get(*hold)?;
-            Some(UsersHold { id: hold.id, amount: hold.amount, expires_ms: *at_ms, owner: hold.owner.clone() })
+            Some(UsersHold {
+                id: hold.id,
+                amount: hold.amount,
+                since_ms: hold.since_ms,
+                expires_ms: *at_ms,
+                owner: hold.owner.clone(),
+            })
         });
         User { key_values: counter.key_values.clone(), free: counter.free, holds: holds.collect() }
     }

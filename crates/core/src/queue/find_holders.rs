@@ -54,6 +54,9 @@ pub enum HolderKind {
         /// Who has it.
         #[serde(rename = "+6 owner")]
         owner: Option<Box<str>>,
+        /// Time since it began, in ms.
+        #[serde(rename = "+7 held_for_ms")]
+        held_for_ms: Option<u64>,
     },
     /// Increments without a lease.
     Counter,
@@ -83,8 +86,9 @@ impl Answer for FindHolders {
             let held = |amount, kind| Holder { key_values: user.key_values.clone(), amount, kind };
             search.holders.extend(space.queues.in_flight_under(&user.key_values, lookup.now_ms));
             let expires_in_ms = |ends_ms: u64| ends_ms.saturating_sub(lookup.now_ms);
-            let hold = |UsersHold { amount, expires_ms, owner, .. }| {
-                held(amount, HolderKind::Hold { expires_in_ms: expires_in_ms(expires_ms), owner })
+            let hold = |UsersHold { amount, since_ms, expires_ms, owner, .. }| {
+                let held_for_ms = since_ms.map(|since_ms| lookup.now_ms.saturating_sub(since_ms));
+                held(amount, HolderKind::Hold { expires_in_ms: expires_in_ms(expires_ms), owner, held_for_ms })
             };
             search.holders.extend(user.holds.into_iter().map(hold));
             search.holders.extend((user.free > 0).then(|| held(user.free, HolderKind::Counter)));

@@ -126,7 +126,7 @@ pub(crate) fn holder(holder: &Holder) -> String {
             let consumer = consumer.as_deref().unwrap_or("somebody");
             format!("{amount}: an item of {queue} {{{key_values}}} at {consumer}{since}, {expires_in_ms} left")
         }
-        HolderKind::Hold { expires_in_ms, owner: _ } => {
+        HolderKind::Hold { expires_in_ms, .. } => {
             format!("{amount}: a hold of {{{key_values}}}, {expires_in_ms} left")
         }
         HolderKind::Counter => format!("{amount}: the counter {{{key_values}}}"),

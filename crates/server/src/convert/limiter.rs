@@ -194,9 +194,15 @@ pub(crate) fn holder(holder: Holder) -> LimitHolder {
             expires_in_ms: Some(expires_in_ms),
             ..nothing
         },
-        HolderKind::Hold { expires_in_ms, owner } => {
+        HolderKind::Hold { expires_in_ms, owner, held_for_ms } => {
             let consumer = owner.map(Into::into);
-            LimitHolder { kind: LimitHolderKind::Hold, expires_in_ms: Some(expires_in_ms), consumer, ..nothing }
+            LimitHolder {
+                kind: LimitHolderKind::Hold,
+                expires_in_ms: Some(expires_in_ms),
+                consumer,
+                held_for_ms,
+                ..nothing
+            }
         }
         HolderKind::Counter => nothing,
     }

@@ -327,7 +327,8 @@ async fn explain_names_who_has_the_slot_and_how_many_come_first() {
         "kind": "item", "key_values": {"os": "linux", "job": "running"}, "amount": 1, "queue": "q", "item": running["item"],
         "consumer": "worker-1", "held_for_ms": 1000, "expires_in_ms": 4000
     });
-    let of_hold = json!({"kind": "hold", "key_values": {"os": "linux"}, "amount": 1, "expires_in_ms": 8000});
+    let of_hold =
+        json!({"kind": "hold", "key_values": {"os": "linux"}, "amount": 1, "held_for_ms": 1000, "expires_in_ms": 8000});
     assert_eq!(holders, [of_hold, of_item]);
 
     let channel = format!("/v1/queues/q/channels/{}/explain", large["channel"].as_str().unwrap());
