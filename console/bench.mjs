@@ -66,7 +66,8 @@ async function work(number) {
     await pause(1000 + (round % 7) * 500)
     // The item may have been cancelled. Then the answer says so, and the call succeeds all the same.
     await call(url, '/v1/queues/builds/items/ack', { items: [{ item, lease_token }] })
-    await call(url, '/v1/queues/builds/items', { key_values })
+    // Not for a Mac, or there would always be more to cancel.
+    await call(url, '/v1/queues/builds/items', { key_values: { ...key_values, os: 'linux' } })
   }
 }
 
@@ -103,6 +104,7 @@ async function pages() {
     await page.waitForLoadState('networkidle')
     report(`slowest call: ${name}`, await slowest(page))
     if (name === 'a million items') {
+      await page.evaluate(() => performance.clearResourceTimings())
       await page.getByRole('combobox', { name: 'Which items' }).fill('branch = "branch-1')
       await page.getByRole('option').first().waitFor()
       report('slowest call: values that complete a query', await slowest(page))

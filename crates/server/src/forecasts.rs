@@ -31,7 +31,7 @@ const KEPT_MIN: Duration = Duration::from_secs(1);
 /// It is kept for this many times as long as it took to make. So a queue that is watched takes one percent of a processor.
 const KEPT_FACTOR: u32 = 100;
 /// An older one is worth little.
-const KEPT_MAX: Duration = Duration::from_secs(60);
+const KEPT_MAX: Duration = Duration::from_secs(5 * 60);
 /// If somebody asks for an item that came later, or that still waits after its range, it is kept only for this many times as long.
 const KEPT_FACTOR_IF_WRONG: u32 = 10;
 /// Who asks for a new item waits at most so long for this.
