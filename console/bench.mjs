@@ -167,8 +167,8 @@ async function idle() {
   const alone = await measure(60)
   const hashes = ['#/', '#/queues/builds', '#/queues/builds/channels', '#/limits', '#/locks', '#/cluster', '#/failures', '#/', '#/queues', '#/queues/builds/items']
   await Promise.all(hashes.map(async (hash) => (await browser.newContext()).newPage().then((page) => page.goto(`${url}/${hash}`))))
-  await pause(3000)
+  await pause(20_000)
   report('the work alone, in the share of a core', `${alone.toFixed(1)}%`)
-  // Within this time, each console asks for all that it shows at least once.
-  report('ten open consoles, besides the work', `${((await measure(330)) - alone).toFixed(1)}%`)
+  // A console asks for the estimates of a long queue every five minutes, so this time has them once.
+  report('ten open consoles, besides the work', `${((await measure(300)) - alone).toFixed(1)}%`)
 }
