@@ -487,3 +487,8 @@ fn _call(it: &Client, body: &serde_json::Value) { let _ = it.call::<_, serde_jso
 fn _json(it: &DeliveryGuard) { let _ = it.json::<serde_json::Value>(); }
 fn _run(it: Worker) { let _ = it.run(1, async {}, |_| async { Ok::<_, String>(WorkEnd::Done) }); }
 fn _with(it: api::Problem) { let _ = it.with(|_| ()); }
+fn _deadlocks(it: &Client) { let _ = it.deadlocks(); }
+fn _what_if(it: &Queues, request: &api::forecast::WhatIfRequest) { let _ = it.what_if(request); }
+fn _of_item(it: &Items, item: api::Id, items: &api::forecast::ItemStartsRequest) { let _ = (it.chain(item), it.when(item), it.when_batch(items)); }
+fn _of_lock(it: &Locks, lock: api::Id, query: api::page::Query) { let _ = it.chain(lock); let _ = it.history().query(&query); let _ = it.history().query_all(query); }
+fn _within(lock: &LockGuard, hold: &HoldGuard, item: &DeliveryGuard) { let _ = within([holdings(), lock.holdings(), hold.holdings(), item.holdings()].concat(), async {}); }
