@@ -59,6 +59,7 @@ OMITTED = {
     "backup_cluster": "`willow backup create` also checks the file",
     "parse_query": "the clients do this themselves",
     "get_item_result": "`result` waits in parts, and returns what the work has returned",
+    "watch_deliveries": "workers do this themselves",
     "cancel_request": "a method of the client itself, because it depends on who made the request",
 }
 

@@ -196,6 +196,8 @@ var schemaTypes = map[string]any{
 	"ValidateRequest":         ValidateRequest{},
 	"WaitingChannel":          WaitingChannel{},
 	"WaitingConsumer":         WaitingConsumer{},
+	"WatchReply":              WatchReply{},
+	"WatchRequest":            WatchRequest{},
 	"WhatIfGap":               WhatIfGap{},
 	"WhatIfGroup":             WhatIfGroup{},
 	"WhatIfLimit":             WhatIfLimit{},

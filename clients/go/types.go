@@ -2906,6 +2906,20 @@ type WaitingConsumer struct {
 	EndsIn Millis `json:"ends_in_ms"`
 }
 
+// WatchReply is the deliveries that have ended.
+type WatchReply struct {
+	// The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within wait_ms.
+	Ended []ID `json:"ended"`
+}
+
+// WatchRequest waits until one of some deliveries is cancelled, or no longer valid.
+type WatchRequest struct {
+	// 1 to 1000 deliveries.
+	Items []Delivered `json:"items"`
+	// How long to wait, in ms, at most 60000. With 0, the default, the call does not wait.
+	Wait Millis `json:"wait_ms,omitzero"`
+}
+
 // WhatIfGap something that an answer could not know.
 type WhatIfGap struct {
 	// The same for people, as a part of a sentence.

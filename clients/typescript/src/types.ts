@@ -3359,6 +3359,22 @@ export interface WaitingConsumer {
   waits_ms: number;
 }
 
+/** The deliveries that have ended. */
+export interface WatchReply {
+  /**
+   * The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`.
+   */
+  ended: Id[];
+}
+
+/** Waits until one of some deliveries is cancelled, or no longer valid. */
+export interface WatchRequest {
+  /** 1 to 1000 deliveries. */
+  items: Delivered[];
+  /** How long to wait, in ms, at most 60000. With 0, the default, the call does not wait. */
+  wait_ms?: number;
+}
+
 /** A key whose values take turns, some of them more than one in a row. */
 export interface WeightedFair {
   /** The key, or `metadata.` and a metadata key. */

@@ -328,7 +328,34 @@ pub struct ExtendRequest {
     pub request_id: Option<String>,
 }
 
+/// Waits until one of some deliveries is cancelled, or no longer valid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[schema(example = json!({
+    "items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "lease_token": "23-9f3a1c07"}],
+    "wait_ms": 20000
+}))]
+pub struct WatchRequest {
+    /// 1 to 1000 deliveries.
+    #[schema(min_items = 1, max_items = 1000)]
+    pub items: Vec<Delivered>,
+    /// How long to wait, in ms, at most 60000. With 0, the default, the call does not wait.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(maximum = 60000)]
+    pub wait_ms: Option<u64>,
+}
+
+/// The deliveries that have ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"]}))]
+pub struct WatchReply {
+    /// The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`.
+    #[schema(value_type = Vec<IdSchema>)]
+    pub ended: Vec<Id>,
+}
+
 crate::object::object! {
+    WatchRequest,
     LeaseRequest,
     AckBatchRequest,
     Delivered,

@@ -127,6 +127,8 @@ pub(crate) struct Changes {
     pub(crate) is_partial: bool,
     /// Whether there are new ones since the node has asked.
     has_new: bool,
+    /// The number of changes of items for which the node has asked.
+    items_taken: u64,
 }
 
 impl Changes {
@@ -163,6 +165,14 @@ impl crate::Machine {
     /// Whether locks or items have changed since the last call.
     pub fn take_has_changes(&mut self) -> bool {
         std::mem::take(&mut self.changes.has_new)
+    }
+
+    /// The items that have changed since the last call. `None` if there were too many to remember them.
+    pub fn take_changed_items(&mut self) -> Option<impl Iterator<Item = Id>> {
+        let Changes { items, items_taken, .. } = &mut self.changes;
+        let number = std::mem::replace(items_taken, items.removed + items.changes.len() as u64);
+        let changes = items.starting_with(NextChange { number, began_after: items.began_after })?;
+        Some(changes.map(|change| change.id))
     }
 }
 

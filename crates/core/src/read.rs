@@ -27,6 +27,7 @@ use crate::{
         self, CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
         GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
         QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
+        WatchDeliveries,
     },
     space::GetSpace,
 };
@@ -259,6 +260,8 @@ reads! {
     FindDeadlocks,
     /// A page of those who have had locks.
     QueryLockHistory,
+    /// The deliveries that have ended.
+    WatchDeliveries,
 }
 
 impl Read {
@@ -278,6 +281,7 @@ impl Read {
             Self::QuerySchedules(read) => &read.queue,
             Self::CountItemsAhead(read) => &read.queue,
             Self::GetItemResult(read) => &read.queue,
+            Self::WatchDeliveries(read) => &read.queue,
             Self::GetItemChain(read) => &read.queue,
             Self::CountItems(read) => &read.queue,
             Self::GetActivity(read) => &read.queue,

@@ -79,6 +79,7 @@ mod timer;
 mod timetable;
 mod transport;
 mod waiting_callers;
+mod watched_items;
 mod wire;
 
 pub use backup::{

@@ -24,6 +24,7 @@ use crate::shared_state::SharedState;
 use crate::stats::{self, Counters};
 use crate::timer::Timer;
 use crate::waiting_callers::WaitingCallers;
+use crate::watched_items::WatchedItems;
 use crate::{GroupId, ProposeError};
 
 /// The state after one entry of the log. A snapshot contains exactly this.
@@ -95,6 +96,7 @@ pub(crate) struct Replica {
     pub(crate) changed: Notify,
     /// Wakes reads that wait for changes of locks or items.
     pub(crate) followed: Notify,
+    pub(crate) watched: WatchedItems,
     /// Wakes the task that writes snapshots.
     pub(crate) snapshot_due: Notify,
     /// False while the node applies entries from before its start. Their metrics and audit messages were reported
@@ -131,6 +133,7 @@ impl Replica {
             new_term: Mutex::default(),
             changed: Notify::new(),
             followed: Notify::new(),
+            watched: WatchedItems::default(),
             snapshot_due: Notify::new(),
             is_live: AtomicBool::new(false),
             has_removed_spaces: AtomicBool::new(false),
@@ -274,6 +277,7 @@ impl Replica {
             self.version.store(state.machine.version().0, Ordering::Relaxed);
             if state.machine.take_has_changes() {
                 self.followed.notify_waiters();
+                self.watched.wake(&mut state.machine);
             }
             let has_removed = state.machine.has_removed();
             let new_groups = state.detached_groups();

@@ -4135,6 +4135,23 @@ class WaitingConsumer(TypedDict):
     """How long it has waited, in ms."""
 
 
+class WatchReply(TypedDict):
+    """The deliveries that have ended."""
+
+    ended: list[Id]
+    """The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`."""
+
+
+class WatchRequest(TypedDict):
+    """Waits until one of some deliveries is cancelled, or no longer valid."""
+
+    items: list[Delivered]
+    """1 to 1000 deliveries."""
+
+    wait_ms: NotRequired[int]
+    """How long to wait, in ms, at most 60000. With 0, the default, the call does not wait."""
+
+
 class WeightedFair(TypedDict):
     """A key whose values take turns, some of them more than one in a row."""
 

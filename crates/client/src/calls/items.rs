@@ -1,5 +1,7 @@
 //! The calls for items, channels and schedules of a queue.
 
+use std::time::Duration;
+
 use http::Method;
 use willow_api::{Id, Page, Revision, channel, item, lock, page::Query, queue, schedule};
 
@@ -48,6 +50,15 @@ impl Items {
     pub(crate) fn dequeue_call(&self, request: &item::DequeueRequest) -> Result<Call, Error> {
         let path = format!("/v1/queues/{}/dequeue", self.queue);
         Ok(Call::new(Method::POST, path).json(request)?.waits_ms(request.wait_ms))
+    }
+
+    /// Waits until one of these deliveries is cancelled, or no longer valid. Guards and workers do this themselves.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn watch(&self, request: &item::WatchRequest) -> Result<item::WatchReply, Error> {
+        let call = Call::new(Method::POST, format!("/v1/queues/{}/deliveries/watch", self.queue)).json(request)?;
+        self.client.read(Call { wait: Duration::from_millis(request.wait_ms.unwrap_or(0)), ..call }).await
     }
 
     /// One item, live or dead.

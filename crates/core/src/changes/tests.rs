@@ -327,3 +327,17 @@ fn a_caller_waits_until_something_matches() {
     let Step::Done(reply) = reading.step(&world.machine, world.time_ms).unwrap() else { panic!("it may have changed") };
     assert_eq!(FindChanges::reply(reply).unwrap().changed, None, "the machine is another one");
 }
+
+#[test]
+fn the_node_hears_once_of_each_changed_item() {
+    let mut world = World::new(0);
+    let changed = |world: &mut World| world.machine.take_changed_items().unwrap().collect::<Vec<_>>();
+    let items = vec![NewItem::new(world.key_values(), b"x"[..].into(), "")];
+    world.apply(Enqueue { queue: q(), items }).unwrap();
+    world.take();
+    let item = world.delivered[0].item;
+    assert!(changed(&mut world).contains(&item));
+    assert_eq!(changed(&mut world), []);
+    world.apply(queue::CancelItem { queue: q(), item }).unwrap();
+    assert_eq!(changed(&mut world), [item]);
+}

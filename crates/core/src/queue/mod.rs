@@ -104,6 +104,7 @@ mod validate;
 mod view;
 mod waiting_claims;
 mod waiting_items;
+mod watch_deliveries;
 
 pub use ack::Ack;
 pub use activity::{Activity, GetActivity, Minute};
@@ -161,6 +162,7 @@ pub use taint_channels::TaintChannels;
 pub use update_queue::UpdateQueue;
 pub(crate) use view::OLDEST_LOOKED_AT;
 pub use view::{ChannelView, Counts, Death, ItemState, ItemView, QueueView};
+pub use watch_deliveries::WatchDeliveries;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

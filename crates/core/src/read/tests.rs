@@ -158,6 +158,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         ExplainChannel { queue: queue.clone(), channel }.into(),
         GetItem { queue: queue.clone(), item }.into(),
         GetItemResult { queue: queue.clone(), item, wait_ms: 0, within: Filter::all() }.into(),
+        WatchDeliveries { queue: queue.clone(), items: vec![], wait_ms: 0, within: Filter::all() }.into(),
         GetItemChain { queue: queue.clone(), item }.into(),
         GetLockChain { lock }.into(),
         FindDeadlocks.into(),

@@ -67,12 +67,13 @@ impl Group {
         self: &Arc<Self>,
         SpaceRead { space, read, seed, is_stale }: SpaceRead,
     ) -> Result<Result<ReadReply, Refusal>, ReadError> {
+        let watch = self.replica.watched.watch(&read);
         let mut reading = Reading::new(read, seed).of_space(space);
         let mut end_of_wait = None;
         self.allow_read(is_stale).await?;
         loop {
             // This comes before the step, so that no change is missed.
-            let changed = self.replica.followed.notified();
+            let changed = watch.as_ref().map_or(&self.replica.followed, |watch| &watch.changed).notified();
             let now_ms = self.clock.now_ms();
             match self.read_stale(|machine| reading.step(machine, now_ms)).await {
                 Err(refusal) => return Ok(Err(refusal)),

@@ -215,6 +215,7 @@ impl Wire for login::FinishLoginRequest {
     const MAX_BYTES: Option<usize> = Some(32 * 1024);
 }
 impl Wire for lock::ValidateRequest {}
+impl Wire for item::WatchRequest {}
 impl Wire for limiter::ExplainRequest {}
 impl Wire for changes::QueryChangesRequest {}
 impl Wire for history::CountHistoryRequest {}

@@ -169,7 +169,7 @@ fn parts(items: Vec<NewItem>) -> Vec<Vec<NewItem>> {
     parts
 }
 
-fn check_batch(items: usize) -> Result<(), Failure> {
+pub(super) fn check_batch(items: usize) -> Result<(), Failure> {
     if (1..=limits::BATCH_ITEMS).contains(&items) {
         Ok(())
     } else {
@@ -381,8 +381,35 @@ pub(crate) async fn get_item(
     Ok(reply::json(&to::item(view)))
 }
 
-/// The longest wait for the result of an item, in ms. Callers who wait for longer repeat the call.
-const RESULT_WAIT_MAX_MS: u64 = 60_000;
+/// The longest wait of a read, in ms. Callers who wait for longer repeat the call.
+const READ_WAIT_MAX_MS: u64 = 60_000;
+/// A read waits in parts of so many ms. It may go to another node, which has to answer within 10 s.
+const READ_WAIT_PART_MS: u64 = 5000;
+
+/// Reads until the reply is final, or until `wait_ms` are over. `read` gets the time for which it may wait.
+pub(super) async fn read_until<T, F: Future<Output = Result<T, Failure>>>(
+    app: &InSpace,
+    mut wait_ms: u64,
+    read: impl Fn(u64) -> F,
+    is_final: impl Fn(&T) -> bool,
+) -> Result<T, Failure> {
+    if wait_ms > READ_WAIT_MAX_MS {
+        return Err(convert::out_of_bounds("wait_ms", &format!("0 to {READ_WAIT_MAX_MS}; then call again")));
+    }
+    let _waiting = (wait_ms > 0).then(|| app.metrics.long_poll());
+    loop {
+        let part_ms = wait_ms.min(READ_WAIT_PART_MS);
+        wait_ms -= part_ms;
+        let reply = tokio::select! {
+            biased;
+            () = app.stopping.cancelled() => return Err(shutting_down()),
+            reply = read(part_ms) => reply?,
+        };
+        if wait_ms == 0 || is_final(&reply) {
+            return Ok(reply);
+        }
+    }
+}
 
 /// Query parameters of a wait for a result.
 #[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
@@ -399,18 +426,12 @@ pub(crate) async fn get_item_result(
     Args((Named(queue), item)): Args<(Named, Id)>,
     Parameters(ResultParams { wait_ms }): Parameters<ResultParams>,
 ) -> Answer {
-    if wait_ms > RESULT_WAIT_MAX_MS {
-        return Err(convert::out_of_bounds("wait_ms", &format!("0 to {RESULT_WAIT_MAX_MS}; then call again")));
-    }
-    let read = GetItemResult { queue, item, wait_ms, within: Filter::all() };
-    let _waiting = (wait_ms > 0).then(|| app.metrics.long_poll());
-    tokio::select! {
-        biased;
-        () = app.stopping.cancelled() => Err(shutting_down()),
-        result = app.read(read, Consistency::Linearizable) => {
-            Ok(reply::json(&to::result(result.map_err(say_if_forgotten)?)))
-        }
-    }
+    let read = |wait_ms| {
+        let read = GetItemResult { queue: queue.clone(), item, wait_ms, within: Filter::all() };
+        app.read(read, Consistency::Linearizable)
+    };
+    let result = read_until(&app, wait_ms, read, |result| matches!(result, queue::ItemResult::Ended { .. })).await;
+    Ok(reply::json(&to::result(result.map_err(say_if_forgotten)?)))
 }
 
 /// An item that is missing here may well have been done: the history forgets results when it is full.

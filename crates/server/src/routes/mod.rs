@@ -28,6 +28,7 @@ pub(crate) mod sessions;
 pub(crate) mod spaces;
 pub(crate) mod table;
 pub(crate) mod taints;
+pub(crate) mod watch;
 
 use std::sync::Arc;
 

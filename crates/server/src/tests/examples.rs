@@ -272,6 +272,9 @@ async fn deliveries(walk: &mut Walk) {
         } else if action == "cancel_item" {
             let reply = walk.call(action, &["builds", &item], as_it_is).await;
             assert_eq!(reply["status"], "stopping");
+            let one = json!([{"item": item, "lease_token": token}]);
+            let reply = walk.call("watch_deliveries", &["builds"], |body| body["items"] = one).await;
+            assert_eq!(reply["ended"], json!([item]));
         } else {
             walk.call(action, &["builds", &item], |body| body["lease_token"] = token.clone()).await;
         }

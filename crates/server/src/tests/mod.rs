@@ -36,5 +36,6 @@ mod taints;
 mod tls;
 mod traces;
 mod waits;
+mod watch;
 
 pub(crate) use tls::certificate;

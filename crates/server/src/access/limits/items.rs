@@ -2,7 +2,7 @@
 
 use willow_core::{
     chain::GetItemChain,
-    queue::{Ack, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle},
+    queue::{Ack, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle, WatchDeliveries},
 };
 
 use super::{Limited, Limits, NOWHERE, Target};
@@ -91,5 +91,16 @@ impl Limited for Settle {
 
     fn hide(&mut self, target: usize) {
         self.settlements[target].delivered.item = NOWHERE;
+    }
+}
+
+/// A hidden item looks as if it were gone.
+impl Limited for WatchDeliveries {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, within, .. } = self;
+        limits.in_queue(queue, |limits| {
+            *within = limits.scope.condition();
+            Ok(())
+        })
     }
 }

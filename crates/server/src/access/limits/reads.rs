@@ -13,7 +13,7 @@ use willow_core::{
     queue::{
         CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel, GetItem,
         GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetSchedule, QueryChannels, QueryConsumers,
-        QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
+        QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules, WatchDeliveries,
     },
 };
 use willow_query::Query;
@@ -62,6 +62,7 @@ plain_reads!(
     FindChanges,
     FindFacets,
     QueryJournal,
+    WatchDeliveries,
 );
 
 /// Reads of a page.

@@ -10,7 +10,7 @@ use willow_api::{
     item::{
         AckBatchReply, AckBatchRequest, CancelReply, ChangeItemsRequest, CorrectItemRequest, DequeueReply,
         DequeueRequest, EnqueueBatchReply, EnqueueBatchRequest, EnqueueReply, EnqueueRequest, ExtendRequest, Item,
-        ItemResult, LeaseRequest, NackReply, NackRequest, SettleReply, SettleRequest,
+        ItemResult, LeaseRequest, NackReply, NackRequest, SettleReply, SettleRequest, WatchReply, WatchRequest,
     },
     lock::RenewedReply,
     page::QuerySchema,
@@ -176,6 +176,17 @@ endpoints! { "queue"
         parameters: [], body: [SettleRequest],
         answers: [200 "One answer for each delivery, and the next items" SettleReply],
         errors: [OutOfBounds, InvalidQuery, InvalidKeyValues, QueueNotFound, QueueDeleting],
+    }
+
+    /// Watch deliveries
+    ///
+    /// Waits until one of up to 1000 deliveries is cancelled, or no longer valid. So a worker can stop its work at once, instead of at
+    /// its next heartbeat. The call changes nothing: a cancelled item counts under the limits until its consumer extends or settles it.
+    post "/v1/queues/{queue}/deliveries/watch" watch::watch_deliveries {
+        allowed: ItemsTake, effect: Reads, time: Short, reply: Small,
+        parameters: [], body: [WatchRequest],
+        answers: [200 "The deliveries that have ended" WatchReply],
+        errors: [OutOfBounds, QueueNotFound],
     }
 
     /// Cancel an item
