@@ -60,6 +60,7 @@ OMITTED = {
     "parse_query": "the clients do this themselves",
     "get_item_result": "`result` waits in parts, and returns what the work has returned",
     "watch_deliveries": "workers do this themselves",
+    "send_calls": "the clients use it by themselves for calls that are ready at the same moment",
     "cancel_request": "a method of the client itself, because it depends on who made the request",
 }
 

@@ -31,6 +31,7 @@ RAW = {
     "Claims.claims": "map[string]json.RawMessage",
     "Delivery.data": "json.RawMessage",
     "HistoryEntry.output": "json.RawMessage",
+    "InnerAnswer.body": "json.RawMessage",
     "ItemInfo.data": "json.RawMessage",
     "ItemResult.output": "json.RawMessage",
     "PutIssuerRequest.keys": "json.RawMessage",
@@ -42,6 +43,7 @@ FIELDS = {
     "becomes JSON, for [Delivery.Decode]. Give either this or DataBase64, or neither for an item without data.",
     "NewItem.data": "Its data. A []byte stays as it is, and consumers read it by [Delivery.Bytes]. Everything else "
     "becomes JSON, for [Delivery.Decode]. Give either this or DataBase64, or neither for an item without data.",
+    "InnerCall.request_id": "The same as its header Idempotency-Key.",
     "CancelRequest.request_id": "The request_id of the earlier request. It must have had the same Willow-Client.",
 }
 
@@ -50,6 +52,7 @@ ABOUT = {
     "AcquireReply": "has the locks that were acquired, and their session.",
     "Backoff": "is exponential: the delay before attempt n + 1 is min(Max, Initial · Factor^(n-1)), then changed at "
     "random by up to ± Jitter of itself. Parts that an item leaves out come from its queue.",
+    "CallsRequest": "has calls that travel together.",
     "CancelItemReply": "says that an item was cancelled.",
     "CancelReply": "says whether something was taken back.",
     "Channel": "has all items of a queue with the same key values.",

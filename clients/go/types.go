@@ -235,6 +235,18 @@ const (
 	CalendarPeriodMonth CalendarPeriod = "month"
 )
 
+// CallsReply is the answers to calls that have travelled together.
+type CallsReply struct {
+	// One for each call, in the same order.
+	Answers []InnerAnswer `json:"answers"`
+}
+
+// CallsRequest has calls that travel together.
+type CallsRequest struct {
+	// 1 to 1000 calls. They do not depend on each other, and have no order.
+	Calls []InnerCall `json:"calls"`
+}
+
 // CanReply says whether an identity may do something, and why.
 type CanReply struct {
 	// The identity. Empty if access control is off.
@@ -1238,6 +1250,26 @@ type IncrementRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 	// With hold: a name for the holder, shown to others. At most 256 bytes.
 	Owner string `json:"owner,omitzero"`
+}
+
+// InnerAnswer is the answer to one of several calls.
+type InnerAnswer struct {
+	// Its reply, or a problem if the status is 400 or more.
+	Body json.RawMessage `json:"body"`
+	// The status that the call would have had alone.
+	Status uint16 `json:"status"`
+}
+
+// InnerCall is one of several calls. Its method is POST.
+type InnerCall struct {
+	// Its body.
+	Body any `json:"body,omitzero"`
+	// Its path, without a space, such as /v1/locks.
+	Path string `json:"path"`
+	// The same as its header Idempotency-Key.
+	RequestID string `json:"request_id,omitzero"`
+	// The same as its header traceparent.
+	Traceparent string `json:"traceparent,omitzero"`
 }
 
 // IsolateQueueRequest gives a queue a space and nodes of its own.

@@ -7,6 +7,7 @@ mod console;
 mod demo;
 mod deploy;
 mod fuzz_api;
+mod fuzz_http;
 mod go;
 mod installs;
 mod instructions;
@@ -54,6 +55,12 @@ enum Task {
         /// Examples per operation
         #[arg(long, default_value_t = 50)]
         examples: u32,
+    },
+    /// Look for requests that the short way and hyper read differently. Needs a C++ compiler
+    FuzzHttp {
+        /// How long to look
+        #[arg(long, default_value_t = 60)]
+        seconds: u32,
     },
     /// Simulate whole clusters in one process, from seeds, with faults and checkers
     Simulate(simulate::Arguments),
@@ -118,6 +125,7 @@ fn main() -> anyhow::Result<()> {
         Task::Bench { bench } => bench::run(&sh, bench),
         Task::Demo(arguments) => demo::run(&sh, &arguments),
         Task::FuzzApi { examples } => fuzz_api::run(&sh, examples),
+        Task::FuzzHttp { seconds } => fuzz_http::run(&sh, seconds),
         Task::Simulate(arguments) => simulate::run(&sh, &arguments),
         Task::Chaos(arguments) => chaos::run(&sh, &arguments),
         Task::Proxies(arguments) => proxies::run(&sh, &arguments),

@@ -224,6 +224,18 @@ export interface Bucket {
 /** A period of the calendar. */
 export type CalendarPeriod = "hour" | "day" | "week" | "month";
 
+/** The answers to calls that have travelled together. */
+export interface CallsReply {
+  /** One for each call, in the same order. */
+  answers: InnerAnswer[];
+}
+
+/** Calls that travel together. */
+export interface CallsRequest {
+  /** 1 to 1000 calls. They do not depend on each other, and have no order. */
+  calls: InnerCall[];
+}
+
 /** Whether an identity may do something, and why. */
 export interface CanReply {
   /** Whether it may. */
@@ -1475,6 +1487,26 @@ export interface IncrementRequest {
   request_id?: string;
   /** How long to wait for room under the limits, in ms. With 0, the default, the call does not wait. */
   wait_ms?: number;
+}
+
+/** The answer to one of several calls. */
+export interface InnerAnswer {
+  /** Its reply, or a problem if the status is 400 or more. */
+  body: any;
+  /** The status that the call would have had alone. */
+  status: number;
+}
+
+/** One of several calls. Its method is `POST`. */
+export interface InnerCall {
+  /** Its body. */
+  body?: any;
+  /** Its path, without a space, such as `/v1/locks`. */
+  path: string;
+  /** The same as its header `Idempotency-Key`. */
+  request_id?: string;
+  /** The same as its header `traceparent`. */
+  traceparent?: string;
 }
 
 /** Gives a queue a space and nodes of its own. */
@@ -3535,4 +3567,4 @@ export const repeats: Record<string, string> = {
 };
 
 /** How the paths of calls about a part of a space begin. */
-export const inSpace = ["/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];
+export const inSpace = ["/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];

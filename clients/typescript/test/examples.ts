@@ -14,6 +14,8 @@ export const BeginLoginReply: t.BeginLoginReply = {"attempt": "eyJw…", "state"
 export const BeginLoginRequest: t.BeginLoginRequest = {"provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"};
 export const Blocking: t.Blocking = {"bucket": {"branch": "main", "repo": "willow"}, "limit": 1, "requested": 1, "retry_after_ms": 28000, "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "used": 1, "waiting": 0};
 export const Bucket: t.Bucket = {"fullness": 75, "held_back": 40, "key_values": {"branch": "main", "repo": "willow"}, "limit": 4, "mode": "enforce", "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "used": 3, "waiting": 2};
+export const CallsReply: t.CallsReply = {"answers": [{"body": {"expires_in_ms": 30000}, "status": 200}]};
+export const CallsRequest: t.CallsRequest = {"calls": [{"body": {"key_values": {"repo": "willow"}}, "path": "/v1/limiter/counters/increment"}, {"body": {"ttl_ms": 30000}, "path": "/v1/sessions", "request_id": "7d1e6c1a-2b54-4f0e-8a77-0c9a4b3e2f10"}]};
 export const CanReply: t.CanReply = {"allowed": true, "grants": [{"allow": ["locks.use", "items.take"], "where": "team = \"payments\""}], "identity": "payments-worker", "reason": "a grant allows it: locks.use, items.take where team = \"payments\""};
 export const CanRequest: t.CanRequest = {"identity": "payments-worker", "key_values": {"team": "payments"}, "permission": "locks.use"};
 export const CancelItemReply: t.CancelItemReply = {"status": "stopping"};
@@ -69,6 +71,8 @@ export const Identity: t.Identity = {"changed_ago_ms": 3600000, "changed_by": "o
 export const IdentityWithToken: t.IdentityWithToken = {"name": "ops", "token": "willow_…"};
 export const IncrementReply: t.IncrementReply = {"counter": {"amount": 1, "held": 1, "id": "0190163d-8694-739b-aea5-966c26f8ad94", "key_values": {"branch": "main", "repo": "willow"}, "revision": 9}, "hold": {"expires_in_ms": 30000, "id": "9b1d8a52-0a51-4a52-8f39-0b8a7c1d2e3f"}, "shadow_denied_by": []};
 export const IncrementRequest: t.IncrementRequest = {"amount": 1, "hold": {"ttl_ms": 30000}, "key_values": {"branch": "main", "repo": "willow"}, "wait_ms": 0};
+export const InnerAnswer: t.InnerAnswer = {"body": {"expires_in_ms": 30000}, "status": 200};
+export const InnerCall: t.InnerCall = {"body": {"ttl_ms": 30000}, "path": "/v1/sessions"};
 export const IsolateQueueRequest: t.IsolateQueueRequest = {"copy_rules": true, "nodes": [4, 5, 6], "space": "nightly-builds"};
 export const IsolateSpaceRequest: t.IsolateSpaceRequest = {"nodes": [4, 5, 6]};
 export const Issuer: t.Issuer = {"audience": "willow", "name": "kubernetes", "url": "https://kubernetes.default.svc"};

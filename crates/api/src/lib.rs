@@ -13,6 +13,7 @@
 #![allow(unused_qualifications, reason = "the derive of ToSchema expands to qualified paths")]
 
 pub mod access;
+pub mod calls;
 pub mod cause;
 pub mod chain;
 pub mod changes;

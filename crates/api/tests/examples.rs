@@ -12,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use utoipa::{PartialSchema, ToSchema};
 use willow_api::{
-    access, cause, chain, changes, channel, cluster, facets, history, item, limiter, lock, lock_history, login,
+    access, calls, cause, chain, changes, channel, cluster, facets, history, item, limiter, lock, lock_history, login,
     overview, page, problem, query_text, queue, request, schedule, space,
 };
 
@@ -89,6 +89,8 @@ fn requests() {
         history::CountHistoryRequest,
         facets::FacetsRequest,
         request::CancelRequest,
+        calls::CallsRequest,
+        calls::InnerCall,
         query_text::ParseQueryRequest,
         changes::QueryChangesRequest,
         space::CreateSpaceRequest,
@@ -166,6 +168,8 @@ fn replies() {
         facets::FacetsReply,
         query_text::ParseQueryReply,
         request::CancelReply,
+        calls::CallsReply,
+        calls::InnerAnswer,
         cluster::Cluster,
         cluster::HealthReply,
         cluster::LeaderReply,

@@ -115,6 +115,8 @@ struct BatchInFlight {
     id: BatchId,
     started: Instant,
     is_long_write: bool,
+    /// A caller proposes it, and not the proposing task.
+    is_claimed: bool,
     /// `None` until the batch has its time.
     proposal: Option<Proposal>,
     /// The callers that the batch reports as gone.
@@ -259,6 +261,7 @@ impl Batcher {
             && self.is_leading
             && !self.is_stalled()
             && self.in_flight.len() < self.limits.batches_in_flight
+            && self.in_flight.front().is_none_or(|batch| !batch.is_claimed)
     }
 
     /// Reserves the next batch for the caller that has just added a command. Every caller asks for this. If there is already
@@ -305,8 +308,26 @@ impl Batcher {
         let id = BatchId(self.next_batch_id);
         self.next_batch_id += 1;
         let started = Instant::now();
-        self.in_flight.push_back(BatchInFlight { id, started, is_long_write, proposal: None, gone_callers });
+        self.in_flight.push_back(BatchInFlight {
+            id,
+            started,
+            is_long_write,
+            is_claimed: false,
+            proposal: None,
+            gone_callers,
+        });
         Some((id, builder))
+    }
+
+    /// Like [`Batcher::start_batch`], for a caller. No other batch is in flight beside this one. Otherwise, two threads would
+    /// propose at the same time, and the later batch could reach the log first.
+    pub(crate) fn start_claimed_batch(&mut self, entropy: impl FnMut() -> u128) -> Option<(BatchId, BatchBuilder)> {
+        if !self.in_flight.is_empty() {
+            return None;
+        }
+        let started = self.start_batch(entropy)?;
+        self.in_flight.front_mut()?.is_claimed = true;
+        Some(started)
     }
 
     /// Remembers the finished batch, so that its callers can be told if the log fails.

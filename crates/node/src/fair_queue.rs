@@ -84,6 +84,11 @@ struct CallerTurns {
     commands: usize,
 }
 
+/// Whether a command with so much work is in the first class. Only within a class, the commands of a caller keep their order.
+pub(crate) fn is_small(work: usize) -> bool {
+    work < CLASS_LIMITS[0]
+}
+
 /// How many turns a command is worth.
 fn turns(command: &EncodedCommand) -> u64 {
     1 + (command.work() / TURN_WORK) as u64

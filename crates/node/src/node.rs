@@ -210,6 +210,27 @@ impl Node {
         self.route(space, command, request_id, caller)
     }
 
+    /// Whether [`Node::propose_in`] puts this command in line when its future is first polled, and answers it without a wait. Then
+    /// later commands of the same caller are applied after it. A cluster cannot promise this: a command may have to find a new leader.
+    /// And only small commands keep their order, so the encoding of this one must have less than 8 KiB.
+    #[must_use]
+    pub fn keeps_order(&self, space: SpaceNumber, command: &Command) -> bool {
+        let (inner, data) = (&self.inner, &self.inner.data);
+        let space = match command.itself() {
+            Command::Queue(command) => inner.space_of_queue(space, || Some(command.queue())),
+            Command::CancelRequest(_) => return false,
+            _ => space,
+        };
+        if !crate::fair_queue::is_small(command.weight() + 7) {
+            return false;
+        }
+        let leads_alone = data.peers.is_single_node() && data.leader.is_this_node();
+        leads_alone
+            && inner.group_of(space) == GroupId::DATA
+            && data.has_version(command.complete_since())
+            && !command.may_wait()
+    }
+
     fn route(
         &self,
         space: SpaceNumber,

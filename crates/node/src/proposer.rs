@@ -135,7 +135,7 @@ impl Proposer {
     /// answer.
     pub(crate) async fn next(&self, mut room: impl FnMut(usize) -> Room) -> (BatchId, Proposal) {
         loop {
-            if let Some(next) = self.try_next(&mut room) {
+            if let Some(next) = self.try_next(&mut room, false) {
                 return next;
             }
             self.batch_ready.notified().await;
@@ -143,12 +143,16 @@ impl Proposer {
         }
     }
 
-    fn try_next(&self, room: &mut impl FnMut(usize) -> Room) -> Option<(BatchId, Proposal)> {
+    fn try_next(&self, room: &mut impl FnMut(usize) -> Room, is_claimed: bool) -> Option<(BatchId, Proposal)> {
         loop {
             if !self.batcher.lock().is_ready() || room(0) == Room::Nothing {
                 return None;
             }
-            let (batch_id, builder) = self.batcher.lock().start_batch(|| self.entropy.draw())?;
+            let entropy = || self.entropy.draw();
+            let (batch_id, builder) = match is_claimed {
+                true => self.batcher.lock().start_claimed_batch(entropy)?,
+                false => self.batcher.lock().start_batch(entropy)?,
+            };
             let needs = builder.needs();
             match builder.build(self.stamp()) {
                 Ok(proposal) => {
@@ -260,7 +264,7 @@ impl ClaimedBatch {
     pub(crate) async fn take(self, mut room: impl FnMut(usize) -> Room) -> Option<(BatchId, Proposal)> {
         let_callers_add_commands().await;
         self.0.batcher.lock().end_claim();
-        self.0.try_next(&mut room)
+        self.0.try_next(&mut room, true)
     }
 }
 
@@ -370,6 +374,20 @@ mod tests {
         assert_eq!(*reports.0.lock(), [gone_caller(), gone_caller()]);
     }
 
+    /// The order of the log must be the order in which the batches were taken, whichever threads propose them.
+    #[test]
+    fn a_caller_never_proposes_beside_the_proposing_task() {
+        for is_claimed in [false, true] {
+            let proposer = proposer();
+            proposer.request_tick();
+            let (first, _) = proposer.try_next(&mut |_| Room::Enough, is_claimed).unwrap();
+            proposer.request_tick();
+            assert!(proposer.try_next(&mut |_| Room::Enough, !is_claimed).is_none());
+            proposer.finished(first);
+            assert!(proposer.try_next(&mut |_| Room::Enough, !is_claimed).is_some());
+        }
+    }
+
     #[tokio::test]
     async fn drained_waits_for_all_commands() {
         let proposer = proposer();
@@ -395,6 +413,6 @@ mod tests {
         });
         assert!(next.now_or_never().is_none());
         assert!(asked > 0);
-        assert!(proposer.try_next(&mut |_| Room::Enough).is_some());
+        assert!(proposer.try_next(&mut |_| Room::Enough, false).is_some());
     }
 }

@@ -43,6 +43,12 @@ impl Receipt {
         self.unreported = None;
     }
 
+    /// Whether it does nothing if it is dropped.
+    #[must_use]
+    pub fn is_received(&self) -> bool {
+        self.unreported.is_none()
+    }
+
     /// Notes that an attempt without an answer may have had an effect.
     pub(crate) fn set_may_have_effect(&mut self) {
         self.may_have_effect = true;

@@ -20,9 +20,8 @@ mod signed;
 
 use std::{cell::LazyCell, marker::PhantomData, ops::Deref, sync::Arc};
 
-use axum::extract::FromRequestParts;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use http::{HeaderMap, header, request::Parts};
+use http::{HeaderMap, header};
 use willow_api::{Consistency, ErrorCode, Problem};
 use willow_core::{
     Command, Refusal,
@@ -34,11 +33,12 @@ use crate::{
     Config,
     app::{App, BodyRoom},
     caller::Caller,
+    extract::{Call, FromCall},
     refusal,
     reply::Failure,
     room::Sharer,
     serve::ClientCertificate,
-    space::InSpace,
+    space::{InSpace, SpaceName},
 };
 
 pub(crate) use credentials::Credentials;
@@ -77,6 +77,11 @@ impl Who {
     /// Its rights, if access control is on.
     pub(crate) fn right(&self) -> Option<Right> {
         if let Self::Identity(identity) = self { Some(identity.right) } else { None }
+    }
+
+    /// Its quotas. Only identities can have some.
+    pub(crate) fn quotas(&self) -> willow_core::access::Quotas {
+        if let Self::Identity(identity) = self { identity.quotas } else { willow_core::access::Quotas::default() }
     }
 
     /// The name of the identity, for logs. Empty if access control is off.
@@ -235,7 +240,7 @@ fn needs_token(reason: &str) -> Failure {
     problem.advise("send your token with `Authorization: Bearer`").into()
 }
 
-/// The state of the router. It keeps the server behind the permissions.
+/// Keeps the server behind the permissions.
 #[derive(Clone, Debug)]
 pub(crate) struct Gate(Arc<App>);
 
@@ -320,19 +325,17 @@ pub(crate) trait Part: Sized {
     /// Checks the permission, and returns the part.
     fn enter(
         app: &Arc<App>,
-        parts: &Parts,
+        space: Option<&SpaceName>,
         who: &Who,
         permission: Option<Permission>,
     ) -> impl Future<Output = Result<Self, Failure>> + Send;
 }
 
-impl<N: Needs, T: Part + Send> FromRequestParts<Gate> for Allowed<N, T> {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, Gate(app): &Gate) -> Result<Self, Failure> {
-        let who = parts.extensions.get::<Caller>().map(|caller| caller.who.clone()).unwrap_or_default();
-        app.confirm_rights(&who, N::PERMISSION).await?;
-        Ok(Self(T::enter(app, parts, &who, N::PERMISSION).await?, PhantomData))
+impl<N: Needs, T: Part + Send> FromCall for Allowed<N, T> {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        let Call { gate: Gate(app), caller: Caller { who, .. }, space, .. } = call;
+        app.confirm_rights(who, N::PERMISSION).await?;
+        Ok(Self(T::enter(app, space.as_ref(), who, N::PERMISSION).await?, PhantomData))
     }
 }
 
@@ -374,7 +377,12 @@ pub(crate) fn new_token(bits: [u8; 32]) -> String {
 impl Part for InCluster {
     const IS_IN_SPACE: bool = false;
 
-    async fn enter(app: &Arc<App>, _: &Parts, who: &Who, permission: Option<Permission>) -> Result<Self, Failure> {
+    async fn enter(
+        app: &Arc<App>,
+        _: Option<&SpaceName>,
+        who: &Who,
+        permission: Option<Permission>,
+    ) -> Result<Self, Failure> {
         who.check(permission, None)?;
         Ok(Self { app: Arc::clone(app), who: who.clone() })
     }
@@ -384,11 +392,9 @@ impl Part for InCluster {
 #[derive(Clone, Debug)]
 pub(crate) struct Public(pub(crate) Arc<App>);
 
-impl FromRequestParts<Gate> for Public {
-    type Rejection = Failure;
-
-    async fn from_request_parts(_: &mut Parts, Gate(app): &Gate) -> Result<Self, Failure> {
-        Ok(Self(Arc::clone(app)))
+impl FromCall for Public {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        Ok(Self(Arc::clone(&call.gate.0)))
     }
 }
 
@@ -410,7 +416,7 @@ impl Deref for SpaceList {
 impl Part for SpaceList {
     const IS_IN_SPACE: bool = false;
 
-    async fn enter(app: &Arc<App>, _: &Parts, who: &Who, _: Option<Permission>) -> Result<Self, Failure> {
+    async fn enter(app: &Arc<App>, _: Option<&SpaceName>, who: &Who, _: Option<Permission>) -> Result<Self, Failure> {
         let has_some = |grants: &[Grant]| grants.iter().any(|grant| grant.permissions.contains(Permission::SpacesRead));
         match who {
             Who::Identity(identity) if has_some(&identity.grants) => {}

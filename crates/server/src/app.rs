@@ -17,14 +17,14 @@ use willow_api::{Consistency, ErrorCode, Problem};
 use willow_core::{
     Command, Operation, Outcome, ReadOperation, Refusal, SpaceNumber, access::Permission, all_spaces::GetPageTokenKey,
 };
-use willow_node::{Health, ProposeError, Proposed, SpaceRead, Unavailable};
+use willow_node::{Health, PendingOutcome, ProposeError, Proposed, Receipt, SpaceRead, Unavailable};
 
 use crate::{
     Config,
     access::{PageKey, Quotas, SignedTokens, Who, login::ProviderCalls},
     audit::Audit,
-    backend::Backend,
-    caller::Caller,
+    backend::{Backend, BoxFuture},
+    caller::{Caller, Overlap},
     forecasts::Forecasts,
     memory::Memory,
     metrics::Metrics,
@@ -150,50 +150,69 @@ impl App {
 
     /// Puts an operation into the log and waits for its reply, even if this takes long. If the future is dropped, or
     /// the answer does not reach the caller, everything that the caller was given is taken back.
-    pub(crate) async fn propose<O: Operation>(
+    pub(crate) fn propose<O: Operation>(
         &self,
-        (name, space): (&str, SpaceNumber),
+        space: (&str, SpaceNumber),
         operation: O,
         caller: Caller,
-    ) -> Result<O::Reply, Failure> {
-        let command = operation.into();
-        caller.who.check_reserved_keys(&command, name)?;
-        self.memory.check(&command)?;
-        let outcome = self.propose_command(space, command, caller).await?;
-        O::reply(outcome).ok_or_else(|| Failure::unexpected(&std::any::type_name::<O>()))
+    ) -> impl Future<Output = Result<O::Reply, Failure>> {
+        // Commands and outcomes are large. This way, the future has no room for them.
+        let proposing = self.begin_proposal(space, operation.into(), &caller);
+        async move {
+            let waiter = match proposing?.await.map_err(|error| self.failure(error, &caller))? {
+                Proposed::Done(outcome, receipt) => return reply_to::<O>(outcome, receipt, &caller),
+                Proposed::Waiting(waiter) => waiter,
+            };
+            let (outcome, receipt) = Box::pin(self.wait(waiter, &caller)).await?;
+            reply_to::<O>(outcome, receipt, &caller)
+        }
     }
 
-    async fn propose_command(&self, space: SpaceNumber, command: Command, caller: Caller) -> Result<Outcome, Failure> {
-        let Caller { request_id, patience, answers, from, who, .. } = caller;
+    fn begin_proposal(
+        &self,
+        (name, space): (&str, SpaceNumber),
+        command: Command,
+        caller: &Caller,
+    ) -> Result<BoxFuture<'_, Result<Proposed, ProposeError>>, Failure> {
+        caller.who.check_reserved_keys(&command, name)?;
+        self.memory.check(&command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
-        let command = if let Who::Identity(one) = &who { command.sent_by(one) } else { command };
-        let repeatable = request_id.is_some();
-        let failed = |error| match error {
+        let command = if let Who::Identity(one) = &caller.who { command.sent_by(one) } else { command };
+        let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);
+        if overlap == Overlap::May && self.backend.keeps_order(space, &command) {
+            caller.answers.set_in_line();
+        } else if overlap != Overlap::Alone {
+            return Ok(Box::pin(async move {
+                overlap.let_earlier_ones_end().await;
+                self.backend.propose(space, command, request_id, from).await
+            }));
+        }
+        Ok(self.backend.propose(space, command, request_id, from))
+    }
+
+    async fn wait(&self, waiter: PendingOutcome, caller: &Caller) -> Result<(Outcome, Receipt), Failure> {
+        let _waiting = self.metrics.long_poll();
+        let answer = async {
+            match caller.patience {
+                Some(patience) => waiter.within(patience).await,
+                None => Some(waiter.await),
+            }
+        };
+        tokio::select! {
+            biased;
+            answer = answer => answer.ok_or_else(still_waiting)?.map_err(|error| self.failure(error, caller)),
+            () = self.stopping.cancelled() => Err(shutting_down()),
+        }
+    }
+
+    fn failure(&self, error: ProposeError, caller: &Caller) -> Failure {
+        match error {
             // The answer says why, and the next call is decided by the new rights.
-            ProposeError::Refused(Refusal::WaitCancelled) if self.has_lost_rights(&who) => {
-                Failure::from(refusal::problem(Refusal::RightsChanged))
+            ProposeError::Refused(Refusal::WaitCancelled) if self.has_lost_rights(&caller.who) => {
+                refusal::problem(Refusal::RightsChanged).into()
             }
-            error => Failure::from(refusal::propose_error(error, repeatable)),
-        };
-        let (outcome, receipt) = match self.backend.propose(space, command, request_id, from).await.map_err(failed)? {
-            Proposed::Done(outcome, receipt) => (outcome, receipt),
-            Proposed::Waiting(waiter) => {
-                let _waiting = self.metrics.long_poll();
-                let answer = async {
-                    match patience {
-                        Some(patience) => waiter.within(patience).await,
-                        None => Some(waiter.await),
-                    }
-                };
-                tokio::select! {
-                    biased;
-                    answer = answer => answer.ok_or_else(still_waiting)?.map_err(failed)?,
-                    () = self.stopping.cancelled() => return Err(shutting_down()),
-                }
-            }
-        };
-        answers.add(receipt);
-        Ok(outcome)
+            error => refusal::propose_error(error, caller.request_id.is_some()).into(),
+        }
     }
 
     /// If this node was stopped or cut off for a moment, the caller may have lost rights in the meantime. So this asks the leader.
@@ -204,7 +223,7 @@ impl App {
         if !matches!(who, Who::Identity(_)) || self.backend.has_new_directory() {
             return Ok(());
         }
-        let newest = tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory()).await;
+        let newest = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory())).await;
         // A node with a broken disk sends calls on to the leader, which does not check the callers. So the node must know
         // their rights. What it says about itself is never sent on, and somebody may need it to mend the disk.
         let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
@@ -279,6 +298,12 @@ impl App {
     pub(crate) fn body_room(&self, sharer: Sharer) -> BodyRoom {
         BodyRoom(self.bodies.take_anyway(sharer, 0))
     }
+}
+
+/// The reply to an operation. The caller keeps the receipt until the answer is written.
+fn reply_to<O: Operation>(outcome: Outcome, receipt: Receipt, caller: &Caller) -> Result<O::Reply, Failure> {
+    caller.answers.add(receipt);
+    O::reply(outcome).ok_or_else(|| Failure::unexpected(&std::any::type_name::<O>()))
 }
 
 /// Memory for a body.

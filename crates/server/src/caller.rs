@@ -48,12 +48,41 @@ pub(crate) struct Caller {
     pub(crate) endpoint: Option<&'static Endpoint>,
     /// The caller has not read too many large replies. So there is no room for another one.
     pub(crate) has_unread_replies: bool,
+    pub(crate) overlap: Overlap,
+}
+
+/// How a request stands to those that came with it on its connection. All of them get the answers that they would get one after
+/// the other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Overlap {
+    /// There are none.
+    #[default]
+    Alone,
+    /// If the node keeps the order, its command goes behind those before it, and the next request begins at once.
+    May,
+    /// It lets those before it end, and those behind it wait for its answer.
+    MayNot,
+}
+
+impl Overlap {
+    /// The same, for a request that does more than to propose one small command.
+    pub(crate) fn at_most_in_turn(self) -> Self {
+        if self == Self::Alone { Self::Alone } else { Self::MayNot }
+    }
+
+    /// Waits for the requests before this one: their connection does not poll this one again until they have ended.
+    pub(crate) async fn let_earlier_ones_end(self) {
+        if self != Self::Alone {
+            tokio::task::yield_now().await;
+        }
+    }
 }
 
 impl Caller {
     /// The caller of one part of a request that is processed in several parts.
-    pub(crate) fn part(&self, number: usize) -> Self {
-        Self { request_id: self.request_id.map(|id| id.part(number)), ..self.clone() }
+    pub(crate) fn part(&self, number: usize, parts: usize) -> Self {
+        let overlap = if parts == 1 { self.overlap } else { self.overlap.at_most_in_turn() };
+        Self { request_id: self.request_id.map(|id| id.part(number)), overlap, ..self.clone() }
     }
 
     /// Refuses a call with a large reply if there is no room for it.
@@ -67,17 +96,35 @@ impl Caller {
 
 /// Receipts for everything that a request was given.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Answers(Arc<Mutex<Vec<Receipt>>>);
+pub(crate) struct Answers(Arc<Given>);
+
+#[derive(Debug, Default)]
+struct Given {
+    receipts: Mutex<Vec<Receipt>>,
+    is_in_line: AtomicBool,
+}
 
 impl Answers {
     /// Adds a receipt.
     pub(crate) fn add(&self, receipt: Receipt) {
-        self.0.lock().push(receipt);
+        if !receipt.is_received() {
+            self.0.receipts.lock().push(receipt);
+        }
     }
 
     /// Takes all receipts.
     pub(crate) fn take(&self) -> Vec<Receipt> {
-        std::mem::take(&mut *self.0.lock())
+        std::mem::take(&mut *self.0.receipts.lock())
+    }
+
+    /// The command of the request stands in line for the log, and cannot wait.
+    pub(crate) fn set_in_line(&self) {
+        self.0.is_in_line.store(true, Relaxed);
+    }
+
+    /// See [`Answers::set_in_line`].
+    pub(crate) fn is_in_line(&self) -> bool {
+        self.0.is_in_line.load(Relaxed)
     }
 }
 
@@ -101,7 +148,7 @@ impl Sending {
     /// Everything is written.
     pub(crate) fn written(&self) {
         if self.has_some.swap(false, Relaxed) {
-            std::mem::take(&mut *self.receipts.lock()).into_iter().for_each(Receipt::received);
+            self.receipts.lock().drain(..).for_each(Receipt::received);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Nobody can take all of it: the last fifth is for callers that have less than a fiftieth.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeMap,
     hash::{DefaultHasher, Hash, Hasher},
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     sync::{
@@ -21,7 +21,7 @@ const RESERVED: usize = 5;
 const LITTLE: usize = 50;
 
 /// Somebody who shares room with others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Sharer {
     /// An identity, at all its addresses.
     Identity(IdentityNumber),
@@ -62,14 +62,13 @@ pub(crate) struct Room {
 #[derive(Debug, Default)]
 struct Used {
     total: usize,
-    by: HashMap<Sharer, usize>,
+    by: BTreeMap<Sharer, usize>,
 }
 
 impl Used {
     fn leaves_room_for(&self, sharer: Sharer, amount: usize, size: usize) -> bool {
         let Some(left) = size.checked_sub(self.total.saturating_add(amount)) else { return false };
-        let own = self.by.get(&sharer).copied().unwrap_or_default();
-        left >= size / RESERVED || own < (size / LITTLE).max(1)
+        left >= size / RESERVED || self.by.get(&sharer).copied().unwrap_or_default() < (size / LITTLE).max(1)
     }
 
     fn add(&mut self, sharer: Sharer, amount: usize) {

@@ -1,58 +1,89 @@
 //! All paths: the API, its document and pages, the metrics, and the answer to unknown paths.
 
-use std::sync::Arc;
-
 use axum::{
     Router,
+    body::{Body, HttpBody as _},
     response::{IntoResponse, Response},
     routing::get,
 };
-use http::{HeaderValue, Method, Uri, header};
+use futures_util::FutureExt as _;
+use http::{HeaderValue, Method, Request, Uri, header};
+use tower::Service as _;
 use tower_http::{CompressionLevel, compression::CompressionLayer};
 use willow_api::{ErrorCode, Problem};
 
 use crate::{
-    access::{Allowed, Gate, InCluster, MetricsRead},
-    app::App,
+    access::{Allowed, InCluster, MetricsRead},
+    backend::BoxFuture,
     console,
-    metrics::{self, Measure},
-    openapi, pages,
+    extract::{Call, Handler as _},
+    metrics, openapi, pages,
     reply::{Answer, Failure},
-    routes,
+    routes::table,
 };
 
 /// The path of the metrics.
 pub(crate) const METRICS: &str = "/metrics";
 
-/// The service.
-pub(crate) fn router(app: &Arc<App>) -> Router {
-    let calls = routes::all(app);
+/// Gives a call to its handler. `pages` comes from [`pages`].
+pub(crate) fn answer(call: Box<Call>, pages: &Router) -> BoxFuture<'static, Response> {
+    let is_head = call.head.method == Method::HEAD;
+    let answer = match call.caller.endpoint {
+        Some(endpoint) => (endpoint.answer)(call),
+        None if call.head.uri.path() == METRICS && (is_head || call.head.method == Method::GET) => {
+            metrics_text.answer(call)
+        }
+        None => {
+            let request = Request::from_parts(call.head, Body::empty());
+            return Box::pin(pages.clone().call(request).map(|Ok(response)| response));
+        }
+    };
+    if is_head { Box::pin(answer.map(without_body)) } else { answer }
+}
+
+/// The answer to HEAD.
+fn without_body(mut response: Response) -> Response {
+    if let Some(bytes) = response.body().size_hint().exact() {
+        response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
+    }
+    response.map(|_| Body::empty())
+}
+
+/// Answers everything that is the same for all callers.
+pub(crate) fn pages() -> Router {
     let console = Router::new()
         .route("/", get(console::page))
         .route("/console.js", get(console::script))
         .route("/console.css", get(console::style))
         .layer(CompressionLayer::new().quality(CompressionLevel::Default));
-    let fixed = Router::new()
-        .route(METRICS, get(metrics_text))
+    Router::new()
         .route("/v1/openapi.json", get(|| async { text("application/json", openapi::json_31()) }))
         .route("/v1/openapi-3.0.json", get(|| async { text("application/json", openapi::json_30()) }))
         .route("/docs", get(|| async { text(HTML, pages::reference()) }))
         .route("/docs/errors", get(|| async { text(HTML, pages::error_index()) }))
         .route("/docs/errors/{code}", get(error_page))
         .merge(console)
-        .layer(Measure::new(app, "docs", false));
-    let unmatched = Measure::new(app, "unmatched", false);
-    let fallback = Router::new().fallback(not_found).layer(unmatched);
-    calls
-        .merge(fixed)
         .method_not_allowed_fallback(method_not_allowed)
-        .fallback_service(fallback.with_state(()))
-        .with_state(Gate::new(app))
+        .fallback(no_call)
+}
+
+/// The answer to a request that is no call and no page.
+async fn no_call(method: Method, uri: Uri) -> Response {
+    let methods: Vec<&str> = match uri.path() {
+        METRICS => vec!["GET"],
+        path => table::at(path).iter().map(|endpoint| endpoint.method.as_str()).collect(),
+    };
+    if methods.is_empty() {
+        return not_found(uri).await.into_response();
+    }
+    let mut response = method_not_allowed(method, uri).await.into_response();
+    response.headers_mut().extend(methods.join(",").replace("GET", "GET,HEAD").parse().map(|all| (header::ALLOW, all)));
+    response
 }
 
 const HTML: &str = "text/html; charset=utf-8";
 
-fn text(content_type: &'static str, body: impl Into<axum::body::Body>) -> Response {
+fn text(content_type: &'static str, body: impl Into<Body>) -> Response {
     let mut response = Response::new(body.into());
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
@@ -75,7 +106,7 @@ async fn not_found(uri: Uri) -> Failure {
     Problem::new(ErrorCode::RouteNotFound, detail).into()
 }
 
-/// The `Allow` header is set by axum.
+/// Whoever calls this adds the header `Allow`.
 async fn method_not_allowed(method: Method, uri: Uri) -> Failure {
     let path: String = uri.path().chars().take(200).collect();
     let mut detail = format!("{path} does not support {method}; the header Allow lists the methods that it supports");

@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use http::{Uri, request::Parts, uri::PathAndQuery};
+use http::{Uri, uri::PathAndQuery};
 use willow_api::{Consistency, ErrorCode, Id, Problem};
 use willow_core::{
     Listing, Operation, ReadOperation, SpaceNumber,
@@ -48,9 +48,9 @@ impl std::fmt::Display for SpaceName {
     }
 }
 
-/// Removes the space from a path, if there is one. The rest of the path may begin with `/v1` or not. So the URL of a
+/// The space of a path, if there is one, and the path without it. The rest of the path may begin with `/v1` or not. So the URL of a
 /// space can also be the base URL of a client that adds `/v1` itself.
-pub(crate) fn take_from(uri: &mut Uri) -> Option<SpaceName> {
+pub(crate) fn split(uri: &Uri) -> Option<(SpaceName, Uri)> {
     let (name, rest) = uri.path().strip_prefix("/v1/spaces/")?.split_once('/')?;
     // This is a call about the space, not in it.
     if name.is_empty() || rest.is_empty() || rest == ISOLATE {
@@ -62,8 +62,7 @@ pub(crate) fn take_from(uri: &mut Uri) -> Option<SpaceName> {
     let name = SpaceName(name.into());
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(PathAndQuery::try_from(path).ok()?);
-    *uri = Uri::from_parts(parts).ok()?;
-    Some(name)
+    Some((name, Uri::from_parts(parts).ok()?))
 }
 
 /// Stands for all spaces. No space can have this name.
@@ -80,8 +79,13 @@ impl Part for InSpaces {
     const IS_IN_SPACE: bool = true;
 
     /// A query over all spaces needs a permission that is limited neither to a space nor to key values.
-    async fn enter(app: &Arc<App>, parts: &Parts, who: &Who, permission: Option<Permission>) -> Result<Self, Failure> {
-        match parts.extensions.get::<SpaceName>() {
+    async fn enter(
+        app: &Arc<App>,
+        space: Option<&SpaceName>,
+        who: &Who,
+        permission: Option<Permission>,
+    ) -> Result<Self, Failure> {
+        match space {
             Some(SpaceName(name)) if &**name == ALL => {
                 if who.check(permission, None)?.is_all() {
                     return Ok(Self::All(Arc::clone(app), who.clone()));
@@ -89,7 +93,7 @@ impl Part for InSpaces {
                 let detail = "you may not see everything in all spaces; name one space for this call";
                 Err(Problem::new(ErrorCode::Forbidden, detail).into())
             }
-            _ => InSpace::enter(app, parts, who, permission).await.map(Self::One),
+            _ => InSpace::enter(app, space, who, permission).await.map(Self::One),
         }
     }
 }
@@ -144,9 +148,14 @@ impl Deref for InSpace {
 impl Part for InSpace {
     const IS_IN_SPACE: bool = true;
 
-    async fn enter(app: &Arc<App>, parts: &Parts, who: &Who, permission: Option<Permission>) -> Result<Self, Failure> {
+    async fn enter(
+        app: &Arc<App>,
+        space: Option<&SpaceName>,
+        who: &Who,
+        permission: Option<Permission>,
+    ) -> Result<Self, Failure> {
         let (app, who) = (Arc::clone(app), who.clone());
-        let Some(name) = parts.extensions.get::<SpaceName>() else {
+        let Some(name) = space else {
             let scope = who.check(permission, Some(DEFAULT_NAME))?;
             return Ok(Self { app, name: None, number: SpaceNumber::DEFAULT, who, scope });
         };
@@ -160,7 +169,7 @@ impl Part for InSpace {
             who.check_space(&name.0)?;
         }
         let scope = who.check(permission, Some(&name.0))?;
-        let number = find(&app, name, None).await?;
+        let number = Box::pin(find(&app, name, None)).await?;
         Ok(Self { app, name: Some(name.clone()), number, who, scope })
     }
 }
@@ -204,14 +213,29 @@ impl InSpace {
     }
 
     /// See [`App::propose`].
+    ///
+    /// Rare ways are boxed, here and in the functions that this calls. Otherwise, each call would copy their state around.
     pub(crate) async fn propose<O: Operation + Limited + Clone>(
         &self,
         operation: O,
         caller: Caller,
     ) -> Result<O::Reply, Failure> {
-        if self.scope.is_all() {
-            return self.propose_any(operation, caller).await;
+        if !self.scope.is_all() {
+            return Box::pin(self.propose_limited(operation, caller)).await;
         }
+        match &self.name {
+            None => self.app.propose((DEFAULT_NAME, self.number), operation, caller).await,
+            Some(_) => Box::pin(self.propose_any(operation, caller)).await,
+        }
+    }
+
+    async fn propose_limited<O: Operation + Limited + Clone>(
+        &self,
+        operation: O,
+        caller: Caller,
+    ) -> Result<O::Reply, Failure> {
+        let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
+        caller.overlap.let_earlier_ones_end().await;
         let (operation, hidden) = self.limited(operation).await?;
         match self.propose_any(operation, caller).await {
             Ok(reply) => Ok(reply),
@@ -455,8 +479,9 @@ mod tests {
             ("/v1/locks", None, "/v1/locks"),
         ];
         for (path, name, rest) in cases {
-            let mut uri: Uri = path.parse().unwrap();
-            assert_eq!(take_from(&mut uri), name.map(|name| SpaceName(name.into())), "{path}");
+            let uri: Uri = path.parse().unwrap();
+            let (space, uri) = split(&uri).map_or((None, uri), |(space, uri)| (Some(space), uri));
+            assert_eq!(space, name.map(|name| SpaceName(name.into())), "{path}");
             assert_eq!(uri.to_string(), rest, "{path}");
         }
     }

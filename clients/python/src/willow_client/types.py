@@ -291,6 +291,20 @@ CalendarPeriod: TypeAlias = Literal["hour", "day", "week", "month"]
 """A period of the calendar."""
 
 
+class CallsReply(TypedDict):
+    """The answers to calls that have travelled together."""
+
+    answers: list[InnerAnswer]
+    """One for each call, in the same order."""
+
+
+class CallsRequest(TypedDict):
+    """Calls that travel together."""
+
+    calls: list[InnerCall]
+    """1 to 1000 calls. They do not depend on each other, and have no order."""
+
+
 class CanReply(TypedDict):
     """Whether an identity may do something, and why."""
 
@@ -1784,6 +1798,32 @@ class IncrementRequest(TypedDict):
 
     wait_ms: NotRequired[int]
     """How long to wait for room under the limits, in ms. With 0, the default, the call does not wait."""
+
+
+class InnerAnswer(TypedDict):
+    """The answer to one of several calls."""
+
+    body: Any
+    """Its reply, or a problem if the status is 400 or more."""
+
+    status: int
+    """The status that the call would have had alone."""
+
+
+class InnerCall(TypedDict):
+    """One of several calls. Its method is `POST`."""
+
+    body: NotRequired[Any]
+    """Its body."""
+
+    path: str
+    """Its path, without a space, such as `/v1/locks`."""
+
+    request_id: NotRequired[str]
+    """The same as its header `Idempotency-Key`."""
+
+    traceparent: NotRequired[str]
+    """The same as its header `traceparent`."""
 
 
 class IsolateQueueRequest(TypedDict):
@@ -4346,5 +4386,5 @@ REPEATS: Final[dict[str, str]] = {
 """When a refused call may succeed if it is sent again."""
 
 
-IN_SPACE: Final = ("/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
+IN_SPACE: Final = ("/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
 """How the paths of calls about a part of a space begin."""

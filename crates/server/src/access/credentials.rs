@@ -1,12 +1,17 @@
 //! What the caller of a stream has shown at its beginning. A stream can last longer than a token, so this is checked again.
 
-use axum::extract::FromRequestParts;
-use http::{HeaderMap, header, request::Parts};
+use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
 use willow_core::Refusal;
 
-use super::{Gate, Unidentified, Who, identify};
-use crate::{app::App, refusal, reply::Failure, serve::ClientCertificate};
+use super::{Unidentified, Who, identify};
+use crate::{
+    app::App,
+    extract::{Call, FromCall},
+    refusal,
+    reply::Failure,
+    serve::ClientCertificate,
+};
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -50,11 +55,9 @@ impl Credentials {
     }
 }
 
-impl FromRequestParts<Gate> for Credentials {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Gate) -> Result<Self, Failure> {
-        let credentials = parts.extensions.get::<Self>().cloned();
+impl FromCall for Credentials {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        let credentials = call.head.extensions.remove::<Self>();
         credentials.ok_or_else(|| Failure::unexpected(&"a stream whose path does not end with /events"))
     }
 }

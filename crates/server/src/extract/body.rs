@@ -1,16 +1,16 @@
 //! Reads the JSON body of a request, within limits for size and time.
 
-use axum::extract::{FromRequest, Request};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, header};
 use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use willow_api::{
     ErrorCode, Problem, access, changes, channel, cluster, facets, history, item, limiter, lock, login, page,
     query_text, queue, request, schedule, space,
 };
 
-use super::{json, params, subject};
+use super::{Call, FromCall, RawBody, json, params, subject};
 use crate::{access::Gate, audit, caller::Caller, config, reply::Failure, room::Sharer, trace_context};
 
 /// The body of a request, and its caller. The request id comes from the body or from the header `Idempotency-Key`.
@@ -24,6 +24,9 @@ pub(crate) struct Body<T> {
 pub(crate) trait Wire: DeserializeOwned {
     /// The most bytes in a body, if the normal setting does not apply.
     const MAX_BYTES: Option<usize> = None;
+
+    /// How deep its JSON may be.
+    const MAX_DEPTH: usize = config::JSON_DEPTH;
 
     /// Checks the JSON for faults that the type cannot detect.
     fn check(_json: &[u8]) -> Result<(), Problem> {
@@ -188,6 +191,10 @@ impl Wire for cluster::TransferLeaderRequest {
         Some(format!("to node {}", self.node))
     }
 }
+impl Wire for willow_api::calls::CallsRequest {
+    /// The bodies of the calls stay text until each is checked by itself.
+    const MAX_DEPTH: usize = usize::MAX;
+}
 impl Wire for query_text::ParseQueryRequest {}
 impl Wire for access::CreateIdentityRequest {}
 impl Wire for access::UpdateIdentityRequest {}
@@ -224,56 +231,56 @@ impl Wire for willow_api::forecast::ItemStartsRequest {}
 impl Wire for willow_api::forecast::WhatIfRequest {}
 impl Wire for page::QueryInput {}
 
-impl<T: Wire> FromRequest<Gate> for Body<T> {
-    type Rejection = Failure;
-
-    async fn from_request(request: Request, gate: &Gate) -> Result<Self, Failure> {
-        let (parts, body) = request.into_parts();
-        params::refuse_unread(&parts)?;
-        let config = gate.config();
-        let max = T::MAX_BYTES.unwrap_or(config.max_body_bytes);
-        let declared = content_length(&parts.headers);
-        if declared.is_some_and(|bytes| bytes > max as u64) {
+impl<T: Wire + Send> FromCall for Body<T> {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        params::refuse_unread(call)?;
+        let max = T::MAX_BYTES.unwrap_or_else(|| call.gate.config().max_body_bytes);
+        if call.body.len().is_some_and(|bytes| bytes > max as u64) {
             return Err(too_large(max));
         }
-        let caller = parts.extensions.get::<Caller>();
-        let sharer = caller.map(|caller| caller.sharer).unwrap_or_default();
-        let may_be_absent =
-            caller.and_then(|caller| caller.endpoint).is_some_and(|endpoint| endpoint.has_optional_body);
-        let collect = collect(gate, sharer, body, max);
-        let Ok(bytes) = tokio::time::timeout(config.body_timeout(), collect).await else {
-            return Err(too_slow(config.body_timeout_ms));
+        let bytes = match &mut call.body {
+            RawBody::Whole(bytes) => std::mem::take(bytes),
+            RawBody::Coming(body) => Box::pin(collect_in_time(&call.gate, call.caller.sharer, body, max)).await?,
         };
-        let bytes = bytes?;
+        Self::read(call, &bytes)
+    }
+}
+
+impl<T: Wire> Body<T> {
+    fn read(call: &Call, bytes: &[u8]) -> Result<Self, Failure> {
+        let may_be_absent = call.caller.endpoint.is_some_and(|endpoint| endpoint.has_optional_body);
         let mut value = if bytes.is_empty() && may_be_absent {
             json::read::<T>(b"{}")?
         } else {
-            check_content_type(&parts.headers)?;
-            let value = json::read::<T>(&bytes)?;
-            T::check(&bytes)?;
+            check_content_type(&call.head.headers)?;
+            json::check_depth(bytes, T::MAX_DEPTH)?;
+            let value = json::read::<T>(bytes)?;
+            T::check(bytes)?;
             value
         };
-        if let Some(audit::Subject(subject)) = parts.extensions.get()
+        if let Some(audit::Subject(subject)) = &call.subject
             && let Some(text) = value.subject()
         {
             let _first = subject.set(text);
         }
-        if let Some(traceparent) = trace_context::of_call(&parts.headers) {
+        if let Some(traceparent) = trace_context::of_call(&call.head.headers) {
             value.continue_trace(traceparent);
         }
-        let caller = params::caller(&parts, value.take_request_id())?;
+        let caller = params::caller(call, value.take_request_id())?;
         // The caller may have lost rights while the body arrived.
-        gate.confirm(&caller)?;
+        call.gate.confirm(&caller)?;
         Ok(Self { value, caller })
     }
 }
 
-fn content_length(headers: &HeaderMap) -> Option<u64> {
-    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+async fn collect_in_time(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
+    let config = gate.config();
+    let in_time = tokio::time::timeout(config.body_timeout(), collect(gate, sharer, body, max)).await;
+    in_time.unwrap_or_else(|_| Err(too_slow(config.body_timeout_ms)))
 }
 
 /// Reads the whole body. Most bodies arrive in one piece, and are not copied.
-async fn collect(gate: &Gate, sharer: Sharer, mut body: axum::body::Body, max: usize) -> Result<Bytes, Failure> {
+async fn collect(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
     let mut room = gate.body_room(sharer);
@@ -305,6 +312,9 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Failure> {
         return Err(Problem::new(ErrorCode::UnsupportedMediaType, detail).at("Content-Encoding").into());
     }
     let declared = params::single(headers, &header::CONTENT_TYPE)?;
+    if declared.is_some_and(|value| value == "application/json") {
+        return Ok(());
+    }
     let declared = declared.and_then(|value| value.to_str().ok()).unwrap_or_default();
     let essence = declared.split(';').next().unwrap_or_default().trim();
     let is_json = essence.eq_ignore_ascii_case("application/json")

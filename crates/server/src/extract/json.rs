@@ -4,12 +4,9 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, error::Category};
 use willow_api::{ErrorCode, Problem};
 
-use crate::config::JSON_DEPTH;
-
-/// Reads a body. If this fails, a second pass finds the place of the fault, because keeping track of the place takes
+/// Reads a body that has passed [`check_depth`]. If this fails, a second pass finds the place of the fault, because keeping track of the place takes
 /// time.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
-    check_depth(bytes, JSON_DEPTH)?;
     serde_json::from_slice(bytes).map_err(|error| explain::<T>(bytes, &error))
 }
 
@@ -124,10 +121,11 @@ fn path<T: DeserializeOwned>(bytes: &[u8], message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::JSON_DEPTH;
     use willow_api::lock::{AcquireRequest, ValidateRequest};
 
     fn code_of<T: DeserializeOwned + std::fmt::Debug>(body: &[u8]) -> (ErrorCode, Option<String>) {
-        let problem = read::<T>(body).unwrap_err();
+        let problem = check_depth(body, JSON_DEPTH).and_then(|()| read::<T>(body)).unwrap_err();
         (problem.code, problem.facts.field)
     }
 
@@ -188,9 +186,9 @@ mod tests {
     fn failure_09_depth_is_bounded_before_anything_recurses() {
         let deep = |levels: usize| format!("{{\"key_values\": {}{}}}", "[".repeat(levels), "]".repeat(levels));
         assert_eq!(code_of::<AcquireRequest>(deep(100_000).as_bytes()).0, ErrorCode::JsonTooDeep);
-        assert!(read::<AcquireRequest>(deep(60).as_bytes()).is_ok());
+        assert!(check_depth(deep(60).as_bytes(), JSON_DEPTH).is_ok());
         // Brackets in strings do not count.
         let text = format!("{{\"owner\": \"{}\\\"{}\"}}", "[".repeat(100), "{".repeat(100));
-        assert!(read::<AcquireRequest>(text.as_bytes()).is_ok());
+        assert!(check_depth(text.as_bytes(), JSON_DEPTH).is_ok());
     }
 }

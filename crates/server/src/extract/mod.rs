@@ -2,12 +2,16 @@
 //! to do.
 
 mod body;
+mod call;
 mod json;
 mod params;
+mod path;
 mod subject;
 mod within;
 
 pub(crate) use body::Body;
+pub(crate) use call::{Call, FromCall, Handler, RawBody};
 pub(crate) use json::check_depth;
-pub(crate) use params::{Args, Commas, IfMatch, Named, Parameters};
+pub(crate) use params::{Commas, IDEMPOTENCY_KEY, IfMatch, Parameters, WILLOW_CLIENT};
+pub(crate) use path::{Args, Named};
 pub(crate) use within::Within;

@@ -1,83 +1,35 @@
-//! Path arguments, query parameters and headers.
+//! Query parameters and headers.
 
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, Path, Query, path::ErrorKind, rejection::PathRejection};
-use http::{HeaderMap, HeaderName, HeaderValue, header, request::Parts};
+use axum::extract::Query;
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use willow_api::{ErrorCode, Problem, Revision};
-use willow_core::{RequestId, limiter::Selector};
+use willow_core::RequestId;
 
-use crate::{
-    access::{Gate, Who},
-    caller::Caller,
-    convert, refusal,
-    reply::Failure,
-};
-
-/// Arguments in the path.
-#[derive(Debug)]
-pub(crate) struct Args<T>(pub(crate) T);
-
-impl<T: DeserializeOwned + Send> FromRequestParts<Gate> for Args<T> {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, gate: &Gate) -> Result<Self, Failure> {
-        match Path::<T>::from_request_parts(parts, gate).await {
-            Ok(Path(value)) => Ok(Self(value)),
-            Err(rejection) => Err(bad_path(rejection).into()),
-        }
-    }
-}
-
-fn bad_path(rejection: PathRejection) -> Problem {
-    let PathRejection::FailedToDeserializePathParams(failed) = rejection else {
-        return Problem::new(ErrorCode::Internal, rejection.to_string());
-    };
-    match failed.into_kind() {
-        ErrorKind::DeserializeError { key, message, .. } => Problem::new(ErrorCode::InvalidId, message).at(key),
-        ErrorKind::InvalidUtf8InPathParam { key } => {
-            Problem::new(ErrorCode::InvalidId, "a part of the path is not UTF-8; percent-encode UTF-8").at(key)
-        }
-        other => Problem::new(ErrorCode::InvalidId, other.to_string()),
-    }
-}
-
-/// A path argument that is an id or a name.
-#[derive(Clone, Debug)]
-pub(crate) struct Named(pub(crate) Selector);
-
-impl<'de> Deserialize<'de> for Named {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self(convert::selector(String::deserialize(deserializer)?)))
-    }
-}
+use super::{Call, FromCall};
+use crate::{access::Who, caller::Caller, refusal, reply::Failure};
 
 /// Query parameters of the URL.
 #[derive(Debug)]
 pub(crate) struct Parameters<T>(pub(crate) T);
 
-impl<T: DeserializeOwned> FromRequestParts<Gate> for Parameters<T> {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Gate) -> Result<Self, Failure> {
-        parts.extensions.insert(ParametersRead);
-        match Query::<T>::try_from_uri(&parts.uri) {
+impl<T: DeserializeOwned + Send> FromCall for Parameters<T> {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        call.has_read_parameters = true;
+        match Query::<T>::try_from_uri(&call.head.uri) {
             Ok(Query(value)) => Ok(Self(value)),
             Err(rejection) => Err(bad_query_string(&rejection.body_text()).into()),
         }
     }
 }
 
-/// Marks a request whose parameters [`Parameters`] has read.
-#[derive(Clone, Copy, Debug)]
-struct ParametersRead;
-
 /// Refuses query parameters if a call has none. If we ignored them, nobody would notice a `request_id` or `wait_ms`
 /// that belongs into the body. The last extractor of a call does this.
-pub(super) fn refuse_unread(parts: &Parts) -> Result<(), Failure> {
-    let query = parts.uri.query().unwrap_or_default();
-    if query.is_empty() || parts.extensions.get::<ParametersRead>().is_some() {
+pub(super) fn refuse_unread(call: &Call) -> Result<(), Failure> {
+    let query = call.head.uri.query().unwrap_or_default();
+    if query.is_empty() || call.has_read_parameters {
         return Ok(());
     }
     let name = query.split(['=', '&']).next().unwrap_or_default();
@@ -100,11 +52,9 @@ fn bad_query_string(text: &str) -> Problem {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IfMatch(pub(crate) Option<Revision>);
 
-impl FromRequestParts<Gate> for IfMatch {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Gate) -> Result<Self, Failure> {
-        let Some(value) = single(&parts.headers, &header::IF_MATCH)? else { return Ok(Self(None)) };
+impl FromCall for IfMatch {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        let Some(value) = single(&call.head.headers, &header::IF_MATCH)? else { return Ok(Self(None)) };
         let text = value.to_str().unwrap_or_default().trim();
         // `*` only means that the resource must exist. This is true for every edit.
         if text == "*" {
@@ -122,21 +72,19 @@ impl FromRequestParts<Gate> for IfMatch {
 }
 
 /// The caller of a request without a body. The request id comes from the header `Idempotency-Key`.
-impl FromRequestParts<Gate> for Caller {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Gate) -> Result<Self, Failure> {
-        refuse_unread(parts)?;
-        caller(parts, None)
+impl FromCall for Caller {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        refuse_unread(call)?;
+        caller(call, None)
     }
 }
 
 /// The caller of a request. `in_body` is the request id in its body.
-pub(super) fn caller(parts: &Parts, in_body: Option<String>) -> Result<Caller, Failure> {
-    let caller: Caller = parts.extensions.get().cloned().unwrap_or_default();
-    let request_id = request_id(&parts.headers, &caller.who, in_body)?;
+pub(super) fn caller(call: &Call, in_body: Option<String>) -> Result<Caller, Failure> {
+    let caller = call.caller.clone();
+    let request_id = request_id(&call.head.headers, &caller.who, in_body)?;
     // Without a request id, the caller could not come back to its place.
-    let patience = request_id.and_then(|_| preferred_wait(&parts.headers));
+    let patience = request_id.and_then(|_| preferred_wait(&call.head.headers));
     Ok(Caller { request_id, patience, ..caller })
 }
 
@@ -149,9 +97,9 @@ fn preferred_wait(headers: &HeaderMap) -> Option<Duration> {
     unquote(seconds.trim()).parse().ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
 }
 
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const PREFER: HeaderName = HeaderName::from_static("prefer");
-const WILLOW_CLIENT: HeaderName = HeaderName::from_static("willow-client");
+pub(crate) const WILLOW_CLIENT: HeaderName = HeaderName::from_static("willow-client");
 /// The most characters in the name of a client.
 const CLIENT_LEN: usize = 128;
 /// The fewest bytes of a request id if the client has no name. So two clients do not use the same id by chance.

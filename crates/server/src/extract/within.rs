@@ -1,11 +1,10 @@
 //! The header in which a call says within which work it waits.
 
-use axum::extract::FromRequestParts;
-use http::request::Parts;
 use willow_api::{ErrorCode, Problem, chain::WITHIN_HEADER};
 use willow_model::{Holding, HoldingError};
 
-use crate::{access::Gate, reply::Failure};
+use super::{Call, FromCall};
+use crate::reply::Failure;
 
 /// What the caller does not give back before its call has ended.
 #[derive(Debug)]
@@ -18,12 +17,14 @@ impl Within {
     }
 }
 
-impl FromRequestParts<Gate> for Within {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Gate) -> Result<Self, Failure> {
+impl FromCall for Within {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        const NAME: http::HeaderName = http::HeaderName::from_static(WITHIN_HEADER);
+        if !call.head.headers.contains_key(NAME) {
+            return Ok(Self(Vec::new()));
+        }
         // Several headers are one list (RFC 9110, 5.3).
-        let values = parts.headers.get_all(WITHIN_HEADER).iter().map(|value| value.to_str().map_err(|_| HoldingError));
+        let values = call.head.headers.get_all(NAME).iter().map(|value| value.to_str().map_err(|_| HoldingError));
         let list = values.collect::<Result<Vec<_>, _>>().and_then(|values| Holding::read_list(&values.join(",")));
         list.map(Self).map_err(|error| {
             let detail = format!("the header Willow-Within names an item, a lock or a hold in a wrong way; {error}");

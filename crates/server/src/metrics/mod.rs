@@ -1,12 +1,12 @@
 //! Metrics for Prometheus. Labels are routes, methods, statuses and states. They are never keys of users, because each
 //! would create a new time series.
 
-mod layer;
+mod record;
 mod scrape;
 
 use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
+    sync::OnceLock,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use prometheus_client::{
@@ -15,7 +15,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-pub(crate) use layer::{Measure, method};
+pub(crate) use record::{Record, method};
 pub(crate) use scrape::{CONTENT_TYPE, scrape};
 
 /// Upper bounds of the latency histogram, in seconds: from a read in memory to a call that waits for 5 minutes.
@@ -24,15 +24,24 @@ const LATENCY_BOUNDS: [f64; 16] =
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RequestLabels {
-    route: Arc<str>,
+    route: &'static str,
     method: &'static str,
     status: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct RouteLabels {
-    route: Arc<str>,
+    route: &'static str,
     method: &'static str,
+}
+
+/// What a request is counted under.
+#[derive(Debug)]
+struct Route {
+    path: &'static str,
+    method: &'static str,
+    /// The number of its row in the table of calls.
+    row: Option<usize>,
 }
 
 /// Which certificate: `clients` for the one that clients see, `nodes` for the one that other nodes see.
@@ -49,7 +58,10 @@ pub(crate) struct Metrics {
     registry: Registry,
     requests: Family<RequestLabels, Counter>,
     durations: Durations,
+    /// The series for the status 200 of each row. To look them up by their labels would take longer than to apply a command.
+    of_rows: Box<[OnceLock<(Counter, Histogram)>]>,
     in_flight: Gauge,
+    pub(crate) short_way_requests: Counter,
     long_polls: Gauge,
     pub(crate) connections: Gauge,
     most_connections: Gauge,
@@ -112,7 +124,15 @@ impl Metrics {
             Family::clone(&certificate_ends),
         );
         registry.register("http_requests_refused", "Requests answered 503, too many being served", shed.clone());
+        let short_way_requests = Counter::default();
+        registry.register(
+            "http_short_way_requests",
+            "Plain requests that were served without hyper",
+            short_way_requests.clone(),
+        );
         Self {
+            of_rows: crate::routes::table::all().map(|_| OnceLock::new()).collect(),
+            short_way_requests,
             registry,
             requests,
             durations,
@@ -127,6 +147,20 @@ impl Metrics {
             certificate_ends,
             started: SystemTime::now(),
         }
+    }
+
+    /// Counts a request that has ended.
+    fn count(&self, &Route { path: route, method, row }: &Route, status: u16, took: Duration) {
+        let find = || {
+            let requests = self.requests.get_or_create(&RequestLabels { route, method, status }).clone();
+            (requests, self.durations.get_or_create(&RouteLabels { route, method }).clone())
+        };
+        let (requests, durations) = match row {
+            Some(row) if status == 200 => self.of_rows[row].get_or_init(find),
+            _ => &find(),
+        };
+        requests.inc();
+        durations.observe(took.as_secs_f64());
     }
 
     /// Says when the certificate ends that is now in use for `clients` or for `nodes`.

@@ -10,15 +10,13 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use utoipa::{PartialSchema, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
 use willow_api::{ErrorCode, Problem};
 
 use crate::routes::table;
 
 /// The document, OpenAPI 3.1.
 pub(crate) fn document() -> Value {
-    let router = table::all().fold(OpenApiRouter::default(), |router, endpoint| router.routes((endpoint.route)()));
-    let mut openapi = router.into_openapi();
+    let mut openapi = table::document();
     let components = openapi.components.get_or_insert_default();
     let mut schemas = vec![("Problem".to_owned(), Problem::schema())];
     Problem::schemas(&mut schemas);

@@ -41,7 +41,7 @@ pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, within: Within, b
     };
     let mut incremented = match app.propose(increment, body.caller).await {
         Ok(incremented) => incremented,
-        Err(failure) => return Err(with_circle(&app, failure).await),
+        Err(failure) => return Err(Box::pin(with_circle(&app, failure)).await),
     };
     app.hide_rules(&mut incremented.shadow_denied_by, |limit| Some(limit.rule)).await?;
     Ok(reply::json(&to::incremented(incremented)))

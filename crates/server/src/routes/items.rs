@@ -120,14 +120,14 @@ async fn in_parts<T, O: Operation<Reply = Vec<Result<T, queue::Error>>> + Limite
     parts: Vec<(usize, O)>,
     is_stopped: impl Fn(&[Result<T, Box<Problem>>]) -> bool,
 ) -> Result<Vec<Result<T, Box<Problem>>>, Failure> {
-    let mut answers = Vec::new();
+    let (mut answers, count) = (Vec::new(), parts.len());
     for (number, (items, part)) in parts.into_iter().enumerate() {
         if is_stopped(&answers) {
             let error = || Err(Box::new(refusal::queue_item(queue::Error::EarlierItemRefused)));
             answers.extend(std::iter::repeat_with(error).take(items));
             continue;
         }
-        match app.propose(part, caller.part(number)).await {
+        match app.propose(part, caller.part(number, count)).await {
             Ok(done) => {
                 answers.extend(done.into_iter().map(|done| done.map_err(|error| Box::new(refusal::queue_item(error)))));
             }
@@ -206,10 +206,11 @@ pub(crate) async fn dequeue_items(
     let dequeue = to::dequeue(body.value, queue)?;
     let search = search_unknown_keys(&dequeue);
     let deliveries = app.propose(dequeue, body.caller).await?;
-    let other_values = if deliveries.is_empty() { other_values::of_channels(&app, &search).await } else { None };
+    let other_values =
+        if deliveries.is_empty() { Box::pin(other_values::of_channels(&app, &search)).await } else { None };
     // With a misspelled key, an order is not fair, but there are items.
     let search = deliveries.iter().all(|delivery| lacks_fair_key(delivery, &search)).then_some(search);
-    let unknown_keys = unknown_keys(&app, search).await;
+    let unknown_keys = if search.is_some() { Box::pin(unknown_keys(&app, search)).await } else { Vec::new() };
     let bytes = deliveries.iter().map(|delivery| delivery.data.len() + DELIVERY_BYTES).sum();
     let reply =
         || DequeueReply { items: deliveries.into_iter().map(to::delivery).collect(), unknown_keys, other_values };
@@ -307,7 +308,7 @@ pub(crate) async fn settle_items(
     for (number, part) in parts.enumerate() {
         let next = if number == last { next.take().map(Box::new) } else { None };
         let settle = Settle { queue: queue.clone(), settlements: part.to_vec(), next };
-        match app.propose(settle, body.caller.part(number)).await {
+        match app.propose(settle, body.caller.part(number, last + 1)).await {
             Ok(SettleReply { results, next }) => {
                 answers
                     .extend(results.into_iter().map(|done| done.map_err(|error| Box::new(refusal::queue_item(error)))));

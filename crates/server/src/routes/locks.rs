@@ -30,11 +30,11 @@ pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: 
     let has_waited = body.value.wait_ms.is_some_and(|ms| ms > 0);
     match app.propose(convert::lock::acquire(body.value, within)?, body.caller).await {
         Ok(acquired) => Ok(reply::json(&convert::lock::acquired(acquired))),
-        Err(failure) if failure.0.facts.circle.is_some() => Err(with_circle(&app, failure).await),
+        Err(failure) if failure.0.facts.circle.is_some() => Err(Box::pin(with_circle(&app, failure)).await),
         Err(Failure(problem)) if has_waited && problem.code == ErrorCode::LockHeld => {
             Err(problem.advise_instead("retry later").into())
         }
-        Err(failure) => Err(with_mode(&app, failure).await),
+        Err(failure) => Err(Box::pin(with_mode(&app, failure)).await),
     }
 }
 

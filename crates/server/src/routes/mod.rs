@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 mod bulk;
+mod calls;
 mod chains;
 mod changes;
 pub(crate) mod channels;
@@ -30,15 +31,9 @@ pub(crate) mod table;
 pub(crate) mod taints;
 pub(crate) mod watch;
 
-use std::sync::Arc;
-
-use axum::Router;
 use serde::Deserialize;
 use utoipa::IntoParams;
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use willow_api::Consistency;
-
-use crate::{access::Gate, app::App, metrics::Measure};
 
 /// Query parameters of a read.
 #[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
@@ -49,12 +44,4 @@ pub(crate) struct ReadParams {
     /// before the call. With `stale`, it may be out of date.
     #[param(inline)]
     pub(crate) consistency: Consistency,
-}
-
-/// The routes to all calls, with metrics for each.
-pub(crate) fn all(app: &Arc<App>) -> Router<Gate> {
-    let routes = table::all().fold(OpenApiRouter::default(), |router, endpoint| {
-        router.routes((endpoint.route)().layer(Measure::new(app, endpoint.path, endpoint.is_audited())))
-    });
-    routes.into()
 }

@@ -3,26 +3,27 @@
 //!
 //! ```text
 //!  row ─┬─► router.rs        where the handler is found
-//!       ├─► serve/admit.rs   on which threads it runs, and which bounds apply
-//!       ├─► metrics/layer.rs whether the audit log has it
+//!       ├─► serve            on which way and threads it runs, and which bounds apply
+//!       ├─► metrics          whether the audit log has it
 //!       ├─► space.rs         whether it exists in each space
 //!       └─► openapi          the API document ─► the clients
 //! ```
 //! The comment of a row is its text in the API document: first the title, then the description. The compiler refuses a row
 //! without one of its parts, and a row that allows others than its handler does.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    str::Split,
-    sync::LazyLock,
-};
+use std::{collections::BTreeSet, sync::LazyLock};
 
+use axum::response::Response;
 use http::Method;
-use utoipa_axum::router::UtoipaMethodRouter;
+use utoipa::openapi::OpenApi;
 use willow_api::ErrorCode;
 use willow_core::access::Permission;
 
-use crate::access::{Callers, Gate, Signature};
+use crate::{
+    access::{Callers, Signature},
+    backend::BoxFuture,
+    extract::Call,
+};
 
 /// One call of the API.
 #[derive(Debug)]
@@ -39,8 +40,15 @@ pub(crate) struct Endpoint {
     pub(crate) has_optional_body: bool,
     /// The errors that this call can have. Those that all calls of its kind can have are added in `openapi`.
     pub(crate) errors: &'static [ErrorCode],
-    /// Makes the route to the handler, with its part of the API document.
-    pub(crate) route: fn() -> UtoipaMethodRouter<Gate>,
+    /// Gives a call to the handler.
+    pub(crate) answer: fn(Box<Call>) -> BoxFuture<'static, Response>,
+}
+
+/// The rows of one part of the API.
+struct Part {
+    endpoints: &'static [Endpoint],
+    /// Makes their part of the API document.
+    document: fn() -> OpenApi,
 }
 
 /// What a call changes.
@@ -60,6 +68,8 @@ pub(crate) enum Effect {
     Grants,
     /// It ends a request, and gives back what this was granted. So callers may do it even if they have used up their quota.
     Cancels,
+    /// Whatever the calls inside of it do. Each of them has its own request id, and counts under the quota.
+    Carries,
 }
 
 /// How long a call keeps a thread busy.
@@ -91,12 +101,48 @@ impl Effect {
     pub(crate) fn is_read(self) -> bool {
         matches!(self, Self::Reads | Self::Queries)
     }
+
+    /// Whether it counts under the quota of its caller.
+    pub(crate) fn counts_under_quota(self) -> bool {
+        !matches!(self, Self::Cancels | Self::Carries)
+    }
 }
 
 impl Endpoint {
     /// Whether the call asks how the server is. Such calls are answered even when others are not.
     pub(crate) fn is_probe(&self) -> bool {
         !self.path.starts_with("/v1/")
+    }
+
+    /// Whether a plain request for it can do without hyper: the length of its answer is known before it is sent.
+    pub(crate) fn may_go_the_short_way(&self) -> bool {
+        !matches!(self.reply, Reply::File | Reply::Events)
+    }
+
+    /// Whether it may be served together with the requests before and behind it on a connection. The handlers of such calls read
+    /// nothing before they propose their command.
+    pub(crate) fn may_overlap(&self) -> bool {
+        use Permission::{ItemsAdd, ItemsTake, LimitsUse, LocksUse};
+        let is_work = matches!(self.signature.callers, Callers::With(ItemsAdd | ItemsTake | LimitsUse | LocksUse));
+        is_work && self.time == Time::Short && !self.effect.is_read()
+    }
+
+    /// Whether it may come inside of `POST /v1/calls`.
+    pub(crate) fn may_be_carried(&self) -> bool {
+        let is_light = self.time == Time::Short && self.reply == Reply::Small && self.effect != Effect::Carries;
+        is_light && self.method == Method::POST && self.signature.is_in_space
+    }
+
+    /// Its place in [`all`].
+    pub(crate) fn number(&self) -> usize {
+        let mut before = 0;
+        for Part { endpoints, .. } in PARTS {
+            match endpoints.element_offset(self) {
+                Some(at) => return before + at,
+                None => before += endpoints.len(),
+            }
+        }
+        unreachable!("all rows are in the table")
     }
 
     /// Whether the call manages something, so that the audit log must have it.
@@ -166,9 +212,16 @@ macro_rules! endpoints {
                     responses($((status = $status, description = $description, body = $($answer)+)),+))]
                 fn $handler() {}
             )+
+
+            #[derive(utoipa::OpenApi)]
+            #[openapi(paths($($handler),+))]
+            pub(super) struct Document;
         }
 
-        pub(super) static ENDPOINTS: &[super::Endpoint] = {
+        pub(super) static PART: super::Part =
+            super::Part { endpoints: ENDPOINTS, document: <documented::Document as utoipa::OpenApi>::openapi };
+
+        static ENDPOINTS: &[super::Endpoint] = {
             use http::Method;
             use willow_api::ErrorCode;
 
@@ -184,11 +237,7 @@ macro_rules! endpoints {
                 reply: Reply::$reply,
                 has_optional_body: is_optional!($($($body)+)?),
                 errors: &[$(ErrorCode::$error),*],
-                route: || {
-                    use crate::routes::$module::$handler;
-                    use documented::*;
-                    utoipa_axum::routes!($handler)
-                },
+                answer: |call| crate::extract::Handler::answer(crate::routes::$module::$handler, call),
             }),+]
         };
     };
@@ -204,29 +253,39 @@ mod operations;
 mod queues;
 mod spaces;
 
+static PARTS: [&Part; 9] = [
+    &locks::PART,
+    &limiter::PART,
+    &queues::PART,
+    &items::PART,
+    &forecast::PART,
+    &spaces::PART,
+    &access::PART,
+    &login::PART,
+    &operations::PART,
+];
+
 /// All rows.
 pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
-    let parts = [
-        locks::ENDPOINTS,
-        limiter::ENDPOINTS,
-        queues::ENDPOINTS,
-        items::ENDPOINTS,
-        forecast::ENDPOINTS,
-        spaces::ENDPOINTS,
-        access::ENDPOINTS,
-        login::ENDPOINTS,
-        operations::ENDPOINTS,
-    ];
-    parts.into_iter().flatten()
+    PARTS.iter().flat_map(|part| part.endpoints)
+}
+
+/// What the rows say in the API document.
+pub(crate) fn document() -> OpenApi {
+    PARTS.iter().fold(OpenApi::default(), |document, part| document.merge_from((part.document)()))
 }
 
 /// Finds the row of a request. `path` does not name a space.
 pub(crate) fn find(method: &Method, path: &str) -> Option<&'static Endpoint> {
-    static PATHS: LazyLock<Segment> = LazyLock::new(|| all().fold(Segment::default(), Segment::with));
-    // The router answers HEAD like GET, without the body.
+    // HEAD is answered like GET, without the body.
     let method = if method == Method::HEAD { &Method::GET } else { method };
-    let endpoints = PATHS.find(path.strip_prefix('/')?.split('/'))?;
-    endpoints.iter().find(|endpoint| endpoint.method == *method).copied()
+    at(path).iter().find(|endpoint| endpoint.method == *method).copied()
+}
+
+/// The rows of a path, whatever their method.
+pub(crate) fn at(path: &str) -> &'static [&'static Endpoint] {
+    static PATHS: LazyLock<Segment> = LazyLock::new(|| all().fold(Segment::default(), Segment::with));
+    PATHS.find(path.as_bytes()).unwrap_or_default()
 }
 
 /// What follows `/v1/` in the paths that exist in each space, up to the next slash.
@@ -243,7 +302,7 @@ pub(crate) fn parts_of_spaces() -> &'static BTreeSet<&'static str> {
 struct Segment {
     /// The calls whose path ends here.
     endpoints: Vec<&'static Endpoint>,
-    next: BTreeMap<&'static str, Self>,
+    next: Vec<(&'static str, Self)>,
     /// Follows any other text.
     next_argument: Option<Box<Self>>,
 }
@@ -254,17 +313,30 @@ impl Segment {
         for name in endpoint.path.split('/').skip(1) {
             segment = match name.starts_with('{') {
                 true => segment.next_argument.get_or_insert_default(),
-                false => segment.next.entry(name).or_default(),
+                false => segment.named(name),
             };
         }
         segment.endpoints.push(endpoint);
         self
     }
 
-    /// Like the router, this prefers names to arguments.
-    fn find(&self, mut rest: Split<'_, char>) -> Option<&[&'static Endpoint]> {
-        let Some(name) = rest.next() else { return Some(&*self.endpoints).filter(|found| !found.is_empty()) };
-        let by_name = self.next.get(name).and_then(|next| next.find(rest.clone()));
+    fn named(&mut self, name: &'static str) -> &mut Self {
+        let at = self.next.iter().position(|(known, _)| *known == name).unwrap_or(self.next.len());
+        if at == self.next.len() {
+            self.next.push((name, Self::default()));
+        }
+        &mut self.next[at].1
+    }
+
+    /// Finds the rest of a path, which is empty or begins with a slash. Names come before arguments.
+    fn find(&self, rest: &[u8]) -> Option<&[&'static Endpoint]> {
+        if rest.is_empty() {
+            return Some(&*self.endpoints).filter(|found| !found.is_empty());
+        }
+        let rest = rest.strip_prefix(b"/")?;
+        let (name, rest) = rest.split_at(memchr::memchr(b'/', rest).unwrap_or(rest.len()));
+        let by_name =
+            self.next.iter().find(|(known, _)| known.as_bytes() == name).and_then(|(_, next)| next.find(rest));
         by_name.or_else(|| self.next_argument.as_ref().filter(|_| !name.is_empty())?.find(rest))
     }
 }
@@ -289,7 +361,8 @@ mod tests {
 
     #[test]
     fn every_row_is_found_by_its_own_path() {
-        for endpoint in all() {
+        for (number, endpoint) in all().enumerate() {
+            assert_eq!(endpoint.number(), number);
             let path = endpoint.path.replace(['{', '}'], "");
             let same = find(&endpoint.method, &path).is_some_and(|found| std::ptr::eq(found, endpoint));
             assert!(same, "{} {}", endpoint.method, endpoint.path);

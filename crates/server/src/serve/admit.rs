@@ -1,56 +1,53 @@
 //! The first checks of a request: may a web page send it, is there room for it, and does the server still accept
 //! requests?
 
-use std::{
-    convert::Infallible,
-    future::Future,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll, ready},
-    time::Instant,
-};
+use std::{convert::Infallible, ops::Deref, sync::Arc, time::Instant};
 
 use axum::{
     Router,
-    body::Body,
     response::{IntoResponse, Response},
-    routing::future::RouteFuture,
 };
+use futures_util::{FutureExt as _, future::Map};
 use http::{Request, Version};
-use hyper::body::{Body as _, Incoming};
-use pin_project_lite::pin_project;
-use tokio::time::Sleep;
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use hyper::body::Incoming;
+use tokio_util::sync::CancellationToken;
 use tower::{Layer as _, Service as _};
 
 use super::{
-    ClientCertificate, GoesOn,
+    ClientCertificate,
     activity::Activity,
+    admitted::{Admitted, Running, Via},
     cross_origin::{self, FOR_ALLOWED_PAGES},
-    going_on, spare, untaken,
+    spare, untaken,
 };
 use crate::{
     Config,
-    access::{self, Callers, Counted, Credentials, HELD_BACK, Unidentified, Who},
+    access::{self, Callers, Credentials, Gate, HELD_BACK, Unidentified, Who},
     app::{App, shutting_down},
     audit,
-    caller::{Answers, Caller},
-    metrics::method,
-    reply::{self, Failure},
-    room::{Sharer, Taken},
-    router::METRICS,
+    caller::{Answers, Caller, Overlap},
+    extract::{Call, RawBody},
+    metrics::{Record, method},
+    reply::Failure,
+    room::Sharer,
+    router::{self, METRICS},
     routes::table::{self, Effect, Endpoint, Reply, Time},
-    space,
-    threads::{SHORT_JSON_BYTES, ended_early},
+    space::{self, SpaceName},
+    threads::SHORT_JSON_BYTES,
 };
 
 /// The service of one connection.
 #[derive(Clone, Debug)]
-pub(super) struct Admit {
+pub(super) struct Admit(pub(super) Arc<Connection>);
+
+/// What the requests of a connection have in common.
+#[derive(Debug)]
+pub(super) struct Connection {
     pub(super) app: Arc<App>,
     /// The settings with which the connection began.
     pub(super) config: Arc<Config>,
-    pub(super) router: Router,
+    /// Has everything that is not a call of the API.
+    pub(super) pages: Router,
     pub(super) activity: Arc<Activity>,
     /// The number of the connection.
     pub(super) number: u64,
@@ -64,39 +61,74 @@ pub(super) struct Admit {
     pub(super) is_spare: bool,
 }
 
+impl Deref for Admit {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.0
+    }
+}
+
+/// A request, and what its path means.
+#[derive(Debug)]
+pub(super) struct Routed {
+    pub(super) request: Request<RawBody>,
+    /// The space in the path, and the path without it.
+    in_space: Option<(SpaceName, http::Uri)>,
+    pub(super) endpoint: Option<&'static Endpoint>,
+}
+
+impl Routed {
+    pub(super) fn new(request: Request<RawBody>) -> Self {
+        let in_space = space::split(request.uri());
+        let path = in_space.as_ref().map_or(request.uri(), |(_, uri)| uri).path();
+        let endpoint = table::find(request.method(), path);
+        Self { request, in_space, endpoint }
+    }
+}
+
 impl hyper::service::Service<Request<Incoming>> for Admit {
     type Response = Response;
     type Error = Infallible;
-    type Future = Admitted;
+    type Future = Map<Admitted, fn(Response) -> Result<Response, Infallible>>;
 
-    fn call(&self, request: Request<Incoming>) -> Admitted {
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
         if self.is_spare {
             // The connection ends after this answer.
             self.end.cancel();
             if !spare::is_served(&request) {
-                let (app, activity) = (Arc::clone(&self.app), Arc::clone(&self.activity));
-                activity.request_begins();
-                return Admitted::Later { inner: Box::pin(async move { Ok(spare::refuse(&app, request).await) }) };
+                let app = Arc::clone(&self.app);
+                self.activity.request_begins();
+                return Admitted::later(async move { spare::refuse(&app, request).await }).map(Ok);
             }
         }
-        if !cross_origin::is_for_allowed_pages(&request, &self.config) {
-            return self.begin(request);
-        }
-        let admit = self.clone();
-        let mut service = FOR_ALLOWED_PAGES.layer(tower::service_fn(move |request| admit.begin(request)));
-        Admitted::Later { inner: Box::pin(service.call(request)) }
+        let via = if request.version() == Version::HTTP_2 { Via::Http2 } else { Via::Http1 };
+        self.begin(Routed::new(request.map(RawBody::Coming)), via).map(Ok)
     }
 }
 
 impl Admit {
-    fn begin(&self, request: Request<Incoming>) -> Admitted {
-        let running = Running::new(&self.app, &self.activity, self.at, request.version() == Version::HTTP_2);
-        self.admit(request, running, false)
+    /// Begins to serve a request of this connection.
+    pub(super) fn begin(&self, routed: Routed, via: Via) -> Admitted {
+        if !cross_origin::is_for_allowed_pages(&routed.request, &self.config) {
+            return self.admit(routed, Running::new(self, via), false);
+        }
+        let admit = self.clone();
+        let mut service = FOR_ALLOWED_PAGES.layer(tower::service_fn(move |request| {
+            admit.admit(Routed::new(request), Running::new(&admit, via.clone()), false).map(Ok::<_, Infallible>)
+        }));
+        Admitted::later(service.call(routed.request).map(|Ok(response)| response))
+    }
+
+    /// Begins to serve a call inside of the request that has these answers.
+    pub(super) fn inside(&self, request: Request<RawBody>, outer: Answers) -> Admitted {
+        self.admit(Routed::new(request), Running::new(self, Via::Carrier(outer)), false)
     }
 
     /// `has_new_keys` says that the keys of the caller's issuer were just read again.
-    fn admit(&self, request: Request<Incoming>, mut running: Running, has_new_keys: bool) -> Admitted {
-        if let Err(failure) = cross_origin::check(&request, &self.config) {
+    fn admit(&self, routed: Routed, mut running: Running, has_new_keys: bool) -> Admitted {
+        let (request, endpoint) = (&routed.request, routed.endpoint);
+        if let Err(failure) = cross_origin::check(request, &self.config) {
             return Admitted::refused(failure, running);
         }
         // Health and metrics always answer, even under load and during shutdown.
@@ -104,22 +136,19 @@ impl Admit {
         if is_counted && self.app.stopping.is_cancelled() {
             return Admitted::refused(shutting_down(), running);
         }
-        let mut uri = request.uri().clone();
-        let space = space::take_from(&mut uri);
-        let endpoint = table::find(request.method(), uri.path());
         let access = self.app.backend.directory().state;
         let is_public = endpoint.is_some_and(|endpoint| endpoint.signature.callers == Callers::Everybody);
-        let identified = match is_public && space.is_none() || access::is_public_page(request.uri().path()) {
+        let identified = match is_public && routed.in_space.is_none() || access::is_public_page(request.uri().path()) {
             true => Ok(Who::Stranger),
             false => access::identify(&self.app, request.headers(), self.certificate.as_ref()),
         };
         let who = match identified {
             Ok(who) => who,
             Err(Unidentified { keys_url: Some(url), .. }) if !has_new_keys => {
-                return self.admit_with_new_keys(request, running, url);
+                return self.admit_with_new_keys(routed, running, url);
             }
             Err(Unidentified { failure, .. }) => {
-                audit_refusal(&self.app, &request, &failure);
+                audit_refusal(&self.app, request, &failure);
                 return Admitted::refused(failure, running);
             }
         };
@@ -129,74 +158,88 @@ impl Admit {
         if is_counted && let Err(failure) = running.take_room() {
             return Admitted::refused(failure, running);
         }
-        let caller = self.caller(who, access, running.sharer, endpoint);
+        let caller = self.caller(who, access, &running, endpoint);
         if endpoint.is_some_and(|endpoint| endpoint.reply == Reply::Large)
             && let Err(failure) = caller.check_unread_replies()
         {
             return Admitted::refused(failure, running);
         }
-        // Whoever has used up the quota must still be able to end a call.
         if let Who::Identity(identity) = &caller.who
-            && endpoint.is_none_or(|endpoint| endpoint.effect != Effect::Cancels)
+            && endpoint.is_none_or(|endpoint| endpoint.effect.counts_under_quota())
         {
             match self.app.quotas.count(identity, Instant::now()) {
                 Ok(counted) => running.quota = counted,
-                Err(failure) => {
-                    let later = Some(Box::pin(tokio::time::sleep(HELD_BACK.mul_f64(rand::random_range(1.0..2.0)))));
-                    return Admitted::Refused { response: Some(failure.into_response()), later, running };
-                }
+                Err(failure) => return held_back(failure, running),
             }
         }
-        let mut request = request.map(Body::new);
-        *request.uri_mut() = uri;
-        if let Some(space) = space {
-            request.extensions_mut().insert(space);
-        }
-        self.serve(request, running, caller)
+        self.serve(routed, running, caller)
     }
 
-    fn caller(&self, who: Who, access: u64, sharer: Sharer, endpoint: Option<&'static Endpoint>) -> Caller {
+    fn caller(&self, who: Who, access: u64, running: &Running, endpoint: Option<&'static Endpoint>) -> Caller {
+        let sharer = running.sharer;
         let may_be_large = endpoint.is_some_and(|one| matches!(one.reply, Reply::Large | Reply::LargeWithNext));
         let has_unread_replies = may_be_large && !untaken::has_room(&self.app, &self.activity, sharer);
         let from = willow_node::Caller::connection(sharer.number(), self.number);
-        Caller { from, sharer, who, access, endpoint, has_unread_replies, ..Caller::default() }
+        let overlap = match running.via {
+            // Under a quota, the next call could be refused only because it has begun early.
+            Via::Http1WithOthers(overlap) if who.quotas().calls_at_once.is_some() => overlap.at_most_in_turn(),
+            Via::Http1WithOthers(overlap) => overlap,
+            Via::Http1 | Via::Http2 | Via::Carrier(_) => Overlap::Alone,
+        };
+        Caller { from, sharer, who, access, endpoint, has_unread_replies, overlap, ..Caller::default() }
     }
 
     /// Sends the request to its handler, on the threads where it belongs.
-    fn serve(&self, mut request: Request<Body>, running: Running, caller: Caller) -> Admitted {
-        let endpoint = caller.endpoint;
+    fn serve(&self, Routed { request, in_space, endpoint }: Routed, running: Running, caller: Caller) -> Admitted {
+        let (mut head, body) = request.into_parts();
+        let space = in_space.map(|(space, uri)| {
+            head.uri = uri;
+            space
+        });
         if endpoint.is_some_and(|endpoint| endpoint.reply == Reply::Events) {
-            let credentials = Credentials::new(&caller.who, request.headers(), self.certificate.as_ref(), &self.end);
-            request.extensions_mut().insert(credentials);
+            let credentials = Credentials::new(&caller.who, &head.headers, self.certificate.as_ref(), &self.end);
+            head.extensions.insert(credentials);
         }
-        let answers = caller.answers.clone();
-        request.extensions_mut().insert(caller);
-        let is_long = may_take_long(&request, endpoint);
-        let inner = self.router.clone().call(request);
-        if is_long {
-            let inner = AbortOnDropHandle::new(self.app.threads.long_calls().spawn(inner));
-            return Admitted::ServingElsewhere { inner, running, answers };
+        if endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Carries) {
+            head.extensions.insert(self.clone());
         }
-        Admitted::Serving { inner, running, answers }
+        let (answers, gate) = (caller.answers.clone(), Gate::new(&self.app));
+        let mut call = Box::new(Call { gate, head, body, caller, space, subject: None, has_read_parameters: false });
+        let is_long = may_take_long(call.head.uri.path(), call.body.len(), endpoint);
+        let record = Record::begin(&self.app, &mut call);
+        let admitted = Admitted::here(router::answer(call, &self.pages), running, record, answers);
+        if is_long { admitted.on_long_calls(&self.app) } else { admitted }
     }
 
     /// Reads the keys at this URL before it decides. Meanwhile, the request counts as one of its address.
-    fn admit_with_new_keys(&self, request: Request<Incoming>, mut running: Running, url: Box<str>) -> Admitted {
+    fn admit_with_new_keys(&self, routed: Routed, mut running: Running, url: Box<str>) -> Admitted {
         if let Err(failure) = running.take_room() {
             return Admitted::refused(failure, running);
         }
         let admit = self.clone();
-        Admitted::Later {
-            inner: Box::pin(async move {
-                tokio::select! {
-                    () = admit.app.signed_tokens.read_keys(&admit.app, &url) => {}
-                    () = admit.app.stopping.cancelled() => {}
-                }
-                running.room = None;
-                admit.admit(request, running, true).await
-            }),
-        }
+        Admitted::later(async move {
+            tokio::select! {
+                () = admit.app.signed_tokens.read_keys(&admit.app, &url) => {}
+                () = admit.app.stopping.cancelled() => {}
+            }
+            running.room = None;
+            admit.admit(routed, running, true).await
+        })
     }
+}
+
+/// Refuses a caller who has used up the quota, but not at once. See [`HELD_BACK`].
+fn held_back(failure: Failure, running: Running) -> Admitted {
+    if matches!(running.via, Via::Carrier(_)) {
+        // The calls beside it must not wait for this.
+        return Admitted::refused(failure, running);
+    }
+    let later = tokio::time::sleep(HELD_BACK.mul_f64(rand::random_range(1.0..2.0)));
+    Admitted::later(async move {
+        let _running = running;
+        later.await;
+        failure.into_response()
+    })
 }
 
 /// Writes down that a stranger was refused.
@@ -217,116 +260,9 @@ fn audit_refusal<B>(app: &App, request: &Request<B>, Failure(problem): &Failure)
 }
 
 /// Whether a call may keep a thread so busy that other calls should not wait for it.
-fn may_take_long(request: &Request<Body>, endpoint: Option<&Endpoint>) -> bool {
-    let has_long_body = request.body().size_hint().upper().is_none_or(|bytes| bytes > SHORT_JSON_BYTES as u64);
-    has_long_body || endpoint.map_or_else(|| request.uri().path() == METRICS, |endpoint| endpoint.time == Time::Long)
-}
-
-/// A request that is being served.
-#[derive(Debug)]
-pub(super) struct Running {
-    app: Arc<App>,
-    activity: Arc<Activity>,
-    /// Who sends it.
-    sharer: Sharer,
-    /// Its part of the maximum number of requests.
-    room: Option<Taken>,
-    /// With HTTP/2, a caller can cancel one request and keep the connection.
-    is_http2: bool,
-    /// Counts under the quota of the caller, if there is one.
-    quota: Option<Counted>,
-}
-
-impl Running {
-    fn new(app: &Arc<App>, activity: &Arc<Activity>, sharer: Sharer, is_http2: bool) -> Self {
-        activity.request_begins();
-        let (app, activity) = (Arc::clone(app), Arc::clone(activity));
-        Self { app, activity, sharer, room: None, is_http2, quota: None }
-    }
-
-    /// Takes its part of the maximum number of requests.
-    fn take_room(&mut self) -> Result<(), Failure> {
-        self.room = self.app.requests.take(self.sharer, 1);
-        if self.room.is_some() {
-            return Ok(());
-        }
-        self.app.metrics.requests_refused.inc();
-        Err(reply::overloaded("too many requests are being served; retry later"))
-    }
-
-    /// Sends the reply, with receipts for everything that it gives to the caller.
-    fn send(&mut self, response: Response, answers: &Answers) -> Response {
-        if response.extensions().get::<GoesOn>().is_some() {
-            let mut going_on = Self::new(&self.app, &self.activity, self.sharer, self.is_http2);
-            (going_on.room, going_on.quota) = (self.room.take(), self.quota.take());
-            return going_on::keep(response, going_on);
-        }
-        untaken::send(response, &self.app, &self.activity, answers.take(), (self.sharer, self.is_http2))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.activity.request_ended();
-    }
-}
-
-pin_project! {
-    /// A request being served, or refused.
-    #[project = AdmittedProjection]
-    pub(super) enum Admitted {
-        Serving {
-            #[pin]
-            inner: RouteFuture<Infallible>,
-            running: Running,
-            answers: Answers,
-        },
-        /// It runs on the threads for long calls.
-        ServingElsewhere {
-            #[pin]
-            inner: AbortOnDropHandle<Result<Response, Infallible>>,
-            running: Running,
-            answers: Answers,
-        },
-        /// More happens before or after it is served.
-        Later { inner: Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>> },
-        Refused {
-            response: Option<Response>,
-            // Set if the answer is held back until then.
-            later: Option<Pin<Box<Sleep>>>,
-            running: Running,
-        },
-    }
-}
-
-impl Admitted {
-    fn refused(failure: Failure, running: Running) -> Self {
-        Self::Refused { response: Some(failure.into_response()), later: None, running }
-    }
-}
-
-impl Future for Admitted {
-    type Output = Result<Response, Infallible>;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.project() {
-            AdmittedProjection::Serving { inner, running, answers } => {
-                let response = ready!(inner.poll(cx));
-                Poll::Ready(response.map(|response| running.send(response, answers)))
-            }
-            AdmittedProjection::ServingElsewhere { inner, running, answers } => {
-                let response = ready!(inner.poll(cx)).unwrap_or_else(|error| Ok(ended_early(&error).into_response()));
-                Poll::Ready(response.map(|response| running.send(response, answers)))
-            }
-            AdmittedProjection::Later { inner } => inner.as_mut().poll(cx),
-            AdmittedProjection::Refused { response, later, .. } => {
-                if let Some(later) = later {
-                    ready!(later.as_mut().poll(cx));
-                }
-                Poll::Ready(Ok(response.take().unwrap_or_default()))
-            }
-        }
-    }
+fn may_take_long(path: &str, body_bytes: Option<u64>, endpoint: Option<&Endpoint>) -> bool {
+    let has_long_body = body_bytes.is_none_or(|bytes| bytes > SHORT_JSON_BYTES as u64);
+    has_long_body || endpoint.map_or(path == METRICS, |endpoint| endpoint.time == Time::Long)
 }
 
 #[cfg(test)]
@@ -336,8 +272,7 @@ mod tests {
     #[test]
     fn short_calls_never_wait_for_searches() {
         let is_long = |path: &str, body_bytes: usize| {
-            let request = Request::post(path).body(Body::from(" ".repeat(body_bytes))).unwrap();
-            may_take_long(&request, table::find(request.method(), path))
+            may_take_long(path, Some(body_bytes as u64), table::find(&http::Method::POST, path))
         };
         for path in ["/v1/locks/query", "/v1/locks/query/facets", "/v1/queues/a/items/query/facets", METRICS] {
             assert!(is_long(path, 0), "{path}");

@@ -8,10 +8,13 @@ use hyper_util::{
     server::conn::auto::Builder,
 };
 use tokio::net::TcpStream;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     activity::{Activity, Limits, Verdict},
-    admit::Admit,
+    admit::{Admit, Connection},
+    rarely::Rarely,
+    short_way::{self, Left},
     stream::{Socket, Stream, TimedIo},
     tls::{Secured, Tls},
 };
@@ -29,7 +32,7 @@ pub(super) async fn serve(
     stream: TcpStream,
     (at, is_spare): (Sharer, bool),
     app: Arc<App>,
-    router: Router,
+    pages: Router,
     tls: Option<Arc<Tls>>,
 ) {
     let config = app.config();
@@ -45,49 +48,62 @@ pub(super) async fn serve(
         },
     };
     let end = if is_spare { end.child_token() } else { end };
-    let io = TokioIo::new(TimedIo::new(stream, Arc::clone(&activity)));
-    let builder = builder(&config);
-    let limits = Limits::from(&*config);
-    let number = app.next_connection();
-    let service = Admit {
+    let (io, limits) = (TimedIo::new(stream, Arc::clone(&activity)), Limits::from(&*config));
+    let closing = end.child_token();
+    let admit = Admit(Arc::new(Connection {
         app: Arc::clone(&app),
         config,
-        router,
+        pages,
         activity: Arc::clone(&activity),
-        number,
+        number: app.next_connection(),
         at,
         certificate,
-        end: end.clone(),
+        end,
         is_spare,
-    };
-    let mut connection = pin!(builder.serve_connection(io, service));
-    let mut watchdog = pin!(activity.watch(limits));
-    let mut is_told = false;
-    loop {
-        tokio::select! {
-            biased;
-            ended = connection.as_mut() => {
-                if let Err(error) = ended {
-                    // The client has nearly always caused this, by a reset or by malformed headers.
-                    tracing::debug!(%error, "a connection ended early");
-                }
+    }));
+    let mut serving = pin!(serve_requests(io, admit, &closing));
+    tokio::select! {
+        biased;
+        () = serving.as_mut() => {}
+        verdict = Rarely::new(activity.watch(limits)) => {
+            if verdict == Verdict::TooSlow {
+                app.metrics.connections_timed_out.inc();
                 return;
             }
-            verdict = watchdog.as_mut() => {
-                if verdict == Verdict::TooSlow {
-                    app.metrics.connections_timed_out.inc();
-                    return;
-                }
-                connection.as_mut().graceful_shutdown();
-                // A request may have arrived at this very moment. It still gets its answer.
-                let _late = tokio::time::timeout(GOODBYE, connection.as_mut()).await;
-                return;
-            }
-            () = end.cancelled(), if !is_told => {
-                connection.as_mut().graceful_shutdown();
-                is_told = true;
-            }
+            closing.cancel();
+            // A request may have arrived at this very moment. It still gets its answer.
+            let _late = tokio::time::timeout(GOODBYE, serving).await;
         }
+    }
+}
+
+/// Serves requests on the short way, and then with hyper. If `closing` is cancelled, the running ones are the last.
+async fn serve_requests(mut io: TimedIo, admit: Admit, closing: &CancellationToken) {
+    if !admit.is_spare {
+        match short_way::serve(&mut io, &admit, closing).await {
+            Ok(Left::ForHyper(unread)) => io.put_back(unread),
+            Ok(Left::Closed) => return,
+            Err(error) => return tracing::debug!(%error, "a connection ended early"),
+        }
+    }
+    // Boxed, so that connections on the short way need no memory for it.
+    Box::pin(serve_with_hyper(io, admit, closing)).await;
+}
+
+async fn serve_with_hyper(io: TimedIo, admit: Admit, closing: &CancellationToken) {
+    let builder = builder(&admit.config);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(io), admit));
+    let ended = tokio::select! {
+        biased;
+        ended = connection.as_mut() => ended,
+        () = Rarely::new(closing.cancelled()) => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = ended {
+        // The client has nearly always caused this, by a reset or by malformed headers.
+        tracing::debug!(%error, "a connection ended early");
     }
 }
 

@@ -4,7 +4,7 @@
 //!  accept ──► too many? ─► only one answer: see `spare.rs`
 //!     │
 //!     ▼ one task a connection
-//!  (TLS) ──► TimedIo ──► hyper (HTTP/1.1 or h2) ──► admit ──► Router
+//!  (TLS) ──► TimedIo ──► short way, then hyper ───► admit ──► router
 //!     │ bytes in, bytes stuck         requests begin, end │
 //!     └──────────────► Activity ◄─────────────────────────┘
 //!                         ▲
@@ -14,12 +14,20 @@
 mod activity;
 mod administrator;
 mod admit;
+mod admitted;
+mod carrier;
 mod connection;
 mod control;
 mod cross_origin;
 mod going_on;
+mod head;
+#[cfg(test)]
+mod like_hyper;
+mod plain;
+mod rarely;
 mod refuse;
 mod restores;
+mod short_way;
 mod spare;
 mod stream;
 mod tls;
@@ -64,6 +72,7 @@ use crate::{
     threads::Threads,
 };
 
+pub(crate) use carrier::Carrier;
 pub(crate) use going_on::GoesOn;
 pub(crate) use tls::ClientCertificate;
 use tls::Tls;
@@ -405,7 +414,7 @@ pub async fn run(
 /// What all connections share.
 struct Serving {
     app: Arc<App>,
-    router: axum::Router,
+    pages: axum::Router,
     tls: Option<Arc<Tls>>,
     connections: TaskTracker,
     /// For connections beyond the limit. See [`spare`].
@@ -423,7 +432,7 @@ impl Serving {
     fn new(app: &Arc<App>, tls: Option<Arc<Tls>>) -> Self {
         Self {
             app: Arc::clone(app),
-            router: router::router(app),
+            pages: router::pages(),
             tls,
             connections: TaskTracker::new(),
             spare: Room::new(spare::AT_ONCE),
@@ -467,8 +476,8 @@ impl Serving {
         let _set = stream.set_nodelay(true);
         let thread = self.app.threads.for_connection();
         let stream = moved(stream, &thread.handle)?;
-        let (app, router, tls) = (Arc::clone(&self.app), self.router.clone(), self.tls.clone());
-        let serving = connection::serve(stream, (at, is_spare), app, router, tls);
+        let (app, pages, tls) = (Arc::clone(&self.app), self.pages.clone(), self.tls.clone());
+        let serving = connection::serve(stream, (at, is_spare), app, pages, tls);
         let abort = self.abort.clone();
         let open = self.app.metrics.connection();
         let handle = thread.handle.clone();
@@ -476,7 +485,7 @@ impl Serving {
             let _open = (open, thread, room);
             tokio::select! {
                 () = serving => {}
-                () = abort.cancelled() => {}
+                () = rarely::Rarely::new(abort.cancelled()) => {}
             }
         };
         if is_spare {

@@ -1,9 +1,9 @@
 //! The bytes of a connection, with or without TLS. Each layer tells [`Activity`] what it sees.
 //!
 //! ```text
-//!  hyper ─► TimedIo ─────────────► (TLS) ─► Socket ─► client
-//!           requests come,                  writes are stuck
-//!           answers are written
+//!  short way, hyper ─► TimedIo ─────────────► (TLS) ─► Socket ─► client
+//!                      requests come,                  writes are stuck
+//!                      answers are written
 //! ```
 //! TLS has messages of its own. They end below `TimedIo`, so the goodbye of a client never looks like its next request.
 
@@ -14,6 +14,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use bytes::Bytes;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -93,16 +94,28 @@ pub(super) struct TimedIo {
     stream: Stream,
     activity: Arc<Activity>,
     has_read: bool,
+    /// Bytes that were read already, and are read again.
+    put_back: Bytes,
 }
 
 impl TimedIo {
     pub(super) fn new(stream: Stream, activity: Arc<Activity>) -> Self {
-        Self { stream, activity, has_read: false }
+        Self { stream, activity, has_read: false, put_back: Bytes::new() }
+    }
+
+    /// The next reads return these bytes.
+    pub(super) fn put_back(&mut self, bytes: Bytes) {
+        self.put_back = bytes;
     }
 }
 
 impl AsyncRead for TimedIo {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.put_back.is_empty() {
+            let bytes = self.put_back.len().min(buf.remaining());
+            buf.put_slice(&self.put_back.split_to(bytes));
+            return Poll::Ready(Ok(()));
+        }
         let before = buf.filled().len();
         match ready!(Pin::new(&mut self.stream).poll_read(cx, buf)) {
             // With TLS, many clients close the connection without a goodbye. Each request says how long it is, so

@@ -96,6 +96,7 @@ async fn every_request_example_succeeds() {
         walk.call(id, &[], as_it_is).await;
     }
     walk.call("cancel_request", &[], as_it_is).await;
+    walk.call("send_calls", &[], as_it_is).await;
     walk.call("parse_query", &[], as_it_is).await;
     walk.call("query_changes", &[], as_it_is).await;
     walk.call("create_space", &[], as_it_is).await;

@@ -2,6 +2,7 @@
 
 mod access;
 mod bounds;
+mod calls;
 mod chains;
 mod changes;
 mod codes;
@@ -29,6 +30,7 @@ mod provider;
 mod queue_settings;
 mod queues;
 mod room;
+mod short_way;
 mod slow;
 mod smaller_world;
 mod spaces;

@@ -1,6 +1,7 @@
 //! The cluster, and what concerns everything.
 
 use willow_api::{
+    calls::{CallsReply, CallsRequest},
     chain::Deadlocks,
     changes::{Changes, QueryChangesRequest},
     cluster::{Cluster, HealthReply, LeaderReply, LeavingReply, TransferLeaderRequest},
@@ -51,6 +52,19 @@ endpoints! { "operations"
         parameters: [], body: [CancelRequest],
         answers: [200 "It neither waits nor holds anything now" CancelReply],
         errors: [],
+    }
+
+    /// Send several calls
+    ///
+    /// Serves up to 1000 calls as if each had come alone, with the space and the headers `Authorization` and `Willow-Client` of
+    /// this request. They are not one transaction, and have no order. This is for short `POST` calls with a small reply, such as
+    /// locks, counters, heartbeats and new items. A query, a dequeue, a settle and a call with `wait_ms` get `INVALID_FIELD` as
+    /// their answer. The clients use this by themselves for calls that are ready at the same moment.
+    post "/v1/calls" calls::send_calls {
+        allowed: Nothing, effect: Carries, time: Short, reply: Small,
+        parameters: [], body: [CallsRequest],
+        answers: [200 "One answer for each call" CallsReply],
+        errors: [OutOfBounds],
     }
 
     /// Convert the text of a query

@@ -1,0 +1,87 @@
+//! A request on its way to its handler. Each argument of the handler is taken from it.
+
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http::{HeaderMap, request::Parts};
+use hyper::body::{Body as _, Incoming};
+
+use crate::{access::Gate, audit, backend::BoxFuture, caller::Caller, reply::Failure, space::SpaceName};
+
+/// See the module.
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) gate: Gate,
+    /// Its path does not name the space.
+    pub(crate) head: Parts,
+    pub(crate) body: RawBody,
+    pub(crate) caller: Caller,
+    pub(crate) space: Option<SpaceName>,
+    /// Set if the audit log has this call.
+    pub(crate) subject: Option<audit::Subject>,
+    /// Whether the handler has an argument for the query parameters.
+    pub(crate) has_read_parameters: bool,
+}
+
+/// The bytes of a body.
+#[derive(Debug)]
+pub(crate) enum RawBody {
+    /// All of them are here.
+    Whole(Bytes),
+    /// They are read when the handler needs them.
+    Coming(Incoming),
+}
+
+impl RawBody {
+    /// How many bytes it has, if this is known.
+    pub(crate) fn len(&self) -> Option<u64> {
+        match self {
+            Self::Whole(bytes) => Some(bytes.len() as u64),
+            Self::Coming(body) => body.size_hint().upper(),
+        }
+    }
+}
+
+/// An argument of a handler.
+pub(crate) trait FromCall: Sized + Send {
+    fn from_call(call: &mut Call) -> impl Future<Output = Result<Self, Failure>> + Send;
+}
+
+impl FromCall for HeaderMap {
+    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+        Ok(call.head.headers.clone())
+    }
+}
+
+/// A function that answers calls.
+pub(crate) trait Handler<Arguments> {
+    /// Takes the arguments from the call, from left to right, and calls the function. The first fault is the answer.
+    fn answer(self, call: Box<Call>) -> BoxFuture<'static, Response>;
+}
+
+macro_rules! handler {
+    ($($value:ident: $type:ident),+) => {
+        impl<F, R, $($type: FromCall),+> Handler<($($type,)+)> for F
+        where
+            F: FnOnce($($type),+) -> R + Send + 'static,
+            R: Future<Output: IntoResponse> + Send,
+        {
+            fn answer(self, mut call: Box<Call>) -> BoxFuture<'static, Response> {
+                Box::pin(async move {
+                    $(let $value = match $type::from_call(&mut call).await {
+                        Ok(value) => value,
+                        Err(failure) => return failure.into_response(),
+                    };)+
+                    // A call that waits must not keep the buffer of its connection.
+                    drop(call);
+                    self($($value),+).await.into_response()
+                })
+            }
+        }
+    };
+}
+
+handler!(a: A);
+handler!(a: A, b: B);
+handler!(a: A, b: B, c: C);
+handler!(a: A, b: B, c: C, d: D);
+handler!(a: A, b: B, c: C, d: D, e: E);
