@@ -112,7 +112,10 @@ pub(crate) async fn run(
     };
     // Each client with `http2` has its own connections. It opens another one only for more than a hundred workers.
     let clients = match arguments.connections {
-        None => vec![Client::with_options(&url, options)?],
+        // Workers with the same client would share requests.
+        None => (0..arguments.clients.max(1))
+            .map(|_| Client::with_options(&url, options.clone()))
+            .collect::<Result<Vec<_>, _>>()?,
         Some(count) => (0..count.get())
             .map(|_| Client::with_options(&url, Options { http2: true, ..options.clone() }))
             .collect::<Result<_, _>>()?,

@@ -18,7 +18,7 @@ macro_rules! handle {
         #[derive(Clone, Debug)]
         pub struct $name {
             pub(crate) client: Client,
-            $($field: String,)*
+            $(pub(crate) $field: String,)*
         }
     };
 }

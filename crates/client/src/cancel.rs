@@ -29,14 +29,14 @@ struct BackgroundTask(Client);
 
 impl BackgroundTask {
     fn new(client: Client) -> Self {
-        client.inner.background.0.send_modify(|running| *running += 1);
+        client.inner.shared.background.0.send_modify(|running| *running += 1);
         Self(client)
     }
 }
 
 impl Drop for BackgroundTask {
     fn drop(&mut self) {
-        self.0.inner.background.0.send_modify(|running| *running -= 1);
+        self.0.inner.shared.background.0.send_modify(|running| *running -= 1);
     }
 }
 
@@ -65,7 +65,7 @@ impl Client {
     ///
     /// If the runtime ends earlier, the server notices by itself, within seconds or at the end of the lease.
     pub async fn settled(&self) {
-        let mut running = self.inner.background.0.subscribe();
+        let mut running = self.inner.shared.background.0.subscribe();
         // This cannot fail: the sender lives as long as this client.
         let _settled = running.wait_for(|running| *running == 0).await;
     }

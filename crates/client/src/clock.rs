@@ -50,6 +50,11 @@ impl Moment {
         Instant::now() >= self.instant()
     }
 
+    #[cfg(test)]
+    pub(crate) fn before(self, time: Duration) -> Self {
+        Self { instant: self.instant - time, ..self }
+    }
+
     pub(crate) fn earlier(self, other: Self) -> Self {
         if self.instant() <= other.instant() { self } else { other }
     }

@@ -3,7 +3,7 @@
 use willow_api::{ErrorCode, Problem};
 
 /// Why a call failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The server refused the call. The problem says why.
     #[error("{}: {}{}", .0.code, .0.detail, in_the_way(.0))]

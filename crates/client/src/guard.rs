@@ -2,15 +2,20 @@
 
 use std::{
     future::Future,
-    sync::{Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use tokio::{task::JoinSet, time::Instant};
+use futures_util::{TryStreamExt, stream::FuturesUnordered};
+use tokio::time::Instant;
 use willow_api::{
     ErrorCode, Id, KeyValues, Revision,
     item::{
-        Delivery, ExtendRequest, LeaseRequest, NackReply, NackRequest, RawJson, SettleAction, SettleRequest, Settlement,
+        Delivered, Delivery, ExtendRequest, LeaseRequest, NackReply, NackRequest, RawJson, SettleAction, SettleRequest,
+        Settlement,
     },
     keys::SessionId,
     limiter::{HeartbeatHoldRequest, HoldSpec, IncrementRequest, ReleaseHoldReply},
@@ -143,7 +148,7 @@ impl Client {
             // lease.
             (sent, left) = begin(left, &heartbeat).await?;
         }
-        let lease = Lease::start(sent, left, heartbeat);
+        let lease = Lease::start(self.rounds(), sent, left, heartbeat);
         Ok(LockGuard { client: self.clone(), session, grants: reply.locks, lease, end })
     }
 
@@ -213,7 +218,7 @@ impl Client {
         if sent.elapsed() > left / 3 {
             (sent, left) = begin(left, &heartbeat).await?;
         }
-        let lease = Lease::start(sent, left, heartbeat);
+        let lease = Lease::start(self.rounds(), sent, left, heartbeat);
         Ok(HoldGuard { client: self.clone(), id, lease, end })
     }
 }
@@ -221,17 +226,12 @@ impl Client {
 /// Renews the session once through each of its locks, because a lock can be taken away by force while its session lives
 /// on. Sends all heartbeats at the same time, so that many locks take no longer than one.
 async fn renew_locks(client: Client, session: SessionId, locks: Vec<Id>) -> Result<Renewed, Error> {
-    let mut beats = JoinSet::new();
-    for lock in locks {
-        let locks = client.locks();
-        // Send no token: an upgrade through `LockGuard::session` gives the lock a new one.
-        let request = HeldLockRequest { session, token: None, request_id: None };
-        beats.spawn(async move { locks.heartbeat(lock, &request).await });
-    }
+    // Send no token: an upgrade through `LockGuard::session` gives the lock a new one.
+    let (calls, request) = (client.locks(), HeldLockRequest { session, token: None, request_id: None });
+    let mut beats: FuturesUnordered<_> = locks.into_iter().map(|lock| calls.heartbeat(lock, &request)).collect();
     let mut left_ms = u64::MAX;
-    while let Some(beat) = beats.join_next().await {
-        let beat = beat.map_err(|error| Error::Connection(format!("the heartbeat did not end: {error}")))?;
-        left_ms = left_ms.min(beat?.expires_in_ms);
+    while let Some(beat) = beats.try_next().await? {
+        left_ms = left_ms.min(beat.expires_in_ms);
     }
     Ok(Duration::from_millis(left_ms).into())
 }
@@ -323,9 +323,11 @@ impl HoldGuard {
 /// ends and the attempt counts as failed, as if the process had died.
 #[derive(Debug)]
 pub struct DeliveryGuard {
-    items: Items,
+    items: Arc<Items>,
     delivery: Delivery,
     lease: Lease,
+    /// Whether this program ends the delivery itself.
+    is_ending: Arc<AtomicBool>,
     /// What the work returns if it fails.
     output: Mutex<Option<RawJson>>,
 }
@@ -341,24 +343,23 @@ impl Items {
     }
 
     pub(crate) async fn keep_since(&self, delivery: Delivery, sent: Option<Moment>) -> Result<DeliveryGuard, Error> {
-        let (item, token) = (delivery.item, delivery.lease_token);
-        let lease = Duration::from_millis(delivery.expires_in_ms);
-        let mut items = self.clone();
-        items.client = self.client.with_attempt_timeout(lease / TRIES_PER_LEASE);
-        let extend = move || {
-            let items = items.clone();
-            async move {
-                let request = ExtendRequest { lease_token: token, lease_ms: None, request_id: None };
-                Ok(items.extend(item, &request).await?.into())
-            }
-        };
+        let delivered = Delivered { item: delivery.item, lease_token: delivery.lease_token };
+        let (items, lease) = (Arc::new(self.clone()), Duration::from_millis(delivery.expires_in_ms));
         let (sent, left) = match sent {
             Some(sent) => (sent, lease),
-            None => begin(lease, &extend).await?,
+            None => begin(lease, || extend(Arc::clone(&items), delivered, lease)).await?,
         };
-        let lease = Lease::start(sent, left, extend);
-        Ok(DeliveryGuard { items: self.clone(), delivery, lease, output: Mutex::default() })
+        Ok(DeliveryGuard::new(items, delivery, sent, left))
     }
+}
+
+async fn extend(
+    items: Arc<Items>,
+    Delivered { item, lease_token }: Delivered,
+    lease: Duration,
+) -> Result<Renewed, Error> {
+    let items = Items { client: items.client.with_attempt_timeout(lease / TRIES_PER_LEASE), ..Items::clone(&items) };
+    Ok(items.extend(item, &ExtendRequest { lease_token, lease_ms: None, request_id: None }).await?.into())
 }
 
 /// Renews a lease for the first time. Returns when the request was sent, and the time left.
@@ -380,6 +381,29 @@ async fn begin<F: Future<Output = Result<Renewed, Error>>>(
 }
 
 impl DeliveryGuard {
+    /// `left` is the time that its lease had at `sent`, at least.
+    pub(crate) fn new(items: Arc<Items>, delivery: Delivery, sent: Moment, left: Duration) -> Self {
+        let delivered = Delivered { item: delivery.item, lease_token: delivery.lease_token };
+        let (length, is_ending) = (Duration::from_millis(delivery.expires_in_ms), Arc::new(AtomicBool::new(false)));
+        let (extended, watched, is_no_news) = (Arc::clone(&items), Arc::clone(&items), Arc::clone(&is_ending));
+        let heartbeat = move || extend(Arc::clone(&extended), delivered, length);
+        let hint = async move {
+            if !is_no_news.load(Ordering::Relaxed) {
+                watched.ended(delivered).await;
+            }
+            if is_no_news.load(Ordering::Relaxed) {
+                std::future::pending::<()>().await;
+            }
+        };
+        let lease = Lease::start_watched(items.client.rounds(), sent, left, heartbeat, hint);
+        Self { items, delivery, lease, is_ending, output: Mutex::default() }
+    }
+
+    /// From now on, the end of the delivery is no news. A heartbeat would make it look as if the lease were lost.
+    pub(crate) fn begin_to_end(&self) {
+        self.is_ending.store(true, Ordering::Relaxed);
+    }
+
     /// The delivered item.
     #[must_use]
     pub fn delivery(&self) -> &Delivery {
@@ -422,6 +446,7 @@ impl DeliveryGuard {
     }
 
     /// Resolves when the lease is lost. Another worker may then be working on the item, or the work was cancelled.
+    /// The guard notices a cancellation within about 100 ms.
     pub async fn lost(&self) {
         self.lease.lost().await;
     }
@@ -444,6 +469,7 @@ impl DeliveryGuard {
     /// `STALE_LEASE` if the lease was lost before. For others, see [`Error`].
     pub async fn ack(self) -> Result<(), Error> {
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
+        self.begin_to_end();
         self.items.ack(self.delivery.item, &request).await.map(drop)
     }
 
@@ -454,6 +480,7 @@ impl DeliveryGuard {
     pub async fn nack(self, reason: Option<String>) -> Result<NackReply, Error> {
         let lease_token = self.delivery.lease_token;
         let request = NackRequest { lease_token, delay_ms: None, position: None, reason, request_id: None };
+        self.begin_to_end();
         self.items.nack(self.delivery.item, &request).await
     }
 
@@ -463,6 +490,7 @@ impl DeliveryGuard {
     /// As [`DeliveryGuard::ack`].
     pub async fn release(self) -> Result<(), Error> {
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
+        self.begin_to_end();
         self.items.release(self.delivery.item, &request).await.map(drop)
     }
 }

@@ -9,21 +9,52 @@
 //! ```
 //! The time is counted from *before* a request is sent. So this side never believes in a lease for longer than the
 //! server does. The time in which the machine sleeps counts, too (see `clock`).
+//!
+//! When one lease of a client is due, it begins a round: all others that are past half of their interval are renewed with it.
+//! So they fall into step, and their heartbeats share a request.
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use tokio::{sync::watch, task::JoinHandle, time::Instant};
+use futures_util::future::OptionFuture;
+use tokio::{
+    sync::{Notify, watch},
+    task::JoinHandle,
+    time::Instant,
+};
 use willow_api::{ErrorCode, lock::RenewedReply};
 
 use crate::{
     Error,
     clock::{Moment, sleep_until, timeout_at},
+    transport::bundle::in_round,
 };
 
 /// The longest time between two heartbeats. The holder of a long lease also wants to know soon that it was taken away.
 const LONGEST_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The longest pause after a heartbeat that has failed.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// Work that ends sooner is not watched, so it costs no call.
+const UNWATCHED: Duration = Duration::from_millis(30);
+
+/// Resolves if the lease may have ended. Then its heartbeat is sent at once.
+type Hint = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Tells the leases of a client that one of them is renewed now.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rounds(Arc<Notify>);
+
+impl Rounds {
+    /// Waits until a heartbeat is due, or until that of another lease is sent in the second half of this time.
+    async fn wait(&self, since: Moment, pause: Duration, end: Moment) {
+        sleep_until((since + pause / 2).earlier(end)).await;
+        tokio::select! {
+            biased;
+            () = self.0.notified() => {}
+            () = sleep_until((since + pause).earlier(end)) => self.0.notify_waiters(),
+        }
+    }
+}
 
 /// The state of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,13 +94,39 @@ pub struct Lease {
 
 impl Lease {
     /// `sent` is the time at which the request was sent whose answer gave `lease`.
-    pub(crate) fn start<F>(sent: Moment, lease: Duration, heartbeat: impl Fn() -> F + Send + 'static) -> Self
+    pub(crate) fn start<F>(
+        rounds: Rounds,
+        sent: Moment,
+        lease: Duration,
+        heartbeat: impl Fn() -> F + Send + 'static,
+    ) -> Self
     where
         F: Future<Output = Result<Renewed, Error>> + Send + 'static,
     {
-        let (publish, state) = watch::channel(State::Until(sent + lease));
+        Self::spawn(sent + lease, |senders| renew(senders, rounds, (sent, lease), heartbeat, None))
+    }
+
+    /// The same for an item. Most work ends soon, so at first, its task does nothing but sleep. Then it also waits for `hint`.
+    pub(crate) fn start_watched<F>(
+        rounds: Rounds,
+        sent: Moment,
+        lease: Duration,
+        heartbeat: impl Fn() -> F + Send + 'static,
+        hint: impl Future<Output = ()> + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<Renewed, Error>> + Send + 'static,
+    {
+        Self::spawn(sent + lease, |senders| async move {
+            tokio::time::sleep(UNWATCHED.min((sent + interval(lease)).time_left())).await;
+            Box::pin(renew(senders, rounds, (sent, lease), heartbeat, Some(Box::pin(hint)))).await;
+        })
+    }
+
+    fn spawn<F: Future<Output = ()> + Send + 'static>(end: Moment, renewal: impl FnOnce(Senders) -> F) -> Self {
+        let (publish, state) = watch::channel(State::Until(end));
         let (ask_back, wanted_back) = watch::channel(false);
-        Self { state, wanted_back, renewal: tokio::spawn(renew((publish, ask_back), sent, lease, heartbeat)) }
+        Self { state, wanted_back, renewal: tokio::spawn(renewal((publish, ask_back))) }
     }
 
     /// Until when the lease is certainly valid. `None` if it is lost. If the machine has slept, this is earlier than before.
@@ -134,29 +191,37 @@ impl Drop for Lease {
     }
 }
 
+/// For the state, and for whether borrowed room is wanted back.
+type Senders = (watch::Sender<State>, watch::Sender<bool>);
+
 async fn renew<F>(
-    (publish, ask_back): (watch::Sender<State>, watch::Sender<bool>),
-    mut sent: Moment,
-    mut lease: Duration,
+    (publish, ask_back): Senders,
+    rounds: Rounds,
+    (mut sent, mut lease): (Moment, Duration),
     heartbeat: impl Fn() -> F + Send,
+    mut hint: Option<Hint>,
 ) where
     F: Future<Output = Result<Renewed, Error>> + Send,
 {
-    let mut next = sent + interval(lease);
+    // Since when it waits for the next heartbeat, and how long.
+    let mut next = (sent, interval(lease));
     loop {
         let end = sent + lease;
-        sleep_until(next.earlier(end)).await;
+        tokio::select! {
+            () = rounds.wait(next.0, next.1, end) => {}
+            Some(()) = OptionFuture::from(hint.as_mut()) => hint = None,
+        }
         let now = Moment::now();
-        match timeout_at(end, heartbeat()).await {
+        match timeout_at(end, in_round(heartbeat())).await {
             Some(Ok(renewed)) => {
                 (sent, lease) = (now, renewed.left);
-                next = sent + interval(lease);
+                next = (sent, interval(lease));
                 publish.send_replace(State::Until(sent + lease));
                 ask_back.send_replace(renewed.is_wanted_back);
             }
             Some(Err(error)) if may_succeed_later(&error) && !end.is_over() => {
                 tracing::warn!(%error, "a heartbeat failed and will be repeated");
-                next = Moment::now() + pause(lease);
+                next = (Moment::now(), pause(lease));
             }
             Some(Err(error)) if error.code() == Some(ErrorCode::ItemCancelled) => {
                 tracing::info!("the work was cancelled");
@@ -211,7 +276,7 @@ mod tests {
     async fn renews_at_a_third_of_the_lease() {
         let beats = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&beats);
-        let lease = Lease::start(Moment::now(), LEASE, move || {
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, move || {
             counted.fetch_add(1, Ordering::Relaxed);
             async { Ok(LEASE.into()) }
         });
@@ -221,10 +286,32 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn leases_that_begin_at_different_times_fall_into_step() {
+        let (rounds, beats) = (Rounds::default(), Arc::new(parking_lot::Mutex::new(Vec::new())));
+        let mut leases = Vec::new();
+        for _ in 0..200 {
+            let beats = Arc::clone(&beats);
+            leases.push(Lease::start(rounds.clone(), Moment::now(), LEASE, move || {
+                beats.lock().push(Instant::now());
+                async { Ok(LEASE.into()) }
+            }));
+            tokio::time::sleep(Duration::from_millis(73)).await;
+        }
+        tokio::time::sleep(LEASE).await;
+        beats.lock().clear();
+        tokio::time::sleep(LEASE).await;
+        let mut beats = beats.lock();
+        assert_eq!(beats.len(), 3 * 200);
+        beats.dedup();
+        assert_eq!(beats.len(), 3);
+        assert!(leases.iter().all(|lease| lease.valid_until().is_some()));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_refused_heartbeat_loses_the_lease_at_once() {
         let start = Instant::now();
         let gone = || async { Err(Error::Refused(Box::new(Problem::new(ErrorCode::SessionExpired, "")))) };
-        let lease = Lease::start(Moment::now(), LEASE, gone);
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, gone);
         lease.lost().await;
         assert_eq!(start.elapsed().as_secs(), 10);
         assert_eq!(lease.valid_until(), None);
@@ -233,12 +320,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn heartbeats_are_retried_until_the_lease_ends() {
         let start = Instant::now();
-        let failing = Lease::start(Moment::now(), LEASE, || async { Err(Error::Connection("refused".into())) });
+        let failing = Lease::start(Rounds::default(), Moment::now(), LEASE, || async {
+            Err(Error::Connection("refused".into()))
+        });
         failing.lost().await;
         assert!(start.elapsed() <= LEASE && start.elapsed() >= LEASE - Duration::from_secs(4));
 
         let start = Instant::now();
-        let hanging = Lease::start(Moment::now(), LEASE, std::future::pending);
+        let hanging = Lease::start(Rounds::default(), Moment::now(), LEASE, std::future::pending);
         hanging.lost().await;
         assert_eq!(start.elapsed().as_secs(), 30);
     }
@@ -247,7 +336,7 @@ mod tests {
     async fn a_heartbeat_with_an_unknown_outcome_is_repeated() {
         let beats = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&beats);
-        let lease = Lease::start(Moment::now(), LEASE, move || {
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, move || {
             let beat = counted.fetch_add(1, Ordering::Relaxed);
             let mut unknown = Problem::new(ErrorCode::OutcomeUnknown, "its leader died");
             // This is how the server answers a call without a request id.
@@ -262,7 +351,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_token_in_time_saves_the_lease() {
         let start = Instant::now();
-        let lease = Lease::start(Moment::now(), LEASE, move || async move {
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, move || async move {
             let has_ended = (10..20).contains(&start.elapsed().as_secs());
             let refused = Problem::new(ErrorCode::Unauthenticated, "the token has ended");
             if has_ended { Err(Error::Refused(Box::new(refused))) } else { Ok(LEASE.into()) }
@@ -274,7 +363,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_lost_reply_does_not_lose_the_lease() {
         let beats = Arc::new(AtomicU32::new(0));
-        let lease = Lease::start(Moment::now(), LEASE, move || {
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, move || {
             let beat = beats.fetch_add(1, Ordering::Relaxed);
             async move { if beat == 0 { Err(Error::Connection("reset".into())) } else { Ok(LEASE.into()) } }
         });
@@ -284,7 +373,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lease_ends_in_the_sleep_of_the_machine() {
-        let lease = Lease::start(Moment::now(), LEASE, || async { Ok(LEASE.into()) });
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, || async { Ok(LEASE.into()) });
         tokio::time::sleep(Duration::from_secs(1)).await;
         let woken = Instant::now();
         machine_sleeps(LEASE);
@@ -297,7 +386,7 @@ mod tests {
     async fn after_a_short_sleep_a_lease_is_renewed_earlier() {
         let beats = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&beats);
-        let lease = Lease::start(Moment::now(), LEASE, move || {
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, move || {
             counted.fetch_add(1, Ordering::Relaxed);
             async { Ok(LEASE.into()) }
         });
@@ -317,7 +406,7 @@ mod tests {
             let is_wanted_back = start.elapsed().as_secs() >= 20;
             Ok(Renewed { left: LEASE, is_wanted_back })
         };
-        let lease = Lease::start(Moment::now(), LEASE, asked);
+        let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, asked);
         assert!(!lease.is_wanted_back());
         lease.wanted_back().await;
         assert_eq!(start.elapsed().as_secs(), 20);
@@ -328,7 +417,7 @@ mod tests {
     async fn the_loss_of_a_long_lease_is_noticed_soon() {
         let start = Instant::now();
         let gone = || async { Err(Error::Refused(Box::new(Problem::new(ErrorCode::LockNotHeld, "")))) };
-        Lease::start(Moment::now(), Duration::from_secs(72 * 3600), gone).lost().await;
+        Lease::start(Rounds::default(), Moment::now(), Duration::from_secs(72 * 3600), gone).lost().await;
         assert_eq!(start.elapsed(), LONGEST_INTERVAL);
     }
 }

@@ -22,10 +22,10 @@
 //!     │       one method per call of the API, request and reply as in `willow-api`
 //!     ├─ retry: only what the error says is retryable, with full jitter; a request id makes repeats safe
 //!     ├─ guards: LockGuard, HoldGuard, DeliveryGuard; heartbeat at a third of the lease, `lost()`
-//!     ├─ Worker: calls your function for each item, with one call of the server for each
+//!     ├─ Worker: calls your function for each item, and settles those together that end together
 //!     ├─ Events: what changes, also while servers fail
 //!     ├─ cancel: a call that is dropped while it waits leaves its line
-//!     └─ transport: a pool of HTTP/1.1 connections, or shared HTTP/2 connections; with or without TLS
+//!     └─ transport: a pool of HTTP/1.1 connections, or shared HTTP/2 connections; small calls share a request
 //! ```
 #![warn(missing_docs)]
 
@@ -55,6 +55,7 @@ mod stop_signal;
 mod tls;
 mod token;
 mod transport;
+mod watch;
 mod within;
 mod worker;
 
@@ -114,9 +115,9 @@ pub struct Options {
     /// Whether calls share connections, with HTTP/2. Then calls that begin together need one round trip, and thousands
     /// of waiting calls need few connections.
     ///
-    /// By default, each call has an HTTP/1.1 connection of its own while it lasts. The server treats a connection as
-    /// one caller, and gives each caller the same share. So if your program works for many users, or sends large
-    /// batches beside urgent calls, keep the default.
+    /// By default, each call has an HTTP/1.1 connection of its own while it lasts. Only small calls that never wait share
+    /// a request, if many are ready at once. The server treats a connection as one caller, and gives each caller the same
+    /// share. So if your program works for many users, or sends large batches beside urgent calls, keep the default.
     pub http2: bool,
     /// The space that the client uses. `None` is the space `default`. `-` stands for all spaces. Then only queries of
     /// locks, rules, counters and queues work, and each result says in which space it is.
@@ -178,7 +179,15 @@ pub struct Client {
 struct Inner {
     transport: Arc<Transport>,
     options: Options,
-    background: Arc<Background>,
+    shared: Arc<Shared>,
+}
+
+/// What the tasks of a client have in common.
+#[derive(Debug, Default)]
+struct Shared {
+    background: Background,
+    rounds: lease::Rounds,
+    watches: watch::Watches,
 }
 
 impl Client {
@@ -198,7 +207,7 @@ impl Client {
     pub fn with_options(url: &str, options: Options) -> Result<Self, Error> {
         clock::start();
         let transport = Arc::new(Transport::new(url, &options)?);
-        Ok(Self { inner: Arc::new(Inner { transport, options, background: Arc::default() }) })
+        Ok(Self { inner: Arc::new(Inner { transport, options, shared: Arc::default() }) })
     }
 
     /// A client with the same servers and connections, but at most `limit` for each try. Heartbeats need it: they must
@@ -206,9 +215,13 @@ impl Client {
     fn with_attempt_timeout(&self, limit: Duration) -> Self {
         let attempt_timeout = self.inner.options.attempt_timeout.min(limit);
         let options = Options { attempt_timeout, ..self.inner.options.clone() };
-        let Inner { transport, background, .. } = &*self.inner;
-        let (transport, background) = (Arc::clone(transport), Arc::clone(background));
-        Self { inner: Arc::new(Inner { transport, options, background }) }
+        let Inner { transport, shared, .. } = &*self.inner;
+        let (transport, shared) = (Arc::clone(transport), Arc::clone(shared));
+        Self { inner: Arc::new(Inner { transport, options, shared }) }
+    }
+
+    fn rounds(&self) -> lease::Rounds {
+        self.inner.shared.rounds.clone()
     }
 
     /// Sends a read, which is always safe to repeat.

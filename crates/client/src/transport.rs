@@ -1,5 +1,7 @@
 //! Sends JSON over pooled HTTP connections.
 
+pub(crate) mod bundle;
+
 use std::{
     net::IpAddr,
     sync::{
@@ -36,7 +38,7 @@ use crate::{
 /// Sends calls to the server that answered last, and to the next one if that server fails.
 #[derive(Debug)]
 pub(crate) struct Transport {
-    servers: Vec<Server>,
+    servers: Vec<Arc<Server>>,
     /// Index of the server in use.
     current: AtomicUsize,
 }
@@ -48,6 +50,7 @@ struct Server {
     pool: Pool,
     /// HTTP/2 connections, if calls are to share them.
     shared: Option<Connections>,
+    bundles: bundle::Bundles,
     scheme: Scheme,
     authority: Authority,
     host: HeaderValue,
@@ -73,7 +76,7 @@ struct Shared<'a> {
 }
 
 /// A failed try.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Failed {
     pub(crate) error: Error,
     /// Nothing was sent, so the call had no effect.
@@ -164,7 +167,8 @@ impl Transport {
             authorization: options.token.as_ref().map(Authorization::new).transpose()?.map(Arc::new),
             tls: needs_tls.then(|| tls::config(options)).transpose()?,
         };
-        let servers = bases.iter().map(|base| Server::new(base, &shared)).collect::<Result<Vec<_>, _>>()?;
+        let servers =
+            bases.iter().map(|base| Server::new(base, &shared).map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
         Ok(Self { servers, current: AtomicUsize::new(0) })
     }
 
@@ -282,6 +286,7 @@ impl Server {
         Ok(Self {
             pool: Pool::new(connector("http/1.1")?, options.idle_connections),
             shared: options.http2.then(|| connector("h2").map(Connections::new)).transpose()?,
+            bundles: bundle::Bundles::default(),
             scheme: scheme.clone(),
             authority: authority.clone(),
             host,
@@ -294,7 +299,7 @@ impl Server {
         })
     }
 
-    async fn send(&self, call: &Call) -> Result<Reply, Failed> {
+    async fn send_alone(&self, call: &Call) -> Result<Reply, Failed> {
         match &self.shared {
             Some(shared) => shared.send(|| self.request(call, Version::HTTP_2)).await,
             None => self.pool.send(self.request(call, Version::HTTP_11)?.map(Full::new)).await,

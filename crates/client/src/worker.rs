@@ -2,7 +2,9 @@
 //!
 //! `run` does all of it for a program that gives it a function. With `take` and `finish`, a program does it itself.
 
+mod places;
 mod run;
+mod settle;
 
 use std::{
     sync::{
@@ -16,10 +18,7 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 use willow_api::{
     ErrorCode,
-    item::{
-        Delivery, DequeueReply, DequeueRequest, LeaseRequest, RawJson, SettleAction, SettleReply, SettleRequest,
-        SettleResult, Settlement,
-    },
+    item::{Delivery, DequeueReply, DequeueRequest, LeaseRequest, RawJson, SettleAction, SettleResult, Settlement},
 };
 
 use crate::{
@@ -68,11 +67,13 @@ pub type Item = Arc<DeliveryGuard>;
 pub struct Worker {
     items: Items,
     request: DequeueRequest,
+    /// How many items `run` may hold besides those that it works on.
+    prefetch: usize,
     next: Option<Next>,
     /// The last call for an item, if its answer may have been lost.
     unanswered: Option<CancelOnDrop>,
     /// Whether it has said that its query may be misspelt.
-    is_noted: Arc<AtomicBool>,
+    is_noted: AtomicBool,
 }
 
 /// An item that has come, but nobody has begun to work on it. If this is dropped, the item goes back to the queue.
@@ -89,11 +90,22 @@ impl Items {
     #[must_use]
     pub fn worker(&self, request: DequeueRequest) -> Worker {
         let request = DequeueRequest { max_items: Some(1), request_id: None, ..request };
-        Worker { items: self.clone(), request, next: None, unanswered: None, is_noted: Arc::default() }
+        Worker { items: self.clone(), request, prefetch: 0, next: None, unanswered: None, is_noted: false.into() }
     }
 }
 
 impl Worker {
+    /// Lets [`Worker::run`] hold so many items more than it works on, so that a place never waits for the server. This helps if
+    /// the work on an item takes a few milliseconds at most. The default is 0, because these items count under limits, and
+    /// lose an attempt if the program dies.
+    ///
+    /// The worker asks ahead only while items end quickly. An item that has not begun within 100 ms goes back to the queue,
+    /// which does not count as an attempt.
+    #[must_use]
+    pub fn prefetch(self, items: usize) -> Self {
+        Self { prefetch: items, ..self }
+    }
+
     /// The next item, whose lease is renewed until you end the work on it. `None` if there was none within the `wait_ms` of
     /// the request.
     ///
@@ -157,9 +169,8 @@ impl Worker {
     /// Renews the lease of the item that has come, from now on.
     async fn begin(&mut self) -> Result<Option<DeliveryGuard>, Error> {
         let Some(Next { delivery, sent, release }) = self.next.take() else { return Ok(None) };
-        // After a long wait, it is unknown when the lease began.
-        let is_recent = sent.elapsed() < Duration::from_millis(delivery.expires_in_ms) / 3;
-        let item = self.items.keep_since(delivery, is_recent.then_some(sent)).await?;
+        let sent = known_start(&delivery, sent);
+        let item = self.items.keep_since(delivery, sent).await?;
         release.disarm();
         Ok(Some(item))
     }
@@ -182,41 +193,8 @@ impl Worker {
 
     /// Ends the work on an item. With `takes_next`, the same call takes the next one.
     async fn settle(&mut self, work: &DeliveryGuard, end: WorkEnd, takes_next: bool) -> Result<SettleResult, Error> {
-        let Delivery { item, lease_token, .. } = *work.delivery();
-        let with = |action| Settlement::new(item, lease_token, action);
-        let mut settlement = match end {
-            WorkEnd::Done => with(SettleAction::Ack),
-            WorkEnd::DoneWith(output) => Settlement { output: Some(output), ..with(SettleAction::Ack) },
-            WorkEnd::GivenUp(reason) => Settlement {
-                give_up: true,
-                reason: Some(shortened(reason)),
-                output: work.take_output(),
-                ..with(SettleAction::Nack)
-            },
-            WorkEnd::Again(after) => Settlement { again_in_ms: Some(millis(after)), ..with(SettleAction::Ack) },
-            WorkEnd::Failed { delay, reason } => Settlement {
-                delay_ms: delay.map(millis),
-                reason: reason.map(shortened),
-                output: work.take_output(),
-                ..with(SettleAction::Nack)
-            },
-            WorkEnd::Returned => with(SettleAction::Release),
-        };
-        let next = takes_next.then(|| DequeueRequest { wait_ms: None, ..self.request.clone() });
-        let sent = Moment::now();
-        let reply: SettleReply = loop {
-            let (items, next) = (vec![settlement.clone()], next.clone());
-            let call = self.items.settle_call(&SettleRequest { items, next, request_id: None })?;
-            // As long as the lease lasts, the result still counts when the server is back.
-            match self.insist(call, PAUSE, |_| work.lease().valid_until().is_some()).await {
-                // The work is done all the same.
-                Err(Error::Refused(problem)) if settlement.output.is_some() && !problem.retryable => {
-                    tracing::warn!(%item, reason = problem.detail, "the work has ended, but what it returns cannot be kept");
-                    settlement.output = None;
-                }
-                reply => break reply?,
-            }
-        };
+        let (sent, is_valid) = (Moment::now(), || work.lease().valid_until().is_some());
+        let reply = self.send_settlements(vec![settlement(work, end)], takes_next.into(), is_valid).await?;
         self.next = self.first_of(reply.next, sent);
         reply.results.into_iter().next().ok_or_else(|| Error::Protocol("the reply has no result".into()))
     }
@@ -247,6 +225,36 @@ impl Worker {
     fn may_succeed_later(&self, error: &Error) -> bool {
         let is_file = matches!(self.items.client.inner.options.token, Some(Token::File(_)));
         error.retryable() || is_file && error.code() == Some(ErrorCode::Unauthenticated)
+    }
+}
+
+/// When the lease of a delivery began, at the earliest. After a long wait, this is unknown.
+fn known_start(delivery: &Delivery, sent: Moment) -> Option<Moment> {
+    (sent.elapsed() < Duration::from_millis(delivery.expires_in_ms) / 3).then_some(sent)
+}
+
+/// What to tell the server, now that the work has ended.
+fn settlement(work: &DeliveryGuard, end: WorkEnd) -> Settlement {
+    work.begin_to_end();
+    let Delivery { item, lease_token, .. } = *work.delivery();
+    let with = |action| Settlement::new(item, lease_token, action);
+    match end {
+        WorkEnd::Done => with(SettleAction::Ack),
+        WorkEnd::DoneWith(output) => Settlement { output: Some(output), ..with(SettleAction::Ack) },
+        WorkEnd::GivenUp(reason) => Settlement {
+            give_up: true,
+            reason: Some(shortened(reason)),
+            output: work.take_output(),
+            ..with(SettleAction::Nack)
+        },
+        WorkEnd::Again(after) => Settlement { again_in_ms: Some(millis(after)), ..with(SettleAction::Ack) },
+        WorkEnd::Failed { delay, reason } => Settlement {
+            delay_ms: delay.map(millis),
+            reason: reason.map(shortened),
+            output: work.take_output(),
+            ..with(SettleAction::Nack)
+        },
+        WorkEnd::Returned => with(SettleAction::Release),
     }
 }
 

@@ -188,7 +188,8 @@ async fn the_values_of_a_key_take_turns() {
 async fn the_command_of_a_cancelled_item_is_stopped() {
     let jobs = Jobs::start().await;
     jobs.add("a=1", "1").await;
-    let work = jobs.started(&["--lease", "3s"], "echo started; exec sleep 1000");
+    // The test is over long before the first heartbeat is due.
+    let work = jobs.started(&["--lease", "1h"], "echo started; exec sleep 1000");
     let item = jobs.items().await[0].id;
     jobs.client.queue("jobs").items().cancel(item).await.expect("it is there");
     jobs.until("nothing comes back", <[Item]>::is_empty).await;

@@ -15,7 +15,10 @@ use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
 };
-use willow_api::item::{DequeueRequest, ItemState};
+use willow_api::{
+    KeyValues,
+    item::{DequeueRequest, EnqueueBatchRequest, ItemState, NewItem, RawJson},
+};
 use willow_client::{DeliveryGuard, Error, WorkEnd};
 
 use super::Jobs;
@@ -33,8 +36,19 @@ impl Running {
         R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
         E: Display + 'static,
     {
+        Self::with_prefetch(jobs, concurrency, 0, work)
+    }
+
+    fn with_prefetch<F, R, E>(jobs: &Jobs, concurrency: usize, prefetch: usize, work: F) -> Self
+    where
+        F: Fn(Arc<DeliveryGuard>) -> R + Clone + Send + Sync + 'static,
+        R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
+        E: Display + 'static,
+    {
         let (stop, stopped) = oneshot::channel();
-        let worker = jobs.client.queue("jobs").items().worker(DequeueRequest::default());
+        // No test lasts until the first heartbeat.
+        let request = DequeueRequest { lease_ms: Some(3_600_000), ..DequeueRequest::default() };
+        let worker = jobs.client.queue("jobs").items().worker(request).prefetch(prefetch);
         Self { stop, ended: tokio::spawn(worker.run(concurrency, stopped, work)) }
     }
 
@@ -191,4 +205,129 @@ async fn a_worker_outlives_a_restart_of_its_server_but_not_its_queue() {
     jobs.client.queue("jobs").delete(None).await.expect("it is there");
     let refused = running.ended.await.expect("no panic").expect_err("there is no queue");
     assert!(format!("{refused:?}").contains("QueueNotFound"), "{refused:?}");
+}
+
+/// Adds items whose data are their numbers.
+async fn add_numbers(jobs: &Jobs, count: usize) -> Vec<willow_api::Id> {
+    let key_values: KeyValues = "a=1".parse().expect("well-formed");
+    let item = |at| NewItem { data: Some(RawJson::of(&at).expect("JSON")), ..NewItem::new(key_values.clone()) };
+    let batch = EnqueueBatchRequest { items: (0..count).map(item).collect(), request_id: None };
+    let added = jobs.client.queue("jobs").items().enqueue_batch(&batch).await.expect("they are added");
+    let id = |result| match result {
+        willow_api::item::EnqueueResult::Added(added) => added.item,
+        refused => panic!("{refused:?}"),
+    };
+    added.results.into_iter().map(id).collect()
+}
+
+/// How many commands the server has applied.
+async fn commands(jobs: &Jobs) -> u64 {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let mut stream = tokio::net::TcpStream::connect(jobs.server.address()).await.expect("it listens");
+    stream.write_all(b"GET /metrics HTTP/1.0\r\nhost: localhost\r\n\r\n").await.expect("it reads");
+    let mut metrics = String::new();
+    stream.read_to_string(&mut metrics).await.expect("it answers");
+    let line = metrics.lines().find_map(|line| line.strip_prefix("willow_node_commands_total "));
+    line.expect("the metric").parse().expect("a number")
+}
+
+#[tokio::test]
+async fn items_that_end_together_share_a_call_and_a_refused_result_spoils_no_other() {
+    let jobs = Jobs::start().await;
+    let ids = add_numbers(&jobs, 640).await;
+    let (all, done) = (Arc::new(Barrier::new(32)), Arc::new(Mutex::new(Vec::new())));
+    let noted = Arc::clone(&done);
+    let running = Running::start(&jobs, 32, move |item| {
+        let (all, number) = (Arc::clone(&all), item.json::<usize>().expect("a number"));
+        noted.lock().expect("no panic").push(number);
+        async move {
+            all.wait().await;
+            let output = if number == 100 { RawJson::of(&"x".repeat(20_000)) } else { RawJson::of(&number) };
+            output.map(WorkEnd::DoneWith)
+        }
+    });
+    let items = jobs.client.queue("jobs").items();
+    for (number, id) in ids.into_iter().enumerate().skip(90).take(20) {
+        let output = items.result(id, Duration::from_secs(60)).await.expect("it has ended").output;
+        assert_eq!(output.map(|output| output.get().to_owned()), (number != 100).then(|| number.to_string()));
+    }
+    jobs.until("all are done", <[_]>::is_empty).await;
+    running.stop().await;
+    let commands = commands(&jobs).await;
+    assert!(commands < 500, "{commands}");
+    let mut done = done.lock().expect("no panic");
+    done.sort_unstable();
+    assert_eq!(*done, (0..640).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn items_that_were_fetched_ahead_go_to_others_if_the_work_gets_slow() {
+    let jobs = Jobs::start().await;
+    add_numbers(&jobs, 40).await;
+    let (is_slow, mut got_slow) = mpsc::unbounded_channel();
+    let go_on = Arc::new(Barrier::new(2));
+    let wait = Arc::clone(&go_on);
+    let first = Running::with_prefetch(&jobs, 1, 16, move |item| {
+        let (is_slow, wait) = (is_slow.clone(), Arc::clone(&wait));
+        async move {
+            if item.json::<usize>()? == 10 {
+                is_slow.send(()).expect("the test runs");
+                wait.wait().await;
+            }
+            serde_json::Result::Ok(WorkEnd::Done)
+        }
+    });
+    got_slow.recv().await.expect("it gets there");
+    let second = Running::start(&jobs, 1, |item| async move {
+        assert_eq!(item.delivery().attempt, 1, "a returned item has not lost an attempt");
+        Ok::<_, String>(WorkEnd::Done)
+    });
+    jobs.until("only the slow one is left", |items| items.len() == 1).await;
+    go_on.wait().await;
+    first.stop().await;
+    second.stop().await;
+    assert!(jobs.items().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_work_on_cancelled_items_stops_long_before_their_heartbeats() {
+    let jobs = Jobs::start().await;
+    let (begins, mut begun) = mpsc::unbounded_channel();
+    let running = Running::start(&jobs, 3, move |item| {
+        let (is_running, stopped) = oneshot::channel::<()>();
+        begins.send((item, stopped)).expect("the test runs");
+        async move {
+            let _is_running = is_running;
+            std::future::pending::<Result<WorkEnd, String>>().await
+        }
+    });
+    let mut items = Vec::new();
+    for number in 0..3 {
+        jobs.add(&format!("a={number}"), "1").await;
+        items.push(begun.recv().await.expect("it begins"));
+    }
+    while let Some((item, stopped)) = items.pop() {
+        jobs.client.queue("jobs").items().cancel(item.delivery().item).await.expect("it is there");
+        let cancelled = std::time::Instant::now();
+        timeout(Duration::from_secs(60), stopped).await.expect("it stops").expect_err("its future is dropped");
+        eprintln!("it stops after {:?}", cancelled.elapsed());
+        assert!(item.is_cancelled() && items.iter().all(|(other, _)| other.lease().valid_until().is_some()));
+    }
+    running.stop().await;
+    assert!(jobs.items().await.is_empty());
+}
+
+#[tokio::test]
+async fn many_calls_at_once_get_their_own_answers() {
+    let (jobs, mut locks) = (Jobs::start().await, tokio::task::JoinSet::new());
+    for number in 0..100 {
+        let (client, key_values) = (jobs.client.clone(), format!("a={}", number / 2).parse().expect("well-formed"));
+        locks.spawn(async move { client.lock(key_values, willow_client::LockOptions::default()).await });
+    }
+    let (held, refused): (Vec<_>, Vec<_>) = locks.join_all().await.into_iter().partition(Result::is_ok);
+    assert_eq!((held.len(), refused.len()), (50, 50));
+    assert!(refused.into_iter().all(|lock| lock.unwrap_err().code() == Some(willow_api::ErrorCode::LockHeld)));
+    drop(held);
+    jobs.client.settled().await;
+    assert!(jobs.client.locks().query(&willow_query::Query::default()).await.expect("a page").items.is_empty());
 }

@@ -3,40 +3,36 @@
 use std::{fmt::Display, future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use tokio::{
-    sync::Semaphore,
-    task::{JoinError, JoinSet},
-    time::timeout,
+    task::{JoinError, JoinHandle},
+    time::{Instant, timeout},
 };
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tokio_util::sync::CancellationToken;
 use willow_api::item::{DequeueReply, DequeueRequest};
 
-use super::{Item, WorkEnd, Worker};
+use super::{Item, WorkEnd, Worker, places::Places, settle::Taken};
 use crate::{Client, Error, Lease, clock::Moment};
 
 /// How long a worker waits for an item in one call. It is less than a lease, so that a frozen worker costs an item only one
 /// attempt.
 const WAIT_MS: u64 = 20_000;
-/// How many calls of a worker wait for an item at the same time. More would only take connections from the running work.
-const WAITING: usize = 32;
 /// The longest pause between two tries to reach a server.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long the work may still run after the worker was stopped. Kubernetes kills a program after 30 s.
 const GRACE: Duration = Duration::from_secs(20);
 
 /// What the tasks of a worker share.
-#[derive(Clone, Debug)]
-struct Signals {
+#[derive(Clone, Debug, Default)]
+pub(super) struct Signals {
     /// Take nothing new.
-    stop: CancellationToken,
-    /// Interrupt the running work.
-    interrupt: CancellationToken,
-    /// Each task that waits for an item has a permit.
-    waiting: Arc<Semaphore>,
+    pub(super) stop: CancellationToken,
+    /// Interrupt the running work. Each item gets it, and the `Arc` is cheaper to clone than the token.
+    pub(super) interrupt: Arc<CancellationToken>,
 }
 
-/// The tasks of a worker. Each works on one item after the other. If this is dropped, they give back their items.
-struct Tasks {
-    running: JoinSet<Result<(), Error>>,
+/// The task of a worker. If this is dropped, it gives back its items.
+struct Running {
+    /// `None` if it has ended.
+    task: Option<JoinHandle<Result<(), Error>>>,
     signals: Signals,
     client: Client,
 }
@@ -48,6 +44,7 @@ impl Worker {
     ///
     /// - If `work` fails or panics, the item is tried again, or becomes a dead letter.
     /// - If the lease is lost, for example because somebody cancelled the work, the future of `work` is dropped.
+    /// - Items that end at the same moment are settled by one call, which also takes the next ones. See [`Worker::prefetch`].
     /// - If no server can be reached, the worker goes on trying.
     /// - If you drop the future of `run`, the running work is interrupted, and goes back to the queue. Wait for
     ///   [`Client::settled`] before your program ends.
@@ -63,141 +60,79 @@ impl Worker {
         R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let (stopping, interrupt) = (CancellationToken::new(), CancellationToken::new());
-        let signals = Signals { stop: stopping, interrupt, waiting: Arc::new(Semaphore::new(WAITING)) };
         let request = DequeueRequest { wait_ms: Some(WAIT_MS), ..self.request };
-        let mut tasks = Tasks { running: JoinSet::new(), signals, client: self.items.client.clone() };
-        for _ in 0..concurrency.max(1) {
-            let worker = Self { is_noted: Arc::clone(&self.is_noted), ..self.items.worker(request.clone()) };
-            tasks.running.spawn(worker.take_turns(tasks.signals.clone(), work.clone()));
+        let (worker, signals) = (self.items.worker(request).prefetch(self.prefetch), Signals::default());
+        let task = tokio::spawn(Places::new(worker, concurrency.max(1), signals.clone(), work).run());
+        let mut running = Running { task: Some(task), signals: signals.clone(), client: self.items.client.clone() };
+        tokio::select! {
+            _ = stop => signals.stop.cancel(),
+            // The server has refused the worker.
+            () = signals.stop.cancelled() => {}
+            result = running.join() => return result,
         }
-        let mut result = tokio::select! {
-            _ = stop => Ok(()),
-            ended = tasks.running.join_next() => ended.map_or(Ok(()), joined),
-        };
-        tasks.signals.stop.cancel();
-        if timeout(GRACE, tasks.join(&mut result)).await.is_err() {
-            tasks.signals.interrupt.cancel();
-            tasks.join(&mut result).await;
+        if let Ok(result) = timeout(GRACE, running.join()).await {
+            return result;
         }
-        result
+        signals.interrupt.cancel();
+        running.join().await
     }
 
-    /// Works on one item after the other.
-    async fn take_turns<F, R, E>(mut self, signals: Signals, work: F) -> Result<(), Error>
-    where
-        F: Fn(Item) -> R + Clone + Send + 'static,
-        R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
-        E: Display + 'static,
-    {
-        while self.next.is_some() || self.wait_for_item(&signals).await? {
-            if let Err(error) = self.handle_next(&signals, work.clone()).await {
-                tracing::warn!(%error, "an item will be done again, because its lease has ended or its result did not arrive");
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until there is an item, however long no server can be reached. False if the worker was stopped.
-    async fn wait_for_item(&mut self, Signals { stop, waiting, .. }: &Signals) -> Result<bool, Error> {
-        let receive = async {
-            let _permit = waiting.acquire().await;
-            while self.next.is_none() {
-                let (call, sent) = (self.items.dequeue_call(&self.request)?, Moment::now());
-                let go_on = |error: &Error| {
-                    tracing::warn!(%error, "a worker gets no items, and tries again");
-                    true
-                };
-                let reply: DequeueReply = self.insist(call, LONGEST_PAUSE, go_on).await?;
-                self.note_misspelt(&reply);
-                self.next = self.first_of(reply.items, sent);
-            }
-            Ok(true)
-        };
-        // If the waiting call is dropped, it gives back what it gets.
-        stop.run_until_cancelled(receive).await.unwrap_or(Ok(false))
-    }
-
-    /// Works on the next item, and settles it. If the worker was stopped in the meantime, the item goes back.
-    async fn handle_next<F, R, E>(&mut self, signals: &Signals, work: F) -> Result<(), Error>
-    where
-        F: FnOnce(Item) -> R + Send + 'static,
-        R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
-        E: Display + 'static,
-    {
-        let Some(item) = self.begin().await? else { return Ok(()) };
-        let (id, item) = (item.delivery().item, Arc::new(item));
-        let end = match signals.stop.is_cancelled() {
-            true => WorkEnd::Returned,
-            false => work_on(&item, &signals.interrupt, work).await,
-        };
-        if end == WorkEnd::Returned && item.lease().valid_until().is_none() {
-            tracing::warn!(item = %id, "the lease has ended, so the work was interrupted");
-            item.lease().end();
-            return Ok(());
-        }
-        if let WorkEnd::Failed { reason, .. } = &end {
-            tracing::warn!(item = %id, reason, "the work on an item has failed");
-        }
-        let settled = self.settle(&item, end, !signals.stop.is_cancelled()).await;
-        // The work may have left the item to a task that still runs.
-        item.lease().end();
-        if let Some(error) = settled?.error {
-            tracing::warn!(item = %id, error = error.detail, "the server refuses the result of an item");
-        }
-        Ok(())
-    }
-}
-
-impl Tasks {
-    /// Waits until all have ended. Keeps the first error.
-    async fn join(&mut self, result: &mut Result<(), Error>) {
-        while let Some(ended) = self.running.join_next().await {
-            let ended = joined(ended);
-            if result.is_ok() {
-                *result = ended;
+    /// Waits until there is an item, however long no server can be reached.
+    pub(super) async fn wait_for_item(&self) -> Result<Taken, Error> {
+        loop {
+            let (call, sent) = (self.items.dequeue_call(&self.request)?, Moment::now());
+            let go_on = |error: &Error| {
+                tracing::warn!(%error, "a worker gets no items, and tries again");
+                true
+            };
+            let reply: DequeueReply = self.insist(call, LONGEST_PAUSE, go_on).await?;
+            self.note_misspelt(&reply);
+            if !reply.items.is_empty() {
+                return Ok(Taken { deliveries: reply.items, sent });
             }
         }
     }
 }
 
-impl Drop for Tasks {
+impl Running {
+    async fn join(&mut self) -> Result<(), Error> {
+        let Some(task) = &mut self.task else { return Ok(()) };
+        let ended = task.await;
+        self.task = None;
+        joined(ended).unwrap_or(Ok(()))
+    }
+}
+
+impl Drop for Running {
     fn drop(&mut self) {
         self.signals.stop.cancel();
         self.signals.interrupt.cancel();
-        let mut running = std::mem::take(&mut self.running);
-        self.client.in_background(async move {
-            while running.join_next().await.is_some() {}
-            Ok(())
-        });
+        if let Some(task) = self.task.take() {
+            self.client.in_background(async move { task.await.unwrap_or(Ok(())) });
+        }
     }
 }
 
-/// Calls the function for an item, until it ends, or until the item is lost or the worker has to end.
-async fn work_on<F, R, E>(item: &Item, interrupt: &CancellationToken, work: F) -> WorkEnd
+/// Calls the function for an item, until it ends, or until the item is lost or the worker has to end. Also returns how long this
+/// took. The function and its error can panic, too, so all of this needs a task of its own.
+pub(super) async fn work_on<F, R, E>(item: Item, interrupt: Arc<CancellationToken>, work: F) -> (WorkEnd, Duration)
 where
     F: FnOnce(Item) -> R + Send + 'static,
     R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
     E: Display + 'static,
 {
-    let (given, kept) = (Arc::clone(item), Arc::clone(item));
-    let holdings = item.holdings();
-    // The function and its error can panic, too, so they belong into the task.
-    let mut task = AbortOnDropHandle::new(tokio::spawn(async move {
-        // With the causes, if the error has such a form.
-        let failed = |error: E| WorkEnd::Failed { delay: None, reason: Some(format!("{error:#}")) };
-        let ended = while_valid(kept.lease(), crate::within(holdings, async { work(given).await })).await;
-        ended.map_or(WorkEnd::Returned, |ended| ended.unwrap_or_else(failed))
-    }));
-    let ended = tokio::select! {
-        ended = &mut task => ended,
-        () = async { tokio::select! { () = item.lost() => {}, () = interrupt.cancelled() => {} } } => {
-            task.abort();
-            // This waits until the work does nothing any more. It may have ended just now, and then its result counts.
-            task.await
-        }
+    let (began, given) = (Instant::now(), Arc::clone(&item));
+    // With the causes, if the error has such a form.
+    let failed = |error: E| WorkEnd::Failed { delay: None, reason: Some(format!("{error:#}")) };
+    let work = crate::within(item.holdings(), async { work(given).await.unwrap_or_else(failed) });
+    let end = tokio::select! {
+        // The work may have ended just now, and then its result counts.
+        biased;
+        end = while_valid(item.lease(), work) => end,
+        () = item.lost() => None,
+        () = interrupt.cancelled() => None,
     };
-    ended.unwrap_or_else(failure)
+    (end.unwrap_or(WorkEnd::Returned), began.elapsed())
 }
 
 /// Looks at the lease before each step of the work. So if the machine has slept, the work does not go on when others may have
@@ -213,7 +148,7 @@ async fn while_valid<F: Future>(lease: &Lease, work: F) -> Option<F::Output> {
 
 /// How to settle an item whose work has panicked or was interrupted. The reason does not name the task, so that people see
 /// which failures are the same.
-fn failure(error: JoinError) -> WorkEnd {
+pub(super) fn failure(error: JoinError) -> WorkEnd {
     let Ok(payload) = error.try_into_panic() else { return WorkEnd::Returned };
     let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref().copied());
     let reason = text.map_or_else(|| "panic".to_owned(), |text: &str| format!("panic: {text}"));
@@ -222,10 +157,11 @@ fn failure(error: JoinError) -> WorkEnd {
     WorkEnd::Failed { delay: None, reason: Some(reason) }
 }
 
-/// Passes on a panic of a task.
-fn joined(ended: Result<Result<(), Error>, JoinError>) -> Result<(), Error> {
-    ended.unwrap_or_else(|error| match error.try_into_panic() {
-        Ok(panic) => std::panic::resume_unwind(panic),
-        Err(_) => Ok(()),
-    })
+/// Passes on a panic of a task. `None` if the runtime has ended the task.
+pub(super) fn joined<T>(ended: Result<T, JoinError>) -> Option<T> {
+    match ended.map_err(JoinError::try_into_panic) {
+        Ok(value) => Some(value),
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        Err(Err(_)) => None,
+    }
 }

@@ -131,8 +131,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
     let machine = machine();
     let lock = locker::id(&kv("a=1"));
     let (queue, rule) = (named("q"), named("r"));
-    let all = Query { count: true, explain: true, ..Query::default() };
-    let query = || all.clone();
+    let query = || Query { count: true, explain: true, ..Query::default() };
     let queue_id = machine.read(&GetQueue { queue: queue.clone() }).unwrap().id;
     let channel = Id::derive(Kind::Channel, Some(queue_id), kv("job=a").as_bytes());
     let items = QueryItems { queue: queue.clone(), query: query(), states: vec![], with_data: true };
