@@ -1,11 +1,13 @@
 import subprocess
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from fakes import Clock, ConnectionServer
+from relay import Relay
 
-from willow_client import testing
+from willow_client import Client, testing
 
 
 @pytest.fixture(scope="session")
@@ -34,6 +36,22 @@ def connections() -> Iterator[ConnectionServer]:
     with ConnectionServer() as started:
         yield started
         started.shutdown()
+
+
+@pytest.fixture
+def relay(server: testing.Server) -> Iterator[Relay]:
+    with Relay(server.url) as started:
+        yield started
+        started.shutdown()
+
+
+@pytest.fixture
+def direct(server: testing.Server) -> Iterator[Client]:
+    """A client that does not use the relay, of a new space with the queue `jobs`."""
+    with Client(server.url) as client:
+        space = client.spaces.create(name=f"test-{uuid.uuid4().hex}")["name"]
+        client.space(space).queues.create(name="jobs")
+        yield client.space(space)
 
 
 @pytest.fixture

@@ -167,6 +167,7 @@ class Calls(Part[R]):
         *,
         query: str | Query = "",
         concurrency: int = 1,
+        prefetch: int = 0,
         lease: float | None = None,
         grace: float = GRACE,
         order: DequeueOrder | None = None,
@@ -183,6 +184,10 @@ class Calls(Part[R]):
         stopped, the running work has `grace` seconds to end. `lease` is how long an item stays with this worker if the
         program ends without a word. The default is that of the item. `consumer` is a name for people who look at the
         queue. By default, it names this process, such as ann@build-7:4711.
+
+        With `prefetch`, the worker takes up to so many more items ahead while its work is quick, so that it does not
+        wait for the server between two items. These count under limits, and cost an attempt if the program dies. An
+        item that has not begun after 100 ms goes back to the queue.
         """
         request = {
             "query": query or None,
@@ -192,7 +197,7 @@ class Calls(Part[R]):
             "consumer": consumer or process(),
         }
         given = {name: value for name, value in request.items() if value is not None}
-        return lambda function: Worker(self._core, queue, function, concurrency, grace, given)
+        return lambda function: Worker(self._core, queue, function, concurrency, prefetch, grace, given)
 
     def workers(self, *workers: Worker[R]) -> Workers[R]:
         """Lets several workers run together, each with its own function: `client.workers(send, resize).run()`."""

@@ -20,6 +20,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import httpx
 
 from . import _within
+from ._bundles import BUNDLE, BUNDLE_PATH, BUNDLED, MAX_BODY, Attempt, Bundles, Lacks, part
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
@@ -109,6 +110,11 @@ class Call:
             path = before + quote(str(argument), safe="") + rest.split("}", 1)[1]
         return path
 
+    def fits_bundle(self, body: bytes) -> bool:
+        """Whether it is small, never waits, and has nothing that a bundle cannot carry."""
+        is_plain = self.if_revision is None and all(value is None for value in self.parameters.values())
+        return self.operation in BUNDLED and 0 < len(body) <= MAX_BODY and is_plain and not self.wait
+
     def asked(self) -> Asked:
         """What an error may say about the call."""
         names = dict(zip(re.findall(r"{(\w+)}", self.operation), map(str, self.arguments), strict=False))
@@ -155,6 +161,10 @@ class Servers:
             check_url(url, has_token)
         if not self.urls:
             raise ValueError("there is no server address; write it as https://host:port")
+
+    @property
+    def current(self) -> str:
+        return self.urls[self.index]
 
     def leave(self, url: str) -> bool:
         """Goes on to the next server, unless another call has already done so. Returns whether there is one."""
@@ -206,6 +216,7 @@ class Core:
         self.is_stale = False
         self.texts: dict[str, Query] = {}
         self.noted: set[str] = set()
+        self.lacks = Lacks()
 
     def changed(self, **fields: Any) -> Core:
         """Returns a copy with other fields, and with the same connections."""
@@ -323,7 +334,7 @@ class Core:
         while True:
             call.sent = now()
             limit = min(self.limit(call), total - (call.sent - began))
-            url = self.servers.urls[self.servers.index]
+            url = self.servers.current
             try:
                 reply = await self.attempt(url, call, body, max(limit, 0.001))
                 if not call.wait or reply.status != STILL_WAITS:
@@ -351,7 +362,7 @@ class Core:
     async def attempt(self, url: str, call: Call, body: bytes, limit: float) -> Reply:
         """Sends a call once."""
         try:
-            reply = await self.runtime.send(self.request(url, call, body), limit)
+            reply = await self.transmit(url, call, body, limit)
         except (httpx.ConnectError, httpx.ConnectTimeout, httpx.ProxyError) as error:
             advice = "; if the server has a CA of its own, give ca_file=…" if UNKNOWN_CA.search(str(error)) else ""
             raise Failure(ServerError(f"{url}: {error}{advice}"), is_unsent=True) from error
@@ -368,10 +379,25 @@ class Core:
             failure.error._asked = call.asked()
         raise failure
 
-    def request(self, url: str, call: Call, body: bytes) -> Request:
-        path = call.path()
+    def can_bundle(self) -> bool:
+        return not self.lacks.applies(self.servers.current, BUNDLE) and self.runtime.hides_requests()
+
+    async def transmit(self, url: str, call: Call, body: bytes, limit: float) -> Reply:
+        """Sends a call alone, or with others that are ready at the same moment."""
+        request = self.request(url, call, body)
+        if not (call.fits_bundle(body) and self.can_bundle()):
+            return await self.runtime.send(request, limit)
+        address = url + self.in_space(BUNDLE_PATH)
+        attempt = Attempt(request, part(call.path(), body, call.key), url, address, now() + limit)
+        return await self.runtime.local(Bundles, self.runtime, self.lacks).send(attempt)
+
+    def in_space(self, path: str) -> str:
         if self.space and path.startswith(IN_SPACE):
-            path = f"/v1/spaces/{quote(self.space, safe='')}{path}"
+            return f"/v1/spaces/{quote(self.space, safe='')}{path}"
+        return path
+
+    def request(self, url: str, call: Call, body: bytes) -> Request:
+        path = self.in_space(call.path())
         parameters = {name: value for name, value in call.parameters.items() if value is not None}
         headers = {
             "Content-Type": "application/json" if body else "",

@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import threading
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
 
 from ._calls import Part, R, both
 from ._clock import now
-from ._core import Core
+from ._core import Call, Core
 from ._event import Event
+from ._heartbeats import Heartbeats, may_renew_later
 from ._retries import LINE_PAUSE
 from ._runtime import GIVE_BACK_TIMEOUT, run
 from ._tasks import Tasks
@@ -37,6 +39,7 @@ LOOK_PAUSE = 1.0
 """How often to look at the clock, in seconds. A timer would not count the time during which the computer slept."""
 
 STOOD_STILL = "this program did not renew it in time, because it stood still. Perhaps its computer slept"
+CLOSED = "the client was closed"
 
 
 class Lease(Part[R]):
@@ -57,6 +60,17 @@ class Lease(Part[R]):
         self._process = os.getpid()
         self._until = 0.0
         """Until when it is certainly valid."""
+        self._due = 0.0
+        """When to send the next heartbeat."""
+        self._interval = 0.0
+        """The time between two heartbeats, in seconds."""
+        self._why = STOOD_STILL
+        """Why it is lost, if its time ends now."""
+        self._is_urgent = False
+        """Whether it has to send a heartbeat of its own at once."""
+        self._woken = Event()
+        self._keeper = threading.Lock()
+        """Taken for good when something begins to renew the lease."""
         self._stopped = Event()
         self._lost = Event()
         self._cause: WillowError | None = None
@@ -66,8 +80,16 @@ class Lease(Part[R]):
         self._is_wanted_back = False
 
     @abstractmethod
+    def _heartbeats(self) -> list[Call]:
+        """Returns the calls that renew it."""
+
     async def _renew(self, core: Core) -> float:
-        """Sends one heartbeat. Returns how long the lease lasts from then on, in seconds."""
+        """Sends its heartbeats. Returns how long the lease lasts from then on, in seconds."""
+        return min([self._note_renewal(await core.call(call)) for call in self._heartbeats()])
+
+    def _can_join_round(self) -> bool:
+        """Returns whether it can be renewed together with other leases."""
+        return not (self._is_urgent or self._has_news or self._stopped.is_set())
 
     @abstractmethod
     def _holdings(self) -> list[str]:
@@ -83,12 +105,20 @@ class Lease(Part[R]):
         return float(reply["expires_in_ms"]) / 1000
 
     async def _begin(self, sent: float, left: float) -> None:
-        """Keeps a lease that an answer has given for this time. `sent` is when its request was sent."""
+        """Notes a lease that an answer has given for this time. `sent` is when its request was sent."""
         if now() - sent > left / 3:
             # After a long wait, it is unknown when the lease began. A heartbeat gives it a known start.
             sent, left = await self._renew_first(left)
-        self._until = sent + left
-        self._core.runtime.start(self._keep(sent, left), must_end=False)
+        self._note_lease(sent, left)
+
+    def _note_lease(self, sent: float, left: float) -> None:
+        self._until, self._interval, self._why = sent + left, min(left, PACE) / 3, STOOD_STILL
+        self._due = sent + self._interval
+
+    def _keep_in_background(self) -> None:
+        """Renews it from now on. Only the first call counts."""
+        if self._keeper.acquire(blocking=False):
+            self._core.runtime.start(self._keep(), must_end=False)
 
     async def _renew_first(self, left: float) -> tuple[float, float]:
         """Returns when the heartbeat was sent, and how long the lease lasts from then on."""
@@ -103,43 +133,62 @@ class Lease(Part[R]):
                 if not may_try_again or await self._core.runtime.wait(self._lost, min(left / 10, LINE_PAUSE)):
                     raise
 
-    async def _keep(self, sent: float, left: float) -> None:
-        why = "the client was closed"
+    async def _keep(self) -> None:
+        why, heartbeats = CLOSED, self._core.runtime.local(Heartbeats)
+        heartbeats.leases.add(self)
         try:
-            why = await self._renew_until_lost(sent, left)
+            with self._stopped.waking(self._wake):
+                why = await self._renew_until_lost(heartbeats)
         finally:
+            heartbeats.leases.discard(self)
             if not self._stopped.is_set():
                 self._interrupt(lost(why))
 
-    async def _renew_until_lost(self, sent: float, left: float) -> str:
+    async def _renew_until_lost(self, heartbeats: Heartbeats) -> str:
         """Returns why it is lost, or nothing if it was stopped."""
-        next, why = sent + min(left, PACE) / 3, STOOD_STILL
-        while not await self._core.runtime.wait(self._stopped, min(min(next, self._until) - now(), LOOK_PAUSE)):
+        while True:
+            woken = self._woken = Event()
+            if not (self._is_urgent or self._stopped.is_set()):
+                await self._core.runtime.wait(woken, min(min(self._due, self._until) - now(), LOOK_PAUSE))
+            if self._stopped.is_set():
+                return ""
             sent = now()
             if sent >= self._until:
-                return why
-            if sent < next and not self._has_news:
+                return self._why
+            if not (sent >= self._due or self._has_news or self._is_urgent) or await heartbeats.renew(self):
                 continue
-            self._has_news = False
-            pace = min(left, PACE)
-            # A connection can hang for ever, so there must be time for another one.
-            limit = max(min(pace / 3, self._until - sent), 0.001)
-            core = self._core.changed(timeout=limit, attempt_timeout=min(pace / TRIES, self._core.attempt_timeout))
+            self._has_news = self._is_urgent = False
+            self._due = sent + self._interval
             try:
-                left = await self._renew(core)
+                self._prolong(sent, await self._renew(self._hurried(sent, self._interval)))
             except Exception as error:
-                why = str(error)
                 if not may_renew_later(error):
-                    return why
-                # This allows several tries in the rest of the lease, but does not overload a server in trouble.
-                next = now() + max(pace / 10, 0.01)
-                continue
-            if now() >= self._until:
-                # The answer was late, so `is_lost` was true for a moment.
-                return STOOD_STILL
-            self._until = sent + left
-            next, why = sent + min(left, PACE) / 3, STOOD_STILL
-        return ""
+                    return str(error)
+                self._note_failure(error)
+
+    def _hurried(self, sent: float, interval: float) -> Core:
+        """Returns the client for a heartbeat. A connection can hang for ever, so there must be time for another one."""
+        limit = max(min(self._interval, self._until - sent), 0.001)
+        return self._core.changed(timeout=limit, attempt_timeout=min(3 * interval / TRIES, self._core.attempt_timeout))
+
+    def _prolong(self, sent: float, left: float) -> None:
+        if now() < self._until:
+            self._note_lease(sent, left)
+        else:
+            # The answer was late, so `is_lost` was true for a moment.
+            self._why = STOOD_STILL
+
+    def _note_failure(self, error: Exception) -> None:
+        # This allows several tries in the rest of the lease, but does not overload a server in trouble.
+        self._why, self._due = str(error), now() + max(0.3 * self._interval, 0.01)
+        self._wake()
+
+    def _renew_now(self) -> None:
+        self._is_urgent = True
+        self._wake()
+
+    def _wake(self) -> None:
+        self._woken.set()
 
     def _interrupt(self, cause: WillowError) -> None:
         self._cause = self._cause or cause
@@ -189,16 +238,6 @@ def lost(why: str) -> LeaseLostError:
     return LeaseLostError(f"somebody else may have begun, so stop at once: {why}")
 
 
-def may_renew_later(error: Exception) -> bool:
-    """Returns whether to repeat a heartbeat. This does no harm, so it is repeated if it is unknown whether this one
-    worked.
-    """
-    if isinstance(error, RefusedError) and error.code in ("OUTCOME_UNKNOWN", "UNAUTHENTICATED"):
-        # There may soon be a new token in its file.
-        return True
-    return isinstance(error, WillowError) and error.is_retryable
-
-
 class Held(Lease[R]):
     """Something that you hold until you release it, or until the end of a `with` block.
 
@@ -216,13 +255,14 @@ class Held(Lease[R]):
     async def _start(self, sent: float, left: float) -> None:
         try:
             await self._begin(sent, left)
+            self._keep_in_background()
         except BaseException:
             self._core.in_background(self._end(self._core))
             raise
 
-    async def _keep(self, sent: float, left: float) -> None:
+    async def _keep(self) -> None:
         try:
-            await super()._keep(sent, left)
+            await super()._keep()
         except asyncio.CancelledError:
             # The client, the event loop or the program ends. Others need not wait until the lease does, too.
             if not self._stopped.is_set() and not self._is_of_parent:
@@ -311,13 +351,10 @@ class Lock(Held[R]):
     def _holdings(self) -> list[str]:
         return [f"lock:{grant['lock']}:{grant['token']}:{self.session[-8:]}" for grant in self.grants]
 
-    async def _renew(self, core: Core) -> float:
+    def _heartbeats(self) -> list[Call]:
         # A lock can be taken away by force while its session lives on, so each needs a heartbeat.
-        left = []
-        for grant in self.grants:
-            body = {"session": self.session}
-            left.append(await core.repeatable("POST /v1/locks/{lock}/heartbeat", grant["lock"], body=body))
-        return float(min(reply["expires_in_ms"] for reply in left)) / 1000
+        body = {"session": self.session}
+        return [Call("POST /v1/locks/{lock}/heartbeat", (grant["lock"],), body) for grant in self.grants]
 
     async def _end(self, core: Core) -> None:
         await core.change("POST /v1/sessions/end", body={"session": self.session})
@@ -333,8 +370,8 @@ class Hold(Held[R]):
     def _holdings(self) -> list[str]:
         return [f"hold:{self.id}"]
 
-    async def _renew(self, core: Core) -> float:
-        return self._note_renewal(await core.repeatable("POST /v1/limiter/holds/heartbeat", body={"hold": self.id}))
+    def _heartbeats(self) -> list[Call]:
+        return [Call("POST /v1/limiter/holds/heartbeat", body={"hold": self.id})]
 
     async def _end(self, core: Core) -> None:
         await core.change("POST /v1/limiter/holds/release", body={"hold": self.id})

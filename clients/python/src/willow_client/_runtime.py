@@ -12,7 +12,7 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, ClassVar, ParamSpec, TypeVar, cast
 
 import httpx
 
@@ -66,6 +66,9 @@ class Reply:
 class Runtime(ABC):
     """Threads or tasks."""
 
+    has_turns: ClassVar[bool]
+    """Whether `let_others_run` finds everything that is ready at the same moment."""
+
     def __init__(self, certificates: Certificates, *, is_given: bool) -> None:
         """`is_given` says whether the caller has made the connections."""
         if is_given and not certificates.is_default:
@@ -88,6 +91,18 @@ class Runtime(ABC):
         """Sends a request once. The answer must arrive in this time, in seconds."""
 
     @abstractmethod
+    def hides_requests(self) -> bool:
+        """Returns whether only this client sees its requests. Others may count, sign, trace or mock single calls."""
+
+    @abstractmethod
+    def local(self, kind: type[T], *arguments: Any) -> T:
+        """Returns the only object of this kind in this process or event loop. The first call makes it."""
+
+    @abstractmethod
+    async def let_others_run(self) -> None:
+        """Waits for one turn of the event loop, if there is one."""
+
+    @abstractmethod
     def lines(self, stream: httpx.Response) -> AsyncIterator[str]:
         """Reads a stream, and closes it at the end."""
 
@@ -101,6 +116,10 @@ class Runtime(ABC):
     @abstractmethod
     def start(self, work: Work[None], *, must_end: bool) -> None:
         """Starts work in the background. If it must end, `close` waits for it. Other work is cancelled at the end."""
+
+    @abstractmethod
+    def detach(self, work: Work[None]) -> Callable[[], object] | None:
+        """Starts work that delays no end. Returns a function that cancels it, if that is possible."""
 
     @abstractmethod
     async def all(self, works: list[Work[None]], stop: Callable[[], None]) -> None:

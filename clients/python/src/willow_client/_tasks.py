@@ -7,12 +7,12 @@ import contextlib
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 import httpx
 
 from ._certificates import Certificates
-from ._connections import close, forget, pools
+from ._connections import close, forget, is_patched, pools
 from ._event import Event
 from ._runtime import CLOSE_TIMEOUT, GIVE_BACK_TIMEOUT, LIMITS, Reply, Request, Runtime, T, Work, check_size
 
@@ -26,11 +26,14 @@ class LoopState:
     """Closes the connections. asyncio ends such generators together with their loop."""
     ending: set[asyncio.Task[None]] = field(default_factory=set)
     endless: set[asyncio.Task[None]] = field(default_factory=set)
+    locals: dict[type, object] = field(default_factory=dict)
     is_of_parent: bool = False
     """The loop runs in the process from which this one was forked."""
 
 
 class Tasks(Runtime):
+    has_turns = True
+
     def __init__(self, http: httpx.AsyncClient | None, certificates: Certificates) -> None:
         super().__init__(certificates, is_given=http is not None)
         self._given = http
@@ -57,11 +60,11 @@ class Tasks(Runtime):
         here = self._here()
         if here.is_of_parent:
             raise RuntimeError("this event loop runs in the parent process; begin another one after the fork")
-        if here.http is None:
+        if here.http is None or here.closing is None:
             ended = [loop for loop in list(self._loops) if loop.is_closed()]
             for loop in ended:
                 del self._loops[loop]
-            here.http = self._take_given(self._given, bool(ended)) if self._given else self._new()
+            here.http = self._take_given(self._given, bool(ended)) if self._given else here.http or self._new()
             here.closing = close_at_end(here.http, is_given=self._given is not None)
             await anext(here.closing)
         return here.http
@@ -98,6 +101,23 @@ class Tasks(Runtime):
                     check_size(len(body))
             return Reply(response.status_code, response.headers, bytes(body))
 
+    def hides_requests(self) -> bool:
+        if self._given:
+            return False
+        here = self._here()
+        if here.http is None and not here.is_of_parent:
+            here.http = self._new()
+        return here.http is not None and not is_patched(here.http)
+
+    def local(self, kind: type[T], *arguments: Any) -> T:
+        found = self._here().locals
+        if kind not in found:
+            found[kind] = kind(*arguments)
+        return cast(T, found[kind])
+
+    async def let_others_run(self) -> None:
+        await asyncio.sleep(0)
+
     async def lines(self, stream: httpx.Response) -> AsyncIterator[str]:
         async with contextlib.aclosing(stream):
             async for line in stream.aiter_lines():
@@ -123,10 +143,10 @@ class Tasks(Runtime):
 
     def start(self, work: Work[None], *, must_end: bool) -> None:
         here = self._here()
-        tasks = here.ending if must_end else here.endless
-        task = asyncio.create_task(work)
-        tasks.add(task)
-        task.add_done_callback(tasks.discard)
+        begin(work, here.ending if must_end else here.endless)
+
+    def detach(self, work: Work[None]) -> Callable[[], object]:
+        return begin(work, self._here().endless).cancel
 
     async def all(self, works: list[Work[None]], stop: Callable[[], None]) -> None:
         tasks = [asyncio.create_task(work) for work in works]
@@ -163,6 +183,14 @@ class Tasks(Runtime):
             await here.closing.aclose()
         if http := here.http or self._given:
             await http.aclose()
+
+
+def begin(work: Work[None], tasks: set[asyncio.Task[None]]) -> asyncio.Task[None]:
+    """Starts a task, which is in this set until it ends."""
+    task = asyncio.create_task(work)
+    tasks.add(task)
+    task.add_done_callback(tasks.discard)
+    return task
 
 
 async def close_at_end(http: httpx.AsyncClient, *, is_given: bool) -> AsyncGenerator[None]:

@@ -11,12 +11,12 @@ import threading
 import time
 from asyncio import CancelledError
 from collections.abc import AsyncIterator, Callable, Iterable
-from typing import Any
+from typing import Any, cast
 
 import httpx
 
 from ._certificates import Certificates
-from ._connections import forget
+from ._connections import forget, is_patched
 from ._event import Event
 from ._runtime import (
     CLOSE_TIMEOUT,
@@ -53,6 +53,8 @@ class Background(threading.Thread):
 
 
 class Threads(Runtime):
+    has_turns = False
+
     def __init__(self, http: httpx.Client | None, certificates: Certificates) -> None:
         super().__init__(certificates, is_given=http is not None)
         self._is_given = http is not None
@@ -60,9 +62,11 @@ class Threads(Runtime):
         self._opening = threading.Lock()
         self._ending: set[Background] = set()
         self._endless: set[Background] = set()
+        self._locals: dict[type, object] = {}
 
     def begin_child(self) -> None:
         self._opening, self._ending, self._endless = threading.Lock(), set(), set()
+        self._locals = {}
         is_usable = self._http is not None and forget(self._http)
         if not (self._is_given and is_usable):
             self._http = None
@@ -96,6 +100,15 @@ class Threads(Runtime):
                 if time.monotonic() > end:
                     raise TimeoutError
         return Reply(response.status_code, response.headers, bytes(body))
+
+    def hides_requests(self) -> bool:
+        return not self._is_given and not is_patched(self._open())
+
+    def local(self, kind: type[T], *arguments: Any) -> T:
+        return cast(T, self._locals.get(kind) or self._locals.setdefault(kind, kind(*arguments)))
+
+    async def let_others_run(self) -> None:
+        pass
 
     async def lines(self, stream: httpx.Response) -> AsyncIterator[str]:
         process = os.getpid()
@@ -132,9 +145,19 @@ class Threads(Runtime):
             finally:
                 threads.discard(thread)
 
-        thread = Background(body())
+        whole = body()
+        thread = Background(whole)
         threads.add(thread)
-        thread.start()
+        try:
+            thread.start()
+        except RuntimeError:
+            threads.discard(thread)
+            whole.close()
+            work.close()
+            raise
+
+    def detach(self, work: Work[None]) -> None:
+        Background(work).start()
 
     async def all(self, works: list[Work[None]], stop: Callable[[], None]) -> None:
         threads = [threading.Thread(target=run, args=(work,), name="willow worker", daemon=True) for work in works]

@@ -13,28 +13,24 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, cast
 
 from ._calls import Part, R, both, milliseconds
-from ._core import Core, log
+from ._clock import now
+from ._core import Call, Core, log
 from ._event import Event
 from ._leases import Lease
-from ._retries import is_answer
+from ._settling import SETTLE_PAUSE, Settling, Taken
 from ._signals import WORKERS
 from ._tasks import Tasks
 from ._turns import NOT_YET, Turns
+from ._watch import Watch
 from ._within import working_on
-from .errors import LeaseLostError, RefusedError, StoppingError, WillowError, refusal, with_own_arguments
+from .errors import LeaseLostError, RefusedError, StoppingError, WillowError, with_own_arguments
 from .types import Delivery, Id, KeyValues, Settlement
-
-Taken = tuple[Delivery, float]
-"""An item that nobody has begun to work on, and when its request was sent."""
 
 WAIT_MS = 300_000
 """How long a worker waits for an item in the same place in line. Servers of all versions allow this."""
 
 FIRST_WAIT_MS = 20_000
 """The first wait is shorter, because only its end says whether the query has misspelt keys."""
-
-SETTLE_PAUSE = 0.5
-"""The pause between two tries to settle an item, in seconds."""
 
 MAX_PAUSE = 5.0
 """The longest pause between two tries to reach a server, in seconds."""
@@ -44,9 +40,6 @@ MAX_REASON = 256
 
 MAX_OUTPUT = 16 * 1024
 """How many bytes of JSON a function can return for whoever has added the item."""
-
-NEWER = {"output", "give_up"}
-"""Parts of a settlement that older servers refuse."""
 
 
 class Again:
@@ -139,6 +132,13 @@ class Item(Lease[R]):
     def _inherited_key_values(self) -> KeyValues:
         return self.key_values
 
+    def _heartbeats(self) -> list[Call]:
+        body = {"lease_token": self.delivery["lease_token"]}
+        return [Call("POST /v1/queues/{queue}/items/{item}/extend", (self._queue, self.id), body)]
+
+    def _can_join_round(self) -> bool:
+        return self._progress is None and super()._can_join_round()
+
     async def _renew(self, core: Core) -> float:
         body = {"lease_token": self.delivery["lease_token"]}
         if (progress := self._progress) is not None:
@@ -157,8 +157,7 @@ class Item(Lease[R]):
                 raise LeaseLostError("somebody has cancelled the item")
             if "expires_in_ms" in result:
                 return self._note_renewal(result)
-        reply = await core.repeatable("POST /v1/queues/{queue}/items/{item}/extend", self._queue, self.id, body=body)
-        return self._note_renewal(reply)
+        return await super()._renew(core)
 
 
 class Worker(Part[R]):
@@ -170,6 +169,7 @@ class Worker(Part[R]):
         queue: str,
         function: Callable[[Item[R]], object],
         concurrency: int,
+        prefetch: int,
         grace: float,
         request: dict[str, Any],
     ) -> None:
@@ -178,8 +178,10 @@ class Worker(Part[R]):
             raise TypeError(
                 "a worker of a Client needs a normal function, and one of an AsyncClient needs an async function"
             )
+        if not isinstance(prefetch, int) or prefetch < 0:
+            raise ValueError(f"prefetch={prefetch!r} is not valid; give a number of items, or 0 to take none ahead")
         self._queue, self._function, self._concurrency, self._grace = queue, function, concurrency, grace
-        self._request = request
+        self._prefetch, self._request = prefetch, request
         self._stopping, self._process = Event(), os.getpid()
 
     def stop(self) -> None:
@@ -208,9 +210,7 @@ class Worker(Part[R]):
 
     async def _work(self, turns: Turns | None) -> None:
         request = await self._core.with_queries(self._request)
-        await Run(self._core, self._queue, self._function, self._grace, request, self._stopping, turns).work(
-            self._concurrency
-        )
+        await Run(self, request, turns).work()
 
 
 class Workers(Part[R]):
@@ -274,19 +274,14 @@ async def run_together(
 class Run(Part[R]):
     """One run of a worker. If it is interrupted, its threads may outlive it, but they take nothing new."""
 
-    def __init__(
-        self,
-        core: Core,
-        queue: str,
-        function: Callable[[Item[R]], object],
-        grace: float,
-        request: dict[str, Any],
-        stopping: Event,
-        turns: Turns | None,
-    ) -> None:
-        super().__init__(core)
-        self._queue, self._function, self._grace, self._request = queue, function, grace, request
-        self._stopping, self._done = stopping, Event()
+    def __init__(self, worker: Worker[R], request: dict[str, Any], turns: Turns | None) -> None:
+        super().__init__(worker._core)
+        self._queue, self._grace, self._request = worker._queue, worker._grace, request
+        self._function: Callable[[Item[R]], object] = worker._function
+        self._places, self._prefetch = worker._concurrency, worker._prefetch
+        self._stopping, self._done = worker._stopping, Event()
+        self._watch = Watch(self._core, self._queue)
+        self._settling = Settling(self._core, self._queue, request, self._stopping, self, self._places, self._prefetch)
         self._turns = turns
         """Only if the work ends when there is nothing left."""
         self._is_connected = False
@@ -298,11 +293,14 @@ class Run(Part[R]):
         self._has_complained = False
         """Whether the log says already that the function returns something that nobody can get."""
 
-    async def work(self, concurrency: int) -> None:
+    async def work(self) -> None:
         runtime = self._core.runtime
         runtime.start(self._end(), must_end=False)
+        runtime.start(self._watch.run(self._done), must_end=False)
+        if self._prefetch:
+            runtime.start(self._settling.release_late_items(self._done), must_end=False)
         try:
-            await runtime.all([self._take_turns(number == 0) for number in range(concurrency)], self._stopping.set)
+            await runtime.all([self._take_turns(number == 0) for number in range(self._places)], self._stopping.set)
         finally:
             self._stopping.set()
             self._done.set()
@@ -330,13 +328,17 @@ class Run(Part[R]):
                 return
             next = await self._take()
             while next:
-                next = await self._handle(*next) or await self._take()
+                next = await self._handle(*next) or await self._settling.rest() or await self._take()
         except Exception as error:
-            self._failure = self._failure or error
-            self._stopping.set()
+            self.fail(error)
         finally:
             if self._turns:
                 self._turns.leave()
+
+    def fail(self, error: Exception) -> None:
+        """Stops the worker, whose `run` then raises this error."""
+        self._failure = self._failure or error
+        self._stopping.set()
 
     async def _take(self) -> Taken | None:
         """Waits for an item. There is none if the worker was stopped."""
@@ -422,19 +424,32 @@ class Run(Part[R]):
             self._turns.begin_work()
         try:
             await item._begin(sent, delivery["expires_in_ms"] / 1000)
+            self._watch.add(item)
+            began = now()
             end = await self._work_on(item)
             if item._is_of_parent:
                 # The function has forked, and this is the child. Only its parent knows how the work ends.
                 raise SystemExit
-            return await self._settle(item, end)
-        except WillowError as error:
+            self._watch.end_work(item)
+            return await self._settling.settle(item, end, now() - began)
+        except BaseException as error:
+            # In a forked process, threads that no longer exist may have the locks.
+            if not item._is_of_parent:
+                self.forget(item)
+            if not isinstance(error, WillowError):
+                raise
             log.warning("the item %s is lost, so it will be done again: %s", item.id, error)
             return None
-        finally:
-            self._items.discard(item)
-            item._stopped.set()
-            if self._turns:
-                self._turns.end_work()
+
+    def forget(self, item: Item[Any]) -> None:
+        """Ends everything about an item that is settled or lost."""
+        if item._stopped.is_set():
+            return
+        self._items.discard(item)
+        self._watch.remove(item)
+        item._stopped.set()
+        if self._turns:
+            self._turns.end_work()
 
     async def _work_on(self, item: Item[R]) -> Settlement:
         """Calls the function, and says how to settle the item."""
@@ -485,40 +500,13 @@ class Run(Part[R]):
             # The function may have kept it, and change it later.
             end["output"] = json.loads(text)
         except Exception as error:
-            self._complain(error)
+            self.complain(error)
 
-    def _complain(self, error: Exception) -> None:
+    def complain(self, error: Exception) -> None:
+        """Logs once why what the function returns is lost."""
         if not self._has_complained:
             log.warning("nobody can get what the worker of the queue %s returns: %s", self._queue, error)
         self._has_complained = True
-
-    async def _settle(self, item: Item[R], end: Settlement) -> Taken | None:
-        """Ends the work on an item, and takes the next one with the same call."""
-        # With a request id of our own, a repeat gets the recorded answer, however late it comes.
-        body: dict[str, Any] = {"items": [end], "request_id": str(uuid.uuid4())}
-        if not self._stopping.is_set():
-            body["next"] = self._request
-        while True:
-            try:
-                reply, sent = await self._core.lease("POST /v1/queues/{queue}/settle", self._queue, body=body)
-                break
-            except WillowError as error:
-                if isinstance(error, RefusedError) and not error.is_retryable and end.keys() & NEWER:
-                    # The server does not know this, or the output is nested too deeply. The work still counts.
-                    if "output" in end:
-                        self._complain(error)
-                    end = cast(Settlement, {name: value for name, value in end.items() if name not in NEWER})
-                    body |= {"items": [end], "request_id": str(uuid.uuid4())}
-                    continue
-                # As long as the lease lasts, the result still counts when the server is back.
-                if not error.is_retryable or await self._core.runtime.wait(item._lost, SETTLE_PAUSE) or item.is_lost:
-                    if "next" in body and not is_answer(error):
-                        self._give_back(body["request_id"])
-                    raise
-        for result in reply["results"]:
-            if "error" in result:
-                log.warning("the result of the item %s came too late: %s", item.id, refusal(result["error"]))
-        return await self._begin(reply.get("next", []), sent)
 
 
 def shortened(text: str) -> str:

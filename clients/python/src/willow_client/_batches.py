@@ -1,0 +1,119 @@
+"""Collects what is ready at the same moment, so that one request can carry it."""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from ._clock import now
+from ._event import Event
+from ._runtime import Runtime, Work
+
+M = TypeVar("M")
+
+MAX_DELAY = 0.002
+"""How long a batch waits for requests that are on their way, in seconds."""
+
+
+@dataclass(frozen=True)
+class Bounds:
+    members: int
+    """The most members of a batch."""
+    size: int
+    """The most bytes of a batch."""
+    overlap: float
+    """If so many requests are on their way, the next one waits for one of them, and collects more in the meantime."""
+    delay: float
+    """How long it waits at most, in seconds."""
+
+
+@dataclass
+class Batch(Generic[M]):
+    key: Hashable
+    members: list[M] = field(default_factory=list)
+    size: int = 0
+
+
+class Batches(Generic[M]):
+    """Gives `send` the members that have come together.
+
+    A member that is alone is sent at once, by its caller. A batch is sent in the background, so that it does not depend
+    on any of its callers, who may be interrupted.
+    """
+
+    def __init__(self, runtime: Runtime, bounds: Bounds, send: Callable[[list[M]], Work[None]]) -> None:
+        self._runtime, self._bounds, self._send = runtime, bounds, send
+        # A signal handler may make a call while its thread has the lock.
+        self._lock = threading.RLock()
+        self._open: dict[Hashable, Batch[M]] = {}
+        self._on_their_way = 0
+        self._answered = Event()
+
+    async def add(self, member: M, size: int, key: Hashable = None, *, in_background: bool = False) -> None:
+        """Sends a member, or arranges for this. Only members with the same key share a batch."""
+        batch = self._join(member, size, key)
+        if batch is None:
+            return
+        if not in_background:
+            try:
+                await self._runtime.let_others_run()
+            except BaseException:
+                batch.members.remove(member)
+                await self._hand_over(batch)
+                raise
+            with self._lock:
+                is_alone = len(batch.members) == 1 and self._close(batch)
+            if is_alone:
+                return await self._deliver(batch)
+        await self._hand_over(batch)
+
+    def _join(self, member: M, size: int, key: Hashable) -> Batch[M] | None:
+        """Returns the batch if it is new. Then the caller must see that it is sent."""
+        with self._lock:
+            batch, new = self._open.get(key), None
+            if not batch or len(batch.members) >= self._bounds.members or batch.size + size > self._bounds.size:
+                batch = new = self._open[key] = Batch(key)
+            batch.members.append(member)
+            batch.size += size
+            return new
+
+    def _close(self, batch: Batch[M], *, is_late: bool = False) -> bool:
+        """Returns whether a batch may leave now. Then it takes no more members."""
+        with self._lock:
+            if self._on_their_way >= self._bounds.overlap and not is_late:
+                return False
+            if self._open.get(batch.key) is batch:
+                del self._open[batch.key]
+            self._on_their_way += 1
+            return True
+
+    async def _hand_over(self, batch: Batch[M]) -> None:
+        # Without a bound, there is nothing to wait for. And a task that is cancelled before it begins closes nothing.
+        is_closed = self._bounds.overlap == math.inf and self._close(batch)
+        send = self._deliver if is_closed else self._deliver_soon
+        try:
+            self._runtime.start(send(batch), must_end=True)
+        except RuntimeError:
+            # No thread can begin while the program ends.
+            await send(batch)
+
+    async def _deliver_soon(self, batch: Batch[M]) -> None:
+        latest = now() + self._bounds.delay
+        while True:
+            answered, left = self._answered, latest - now()
+            if self._close(batch, is_late=left <= 0):
+                return await self._deliver(batch)
+            await self._runtime.wait(answered, None if left == math.inf else left)
+
+    async def _deliver(self, batch: Batch[M]) -> None:
+        try:
+            if batch.members:
+                await self._send(batch.members)
+        finally:
+            with self._lock:
+                self._on_their_way -= 1
+                answered, self._answered = self._answered, Event()
+            answered.set()

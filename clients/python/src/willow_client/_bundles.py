@@ -1,0 +1,172 @@
+"""Sends small calls that are ready at the same moment in one `POST /v1/calls`.
+
+This is below the retries: a bundle carries one attempt of each call, and each call gets what it would have got alone.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import httpx
+
+from ._batches import MAX_DELAY, Batches, Bounds
+from ._clock import now
+from ._event import Event
+from ._runtime import Reply, Request, Runtime
+
+BUNDLE_PATH = "/v1/calls"
+BUNDLE = f"POST {BUNDLE_PATH}"
+
+BUNDLED = frozenset(
+    f"POST /v1/{path}"
+    for path in (
+        "locks",
+        "locks/{lock}/heartbeat",
+        "locks/{lock}/release",
+        "sessions",
+        "sessions/heartbeat",
+        "sessions/end",
+        "limiter/counters/increment",
+        "limiter/counters/decrement",
+        "limiter/holds/heartbeat",
+        "limiter/holds/release",
+        "queues/{queue}/items",
+        "queues/{queue}/items/{item}/ack",
+        "queues/{queue}/items/{item}/nack",
+        "queues/{queue}/items/{item}/release",
+        "queues/{queue}/items/{item}/extend",
+    )
+)
+"""The frequent calls with a small answer."""
+
+MAX_BODY = 4 << 10
+"""A call with more bytes goes alone."""
+
+MAX_CALLS = 1000
+MAX_BYTES = 512 << 10
+
+OVERLAP = 2
+"""How many calls of threads can be on their way before the next ones are collected."""
+
+ASK_AGAIN = 60.0
+"""How long a client does without a call that a server lacks, in seconds."""
+
+
+class Lacks:
+    """Remembers which servers lack a call, because they are older, or because a proxy does not pass it on."""
+
+    def __init__(self) -> None:
+        self._until: dict[tuple[str, str], float] = {}
+
+    def note(self, url: str, operation: str) -> None:
+        self._until[url, operation] = now() + ASK_AGAIN
+
+    def applies(self, url: str, operation: str) -> bool:
+        return now() < self._until.get((url, operation), 0)
+
+
+@dataclass(eq=False)
+class Attempt:
+    """One attempt of a call that may go in a bundle."""
+
+    request: Request
+    """How it goes alone."""
+    part: bytes
+    """How it goes in a bundle."""
+    server: str
+    address: str
+    """Where bundles of its space go."""
+    end: float
+    """When its caller gives up."""
+    outcome: Reply | Exception | None = None
+    """If there is none at the end, the call has to go alone."""
+    ended: Event = field(default_factory=Event)
+
+
+class Bundles:
+    """The bundles of one client, in one process or event loop."""
+
+    def __init__(self, runtime: Runtime, lacks: Lacks) -> None:
+        self._runtime, self._lacks = runtime, lacks
+        bounds = Bounds(MAX_CALLS, MAX_BYTES, math.inf if runtime.has_turns else OVERLAP, MAX_DELAY)
+        self._batches: Batches[Attempt] = Batches(runtime, bounds, self._send)
+
+    async def send(self, attempt: Attempt) -> Reply:
+        """Like `Runtime.send`."""
+        try:
+            key = attempt.address, attempt.request.headers.get("Willow-Client")
+            await self._batches.add(attempt, len(attempt.part) + 1, key)
+            if not (attempt.ended.is_set() or await self._runtime.wait(attempt.ended, attempt.end - now())):
+                raise TimeoutError
+        finally:
+            # If its bundle has not left yet, it leaves without this call.
+            attempt.ended.set()
+        if isinstance(attempt.outcome, Exception):
+            raise attempt.outcome
+        return attempt.outcome or await self._runtime.send(attempt.request, max(attempt.end - now(), 0.001))
+
+    async def _send(self, attempts: list[Attempt]) -> None:
+        attempts = [attempt for attempt in attempts if not attempt.ended.is_set()]
+        if not attempts:
+            return
+        outcomes: Sequence[Reply | Exception | None] = [httpx.ReadError("the call was interrupted")] * len(attempts)
+        try:
+            outcomes = await self._exchange(attempts)
+        except Exception as error:
+            outcomes = [error] * len(attempts)
+        finally:
+            for attempt, outcome in zip(attempts, outcomes, strict=True):
+                attempt.outcome = outcome
+                attempt.ended.set()
+
+    async def _exchange(self, attempts: list[Attempt]) -> Sequence[Reply | None]:
+        newest, limit = attempts[-1], max(max(attempt.end for attempt in attempts) - now(), 0.001)
+        if len(attempts) == 1:
+            return [await self._runtime.send(newest.request, limit)]
+        headers = {name: value for name, value in newest.request.headers.items() if name != "Idempotency-Key"}
+        body = b'{"calls":[%b]}' % b",".join(attempt.part for attempt in attempts)
+        reply = await self._runtime.send(Request("POST", newest.address, headers, body), limit)
+        if 200 <= reply.status < 300:
+            return [alone(*answer) for answer in answers(reply.body, len(attempts))]
+        if reply.status not in (400, 403, 404, 405, 413):
+            return [reply] * len(attempts)
+        # Nothing was done. The cause may be the bundle, or one of its calls.
+        if reply.status in (405, 413) or code(reply) in (None, "ROUTE_NOT_FOUND"):
+            self._lacks.note(newest.server, BUNDLE)
+        return [None] * len(attempts)
+
+
+def part(path: str, body: bytes, request_id: str) -> bytes:
+    """Returns a call as an element of `calls`. The path is without the space."""
+    known_as = b',"request_id":%b' % json.dumps(request_id).encode() if request_id else b""
+    return b'{"path":%b,"body":%b%b}' % (json.dumps(path).encode(), body, known_as)
+
+
+def answers(body: bytes, count: int) -> list[tuple[int, Any]]:
+    """Returns status and body for each call of a bundle."""
+    try:
+        found = [(int(answer["status"]), answer.get("body")) for answer in json.loads(body)["answers"]]
+    except (ValueError, TypeError, KeyError):
+        found = []
+    if len(found) != count:
+        raise ValueError("unexpected answer; check that this is a Willow server of the same version")
+    return found
+
+
+def alone(status: int, body: Any) -> Reply | None:
+    """Returns an answer as if it had come alone. There is none if the server does not allow the call in a bundle."""
+    if status == 400 and isinstance(body, dict) and body.get("field") == "calls":
+        return None
+    return Reply(status, {}, json.dumps(body).encode())
+
+
+def code(reply: Reply) -> object:
+    """Returns the code of a refusal, if it comes from Willow."""
+    try:
+        return json.loads(reply.body)["code"]
+    except (ValueError, TypeError, KeyError):
+        return None

@@ -1,0 +1,230 @@
+"""Calls that are ready at the same moment share a request, and so do heartbeats."""
+
+import asyncio
+import functools
+import threading
+from collections.abc import AsyncIterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import httpx
+import pytest
+import pytest_asyncio
+from fakes import QUICK, Clock
+from relay import Forward, Relay, Seen, unknown_route
+
+from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RefusedError, ReplyError, _bundles, testing
+from willow_client._heartbeats import Heartbeats
+
+
+@pytest_asyncio.fixture
+async def client(relay: Relay, direct: Client) -> AsyncIterator[AsyncClient]:
+    async with AsyncClient(relay.url, retry=QUICK) as client:
+        yield client.space(direct._core.space)
+
+
+async def add(client: AsyncClient, count: int) -> list[Any]:
+    calls = [client.queue("jobs").enqueue(key_values={"n": n}, data=n) for n in range(count)]
+    return list(await asyncio.gather(*calls, return_exceptions=True))
+
+
+def stored(direct: Client) -> dict[str, Any]:
+    return {item["id"]: item["key_values"]["n"] for item in direct.queue("jobs").find()}
+
+
+def kinds(relay: Relay) -> list[str]:
+    return [seen.kind for seen in relay.seen]
+
+
+async def until(event: threading.Event) -> None:
+    assert await asyncio.to_thread(event.wait, 60)
+
+
+@pytest.mark.asyncio
+async def test_calls_of_one_turn_share_a_request(client: AsyncClient, relay: Relay, direct: Client) -> None:
+    added = await add(client, 1200)
+    assert [len(body["calls"]) for body in relay.bodies("calls")] in ([1000, 200], [200, 1000])
+    assert stored(direct) == {one["item"]: n for n, one in enumerate(added)}
+    await add(client, 1)
+    assert kinds(relay) == ["calls", "calls", "items"], "a call that is alone goes as it is"
+
+
+@pytest.mark.asyncio
+async def test_each_call_has_its_own_error(client: AsyncClient, relay: Relay, direct: Client) -> None:
+    with direct.lock({"n": 0}, owner="ann"):
+        calls: list[Any] = [
+            client.lock({"n": 0}),
+            client.lock({"n": 1}),
+            client.queue("no/ne").enqueue(key_values={"n": 1}),
+        ]
+        held, lock, missing = await asyncio.gather(*calls, return_exceptions=True)
+    assert kinds(relay) == ["calls"]
+    assert isinstance(held, LockHeldError) and "n=0 is held by ann" in str(held)
+    assert not isinstance(lock, BaseException) and lock.token > 0
+    with pytest.raises(RefusedError) as alone:
+        direct.queue("no/ne").enqueue(key_values={"n": 1})
+    assert str(missing) == str(alone.value)
+
+
+@pytest.mark.asyncio
+async def test_what_does_not_fit_goes_alone(client: AsyncClient, relay: Relay) -> None:
+    await asyncio.gather(
+        add(client, 2),
+        client.lock({"n": 1}, wait=1),
+        client.queue("jobs").enqueue(key_values={"n": 1}, data="x" * 5000),
+        client.queue("jobs").enqueue(key_values={"n": 1}, request_id="has another Willow-Client"),
+        client.space("default").lock({"bundles": "another space"}),
+    )
+    assert sorted(kinds(relay)) == ["calls", "items", "items", "locks", "locks"]
+
+
+@pytest.mark.asyncio
+async def test_nothing_is_done_twice_after_a_lost_answer(client: AsyncClient, relay: Relay, direct: Client) -> None:
+    def lose(_: Seen, forward: Forward) -> None:
+        del relay.rules["calls"]
+        forward()
+
+    relay.rules["calls"] = lose
+    added = await add(client, 10)
+    assert len(relay.seen) > 1 and stored(direct) == {one["item"]: n for n, one in enumerate(added)}
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("status", [400, 403, 404, 405, 413])
+async def test_calls_go_alone_if_bundles_are_refused(
+    client: AsyncClient, relay: Relay, direct: Client, clock: Clock, status: int
+) -> None:
+    relay.rules["calls"] = unknown_route if status == 404 else lambda *_: httpx.Response(status, text="a proxy")
+    await add(client, 3)
+    await add(client, 3)
+    assert kinds(relay) == ["calls"] + ["items"] * 6 and len(stored(direct)) == 6
+    clock.slept += 61
+    await add(client, 3)
+    assert kinds(relay).count("calls") == 2
+
+
+@pytest.mark.asyncio
+async def test_an_answer_that_does_not_fit_fails_each_call(client: AsyncClient, relay: Relay) -> None:
+    relay.rules["calls"] = lambda *_: httpx.Response(200, json={"answers": [{"status": 200, "body": {}}]})
+    assert [type(error) for error in await add(client, 2)] == [ReplyError] * 2
+
+
+@pytest.mark.asyncio
+async def test_each_caller_can_give_up(client: AsyncClient, relay: Relay, direct: Client) -> None:
+    granted, go_on = threading.Event(), threading.Event()
+
+    def delay(_: Seen, forward: Forward) -> httpx.Response:
+        response = forward()
+        granted.set()
+        go_on.wait(60)
+        return response
+
+    relay.rules["calls"] = delay
+    hasty = client._with(timeout=1)
+    early, first, late, kept = (
+        asyncio.ensure_future((hasty if n == 2 else client).lock({"n": n}, lease=600)) for n in range(4)
+    )
+    await asyncio.sleep(0)
+    early.cancel()
+    await until(granted)
+    first.cancel()
+    with pytest.raises(NoAnswerError):
+        await late
+    go_on.set()
+    assert not (await kept).is_lost
+    assert len(relay.bodies("calls")[0]["calls"]) == 3, "what is cancelled in time is not sent"
+
+    def held() -> list[Any]:
+        return [lock["key_values"] for lock in direct.locks.find() if lock["holders"]]
+
+    await asyncio.to_thread(testing.wait_until, lambda: held() == [{"n": 3}], "the others to be given back")
+
+
+@pytest.mark.asyncio
+async def test_whoever_looks_at_requests_sees_each_call(
+    client: AsyncClient, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with AsyncClient(relay.url, http=httpx.AsyncClient()) as given:
+        await add(given.space(direct._core.space), 3)
+    send = httpx.AsyncHTTPTransport.handle_async_request
+
+    @functools.wraps(send)
+    async def traced(transport: httpx.AsyncHTTPTransport, request: httpx.Request) -> httpx.Response:
+        return await send(transport, request)
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", traced)
+    await add(client, 3)
+    assert kinds(relay) == ["items"] * 6
+
+
+@pytest.mark.parametrize("is_patient", [True, False])
+def test_threads_share_a_request_while_others_are_on_their_way(
+    relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch, is_patient: bool
+) -> None:
+    go_on = threading.Event()
+    relay.rules["locks"] = lambda _, forward: forward() if go_on.wait(60) else None
+    if is_patient:
+        monkeypatch.setattr(_bundles, "MAX_DELAY", 60)
+    with Client(relay.url) as connected, ThreadPoolExecutor(20) as threads:
+        client = connected.space(direct._core.space)
+        for n in range(_bundles.OVERLAP):
+            threads.submit(client.lock, {"n": n})
+            testing.wait_until(lambda n=n: len(relay.seen) > n, "a slow call")  # type: ignore[misc]
+        added = [threads.submit(client.queue("jobs").enqueue, key_values={"n": n}) for n in range(10)]
+        if is_patient:
+            waiting = client._core.runtime.local(_bundles.Bundles)._batches._open
+            testing.wait_until(lambda: [len(batch.members) for batch in list(waiting.values())] == [10], "all calls")
+            go_on.set()
+        # Otherwise, they do not wait until the slow calls have ended.
+        assert {one.result(30)["item"]: n for n, one in enumerate(added)} == stored(direct)
+        go_on.set()
+        assert not is_patient or kinds(relay)[_bundles.OVERLAP :] == ["calls"]
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+async def test_heartbeats_fall_into_step(
+    client: AsyncClient, relay: Relay, direct: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch, is_async: bool
+) -> None:
+    monkeypatch.setattr("willow_client._leases.LOOK_PAUSE", 600)
+    with Client(relay.url) as blocking:
+        chosen: Any = client if is_async else blocking.space(direct._core.space)
+        leases: list[Any] = []
+        # They begin at different times, and each is due after a minute.
+        for n in range(200):
+            taken = chosen.hold({"n": n}, lease=600) if n % 2 else chosen.lock({"n": n}, {"m": n}, lease=600)
+            leases.append(await taken if is_async else taken)
+            clock.slept += 0.05
+        kept = chosen._core.runtime.local(Heartbeats).leases
+        await asyncio.to_thread(testing.wait_until, lambda: len(kept) == 200, "all leases")
+        for is_taken_away in (False, True):
+            if is_taken_away:
+                direct.locks.force_release(leases[2].grants[0]["lock"], by="test")
+            relay.seen.clear()
+            before = {lease: lease._until for lease in leases}
+            clock.slept += 60
+            for lease in leases:
+                lease._wake()
+            await asyncio.to_thread(testing.wait_until, functools.partial(are_decided, before), "the heartbeats")
+            assert kinds(relay) == ["calls"] + ["heartbeat"] * is_taken_away
+            assert len(relay.seen[0].body["calls"]) == 300
+            assert [lease for lease in leases if lease.is_lost] == [leases[2]] * is_taken_away
+
+
+def are_decided(before: dict[Any, float]) -> bool:
+    return all(lease._until > until or lease.is_lost for lease, until in before.items())
+
+
+@pytest.mark.parametrize("fault", ["older server", "broken connection"])
+def test_leases_outlive_a_round_that_fails(relay: Relay, direct: Client, clock: Clock, fault: str) -> None:
+    relay.rules["calls"] = unknown_route if fault == "older server" else lambda *_: None
+    with Client(relay.url, retry=QUICK) as client:
+        locks = [client.space(direct._core.space).lock({"n": n}, lease=600) for n in range(3)]
+        before: dict[Any, float] = {lock: lock._until for lock in locks}
+        clock.slept += 60
+        if fault == "broken connection":
+            testing.wait_until(lambda: all(relay.url in lock._why for lock in locks), "the failure")
+            relay.rules.clear()
+            clock.slept += 20
+        testing.wait_until(lambda: are_decided(before), "the heartbeats")
+        assert "calls" in kinds(relay) and not any(lock.is_lost for lock in locks)

@@ -1,0 +1,275 @@
+"""Workers share their calls, take items ahead, and hear at once of items that are cancelled."""
+
+import asyncio
+import functools
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import httpx
+import pytest
+from fakes import QUICK
+from relay import Forward, Relay, Seen, unknown_route
+
+from willow_client import AsyncClient, AsyncItem, Client, Item, _settling, _watch, testing
+from willow_client._batches import Batches
+
+
+@pytest.fixture
+def client(relay: Relay, direct: Client) -> Iterator[Client]:
+    with Client(relay.url, retry=QUICK) as client:
+        yield client.space(direct._core.space)
+
+
+@pytest.fixture
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets work count as quick, even on a busy machine."""
+    monkeypatch.setattr(_settling, "MAX_READY", 600)
+    monkeypatch.setattr(_watch, "QUICK", 600)
+
+
+def fill(direct: Client, count: int) -> list[str]:
+    reply: Any = direct.queue("jobs").enqueue_batch(items=[{"key_values": {"a": 1}, "data": n} for n in range(count)])
+    return [result["item"] for result in reply["results"]]
+
+
+def counts(direct: Client) -> tuple[int, int]:
+    """Returns how many items wait, and how many are in flight."""
+    found = direct.queue("jobs").get()["counts"]
+    return found["waiting"], found["in_flight"]
+
+
+def work_in_step(relay: Relay, direct: Client, outputs: list[Any]) -> list[int]:
+    """Runs a worker whose eight places end their items at the same moment. Returns the attempts."""
+    attempts: list[int] = []
+
+    async def main() -> None:
+        together = asyncio.Barrier(8)
+        async with AsyncClient(relay.url, retry=QUICK) as client:
+
+            @client.space(direct._core.space).worker("jobs", concurrency=8)
+            async def work(item: AsyncItem) -> Any:
+                attempts.append(item.attempt)
+                await together.wait()
+                return outputs[item.data]
+
+            await asyncio.wait_for(work.run(until_empty=True), 60)
+
+    asyncio.run(main())
+    return attempts
+
+
+@pytest.mark.usefixtures("patient")
+def test_places_share_a_settle_and_quick_work_is_not_watched(relay: Relay, direct: Client) -> None:
+    ids = fill(direct, 24)
+    work_in_step(relay, direct, list(range(24)))
+    assert [(len(body["items"]), body["next"]["max_items"]) for body in relay.bodies("settle")] == [(8, 8)] * 3
+    assert [direct.queue("jobs").result(id, 0) for id in ids] == list(range(24))
+    assert not relay.bodies("watch")
+
+
+def test_a_refused_result_does_not_fail_the_others(relay: Relay, direct: Client) -> None:
+    too_deep: list[Any] = []
+    for _ in range(300):
+        too_deep = [too_deep]
+    ids = fill(direct, 8)
+    assert work_in_step(relay, direct, [too_deep, *range(1, 8)]) == [1] * 8
+    assert [direct.queue("jobs").result(id, 0) for id in ids] == [None, *range(1, 8)]
+
+
+def test_a_lost_answer_to_a_shared_settle_loses_no_item(relay: Relay, direct: Client) -> None:
+    def lose(_: Seen, forward: Forward) -> None:
+        del relay.rules["settle"]
+        forward()
+
+    relay.rules["settle"] = lose
+    fill(direct, 16)
+    assert work_in_step(relay, direct, [None] * 16) == [1] * 16
+    first, again, _ = relay.bodies("settle")
+    assert first == again and counts(direct) == (0, 0)
+
+
+def test_threads_share_a_settle_while_others_are_on_their_way(
+    client: Client, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_settling, "MAX_DELAY", 60)
+    together, joined = threading.Barrier(12, timeout=60), threading.Semaphore(0)
+    join, all_have_joined = Batches._join, threading.Event()
+
+    def count(*arguments: Any) -> Any:
+        batch = join(*arguments)
+        joined.release()
+        return batch
+
+    monkeypatch.setattr(Batches, "_join", count)
+    relay.rules["settle"] = lambda _, forward: forward() if all_have_joined.wait(60) else None
+    fill(direct, 12)
+    worker = client.worker("jobs", concurrency=12)(lambda _: together.wait())
+    with ThreadPoolExecutor() as threads:
+        running = threads.submit(worker.run, until_empty=True)
+        assert all(joined.acquire(timeout=60) for _ in range(12))
+        all_have_joined.set()
+        running.result(60)
+    assert len(relay.bodies("settle")) <= _settling.OVERLAP + 1 and counts(direct) == (0, 0)
+
+
+@pytest.mark.usefixtures("patient")
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+@pytest.mark.parametrize("places, prefetch", [(1, 0), (1, 5), (4, 0), (4, 5)])
+def test_a_worker_holds_no_more_than_it_may(
+    client: Client, relay: Relay, direct: Client, is_async: bool, places: int, prefetch: int
+) -> None:
+    held: list[int] = []
+    done: list[int] = []
+
+    def count(_: Seen, forward: Forward) -> httpx.Response:
+        response = forward()
+        held.append(counts(direct)[1])
+        return response
+
+    async def work(item: AsyncItem) -> None:
+        done.append(item.data)
+
+    async def main() -> None:
+        async with AsyncClient(relay.url) as tasks:
+            await tasks.space(direct._core.space).worker("jobs", **options)(work).run(until_empty=True)
+
+    relay.rules["settle"] = count
+    options: Any = {"concurrency": places, "prefetch": prefetch}
+    fill(direct, 40)
+    if is_async:
+        asyncio.run(main())
+    else:
+        client.worker("jobs", **options)(lambda item: done.append(item.data)).run(until_empty=True)
+    assert (done if places == 1 else sorted(done)) == list(range(40))
+    assert prefetch < max(held) <= places + prefetch and counts(direct) == (0, 0)
+
+
+@pytest.mark.usefixtures("patient")
+def test_a_place_goes_on_while_it_settles_and_a_stop_gives_back_the_rest(
+    client: Client, relay: Relay, direct: Client
+) -> None:
+    go_on = threading.Event()
+
+    @client.worker("jobs", prefetch=5)
+    def work(item: Item) -> None:
+        if item.data == 1:
+            relay.rules["settle"] = lambda _, forward: forward() if go_on.wait(60) else None
+        if item.data == 3:
+            assert counts(direct) == (3, 6), "nothing was settled since"
+            work.stop()
+            go_on.set()
+
+    fill(direct, 10)
+    work.run()
+    assert counts(direct) == (6, 0)
+    assert [delivery["attempt"] for delivery in direct.queue("jobs").dequeue(max_items=10)["items"]] == [1] * 6
+
+
+def test_another_worker_gets_what_a_slow_one_has_taken_ahead(
+    client: Client, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_settling, "MAX_READY", 1)
+    is_stuck, go_on = threading.Event(), threading.Event()
+    attempts: dict[int, int] = {}
+
+    @client.worker("jobs", prefetch=5)
+    def slow(item: Item) -> None:
+        if item.data == 1:
+            is_stuck.set()
+            go_on.wait(60)
+
+    @direct.worker("jobs")
+    def idle(item: Item) -> None:
+        attempts[item.data] = item.attempt
+        if len(attempts) == 5:
+            idle.stop()
+            go_on.set()
+
+    fill(direct, 7)
+    with ThreadPoolExecutor() as threads:
+        running = threads.submit(slow.run, until_empty=True)
+        assert is_stuck.wait(60)
+        threads.submit(idle.run)
+        running.result(90)
+        idle.stop()
+    assert attempts == dict.fromkeys(range(2, 7), 1)
+    first, *later = relay.bodies("settle")
+    assert first["next"]["max_items"] == 6
+    assert not any("max_items" in body.get("next", {}) for body in later), "it no longer asks ahead"
+
+
+def test_prefetch_is_a_number_of_items(client: Client) -> None:
+    with pytest.raises(ValueError, match="prefetch=-1 is not valid; give a number"):
+        client.worker("jobs", prefetch=-1)(lambda _: None)
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+def test_cancelled_work_stops_long_before_its_heartbeat(
+    client: Client, relay: Relay, direct: Client, is_async: bool
+) -> None:
+    stopped: list[str] = []
+
+    def work(item: Item) -> None:
+        if item.wait_until_lost(50):
+            stopped.append(item.id)
+
+    async def work_async(item: AsyncItem) -> None:
+        try:
+            await asyncio.sleep(50)
+        except asyncio.CancelledError:
+            stopped.append(item.id)
+            raise
+
+    def is_watched(id: str) -> bool:
+        return any(item["item"] == id for body in relay.bodies("watch") for item in body["items"])
+
+    chosen: Any = AsyncClient(relay.url).space(direct._core.space) if is_async else client
+    worker = chosen.worker("jobs", concurrency=3, lease=600, grace=0)(work_async if is_async else work)
+    with ThreadPoolExecutor() as threads:
+        running = threads.submit(lambda: asyncio.run(worker.run()) if is_async else worker.run())
+        try:
+            ids: list[str] = []
+            for _ in range(3):
+                ids += fill(direct, 1)
+                testing.wait_until(functools.partial(is_watched, ids[-1]), "the watch")
+            for id in reversed(ids):
+                direct.queue("jobs").cancel_item(id)
+                testing.wait_until(functools.partial(stopped.__contains__, id), "the end of the work")
+        finally:
+            worker.stop()
+        running.result(60)
+    assert stopped == ids[::-1] and len(relay.bodies("extend")) == 3
+
+
+@pytest.mark.parametrize("fault", ["older server", "wrong hint"])
+def test_work_does_not_depend_on_the_watch(
+    client: Client, relay: Relay, direct: Client, caplog: pytest.LogCaptureFixture, fault: str
+) -> None:
+    ids = fill(direct, 1)
+    relay.rules["watch"] = (
+        unknown_route if fault == "older server" else lambda *_: httpx.Response(200, json={"ended": ids})
+    )
+
+    @client.worker("jobs", lease=600)
+    def work(item: Item) -> bool:
+        testing.wait_until(lambda: bool(relay.bodies("watch" if fault == "older server" else "extend")), "the call")
+        time.sleep(4 * _watch.PAUSE)
+        return item.is_lost
+
+    work.run(until_empty=True)
+    assert direct.queue("jobs").result(ids[0], 0) is False
+    assert len(relay.bodies("watch")) == 1 and not caplog.records
+
+
+def test_an_item_is_renewed_while_it_runs(client: Client, relay: Relay, direct: Client) -> None:
+    @client.worker("jobs", lease=3)
+    def work(item: Item) -> None:
+        testing.wait_until(lambda: bool(relay.bodies("extend")), "a heartbeat")
+        work.stop()
+
+    fill(direct, 1)
+    work.run()
+    assert relay.bodies("settle")[0]["items"][0]["action"] == "ack"
