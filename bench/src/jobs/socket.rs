@@ -56,12 +56,19 @@ impl Connection {
 
 /// A request of HTTP/1.1 with a JSON body.
 pub(crate) fn http_post(path: &str, body: &impl serde::Serialize) -> anyhow::Result<Vec<u8>> {
-    let body = serde_json::to_string(body)?;
-    let length = body.len();
-    Ok(format!(
-        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {length}\r\n\r\n{body}"
-    )
-    .into_bytes())
+    let mut request = Vec::new();
+    write_post(&mut request, &[path.as_bytes()], &[&serde_json::to_vec(body)?]);
+    Ok(request)
+}
+
+/// The same from the pieces of its path and its body. It replaces what `request` has.
+pub(crate) fn write_post(request: &mut Vec<u8>, path: &[&[u8]], body: &[&[u8]]) {
+    const HEAD: &[u8] = b" HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: ";
+    let length = body.iter().map(|piece| piece.len()).sum::<usize>().to_string();
+    request.clear();
+    for piece in [&[&b"POST "[..]], path, &[HEAD, length.as_bytes(), b"\r\n\r\n"], body].into_iter().flatten() {
+        request.extend_from_slice(piece);
+    }
 }
 
 fn content_length(head: &[u8]) -> anyhow::Result<usize> {
@@ -71,6 +78,6 @@ fn content_length(head: &[u8]) -> anyhow::Result<usize> {
     Ok(digits.fold(0, |length, digit| length * 10 + usize::from(digit - b'0')))
 }
 
-fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+pub(crate) fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
     bytes.windows(part.len()).position(|window| window == part)
 }

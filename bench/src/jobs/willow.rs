@@ -4,10 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, ensure};
 use willow_api::{
-    item::{
-        DequeueRequest, EnqueueBatchRequest, EnqueueResult, LeaseRequest, NewItem, RawJson, SettleAction,
-        SettleRequest, Settlement,
-    },
+    item::{DequeueRequest, EnqueueBatchRequest, EnqueueResult, NewItem, RawJson},
     keys::KeyValuesInput,
     limiter::{CreateOverrideRequest, CreateRuleRequest, DecrementRequest, IncrementRequest, Limit},
     lock::{AcquireRequest, CreateSessionRequest, HeldLockRequest},
@@ -20,7 +17,7 @@ use willow_model::{KeyValues, Origin};
 
 use super::{
     REFILL,
-    socket::{Connection, http_post},
+    socket::{Connection, find, http_post, write_post},
 };
 use crate::willow::{QUEUE, client, client_of, key_values};
 
@@ -68,54 +65,101 @@ impl Client for Locks {
 
 /// Enqueue, dequeue by a query, and ack. Each client has its own channel.
 pub(crate) struct Queue {
-    client: Willow,
-    item: NewItem,
-    take: DequeueRequest,
+    connection: Connection,
+    enqueue: Vec<u8>,
+    refill: Vec<u8>,
+    dequeue: Vec<u8>,
+    /// The body of `dequeue`.
+    take: Vec<u8>,
+    /// The request that ends the work on the last item. Only its id and its lease token are new each time.
+    end: Vec<u8>,
 }
 
 impl Queue {
     pub(crate) async fn connect(server: &Server, index: usize, payload: &str) -> anyhow::Result<Self> {
-        Self::of(server, index, &format!("bench=queue client={index}"), payload)
+        Self::of(server, index, &format!("bench=queue client={index}"), payload).await
     }
 
     /// The rules of [`create_rules`] are compared with its items, as with [`Counters`].
     #[cfg(feature = "peers")]
-    pub(crate) fn with_many_keys(server: &Server, index: usize, payload: &str) -> anyhow::Result<Self> {
-        Self::of(server, index, &many_keys(index), payload)
+    pub(crate) async fn with_many_keys(server: &Server, index: usize, payload: &str) -> anyhow::Result<Self> {
+        Self::of(server, index, &many_keys(index), payload).await
     }
 
-    fn of(server: &Server, index: usize, text: &str, payload: &str) -> anyhow::Result<Self> {
+    async fn of(server: &Server, index: usize, text: &str, payload: &str) -> anyhow::Result<Self> {
         let mut item = NewItem::new(key_values(text)?);
         item.data = Some(RawJson::of(&payload)?);
         let take = DequeueRequest {
             query: Some(QueryInput::from(format!("client = {index}").parse::<willow_query::Query>()?)),
             ..DequeueRequest::default()
         };
-        Ok(Self { client: client(server)?, item, take })
+        let batch = EnqueueBatchRequest { items: vec![item.clone(); REFILL], request_id: None };
+        Ok(Self {
+            connection: Connection::open(server.address()).await?,
+            enqueue: http_post(&format!("/v1/queues/{QUEUE}/items"), &item.into_request(None))?,
+            refill: http_post(&format!("/v1/queues/{QUEUE}/items/batch"), &batch)?,
+            dequeue: http_post(&format!("/v1/queues/{QUEUE}/dequeue"), &take)?,
+            take: serde_json::to_vec(&take)?,
+            end: Vec::new(),
+        })
     }
+
+    /// Takes an item, and prepares its ack. False if there is none.
+    async fn take_for_ack(&mut self) -> anyhow::Result<bool> {
+        let Some((item, token)) = delivered(self.connection.http(&self.dequeue).await?) else { return Ok(false) };
+        let path = [b"/v1/queues/", QUEUE.as_bytes(), b"/items/", item, b"/ack"];
+        write_post(&mut self.end, &path, &[br#"{"lease_token":""#, token, br#""}"#]);
+        Ok(true)
+    }
+
+    /// Takes an item, and prepares the call that settles it. With `settles`, it sends this call for the last item.
+    async fn take_for_settle(&mut self, settles: bool) -> anyhow::Result<bool> {
+        let reply = self.connection.http(if settles { &self.end } else { &self.dequeue }).await?;
+        let taken = if settles { after(reply, br#""status":"done""#).context("the item was done")? } else { reply };
+        let Some((item, token)) = delivered(taken) else { return Ok(false) };
+        let body: [&[u8]; 7] = [
+            br#"{"items":[{"item":""#,
+            item,
+            br#"","lease_token":""#,
+            token,
+            br#"","action":"ack"}],"next":"#,
+            &self.take,
+            b"}",
+        ];
+        write_post(&mut self.end, &[b"/v1/queues/", QUEUE.as_bytes(), b"/settle"], &body);
+        Ok(true)
+    }
+}
+
+/// The id and the lease token of the first delivery in a reply.
+fn delivered(reply: &[u8]) -> Option<(&[u8], &[u8])> {
+    let text = |name: &[u8]| after(reply, name)?.split(|byte| *byte == b'"').next();
+    text(br#""item":""#).zip(text(br#""lease_token":""#))
+}
+
+fn after<'a>(bytes: &'a [u8], part: &[u8]) -> Option<&'a [u8]> {
+    Some(&bytes[find(bytes, part)? + part.len()..])
 }
 
 impl Client for Queue {
     async fn cycle(&mut self) -> anyhow::Result<()> {
-        let items = self.client.queue(QUEUE).items();
-        items.enqueue(&self.item.clone().into_request(None)).await?;
-        let taken = items.dequeue(&self.take).await?;
-        let delivery = taken.items.first().context("the item just added is there")?;
-        items.ack(delivery.item, &LeaseRequest { lease_token: delivery.lease_token, request_id: None }).await?;
+        self.connection.http(&self.enqueue).await?;
+        ensure!(self.take_for_ack().await?, "the item just added is there");
+        self.connection.http(&self.end).await?;
         Ok(())
     }
 }
 
-/// Ends the work on an item and takes the next one: in one call, or in two as before.
+/// Ends the work on an item and takes the next one: in one call, or in two.
 pub(crate) struct Worker {
     of: Queue,
-    taken: Option<Settlement>,
+    has_item: bool,
     is_one_call: bool,
 }
 
 impl Worker {
     pub(crate) fn new(of: Queue) -> Self {
-        Self { of, taken: None, is_one_call: true }
+        Self { of, has_item: false, is_one_call: true }
     }
 
     #[cfg(feature = "peers")]
@@ -126,24 +170,15 @@ impl Worker {
 
 impl Client for Worker {
     async fn cycle(&mut self) -> anyhow::Result<()> {
-        let items = self.of.client.queue(QUEUE).items();
-        let next = match self.taken.take() {
-            None => {
-                let batch = EnqueueBatchRequest { items: vec![self.of.item.clone(); REFILL], request_id: None };
-                items.enqueue_batch(&batch).await?;
-                items.dequeue(&self.of.take).await?.items
-            }
-            Some(done) if self.is_one_call => {
-                let next = Some(self.of.take.clone());
-                items.settle(&SettleRequest { items: vec![done], next, request_id: None }).await?.next
-            }
-            Some(done) => {
-                items.ack(done.item, &LeaseRequest { lease_token: done.lease_token, request_id: None }).await?;
-                items.dequeue(&self.of.take).await?.items
-            }
-        };
-        let taken = next.first();
-        self.taken = taken.map(|taken| Settlement::new(taken.item, taken.lease_token, SettleAction::Ack));
+        let (queue, had_item) = (&mut self.of, self.has_item);
+        if !had_item {
+            queue.connection.http(&queue.refill).await?;
+        } else if !self.is_one_call {
+            queue.connection.http(&queue.end).await?;
+        }
+        self.has_item =
+            if self.is_one_call { queue.take_for_settle(had_item).await? } else { queue.take_for_ack().await? };
+        ensure!(self.has_item || had_item, "the items just added are there");
         Ok(())
     }
 }

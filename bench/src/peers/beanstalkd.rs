@@ -40,6 +40,17 @@ impl Tube {
         Ok(tube)
     }
 
+    /// Adds [`REFILL`] items.
+    pub(crate) async fn fill(&mut self) -> anyhow::Result<()> {
+        let put = format!("put 0 0 600 {}\r\n{}\r\n", self.payload.len(), self.payload);
+        self.stream.write_all(put.repeat(REFILL).as_bytes()).await?;
+        self.stream.flush().await?;
+        for _ in 0..REFILL {
+            self.answer("INSERTED").await?;
+        }
+        Ok(())
+    }
+
     async fn call(&mut self, request: &str, expected: &str) -> anyhow::Result<String> {
         self.stream.write_all(request.as_bytes()).await?;
         self.stream.flush().await?;
@@ -90,13 +101,13 @@ impl Worker {
         Ok(worker)
     }
 
+    /// For a tube that has enough items.
+    pub(crate) fn of_full(tube: Tube) -> Self {
+        Self { tube, taken: None, left: usize::MAX }
+    }
+
     async fn fill(&mut self) -> anyhow::Result<()> {
-        let put = format!("put 0 0 600 {}\r\n{}\r\n", self.tube.payload.len(), self.tube.payload);
-        self.tube.stream.write_all(put.repeat(REFILL).as_bytes()).await?;
-        self.tube.stream.flush().await?;
-        for _ in 0..REFILL {
-            self.tube.answer("INSERTED").await?;
-        }
+        self.tube.fill().await?;
         self.left = REFILL;
         Ok(())
     }

@@ -4,6 +4,7 @@ mod beanstalkd;
 pub(crate) mod cluster;
 mod etcd;
 mod grpc;
+mod one_process;
 mod redis;
 
 use comfy_table::{CellAlignment, Table};
@@ -37,6 +38,9 @@ pub(crate) async fn run(program: &str, clients: &[usize], span: Span, only: Opti
         }
         if wanted(WORKER) {
             rows.extend(workers(program, count, span).await?);
+        }
+        if wanted(one_process::JOB) {
+            rows.extend(one_process::rows(program, count, span).await?);
         }
         if wanted(WORKER_LIMIT) {
             rows.extend(limited_workers(program, count, span).await?);
@@ -106,10 +110,11 @@ async fn workers(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<
 async fn limited_workers(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<Row>> {
     let server = Server::willow(program)?;
     create_queue(&server).await?;
-    let connect = async |index| willow::Queue::with_many_keys(&server, index, PAYLOAD).map(willow::Worker::new);
+    let connect = async |index| willow::Queue::with_many_keys(&server, index, PAYLOAD).await.map(willow::Worker::new);
     let without = measure(WORKER_LIMIT, "willow, no rules", count, span, connect).await?;
     willow::create_rules(&server, 100, 100).await?;
-    let connect = async |index| willow::Queue::with_many_keys(&server, count + index, PAYLOAD).map(willow::Worker::new);
+    let connect =
+        async |index| willow::Queue::with_many_keys(&server, count + index, PAYLOAD).await.map(willow::Worker::new);
     Ok(vec![without, measure(WORKER_LIMIT, "willow, 100 rules x 100 overrides", count, span, connect).await?])
 }
 
@@ -158,6 +163,8 @@ fn table(rows: &[Row]) -> Table {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::ASCII_MARKDOWN);
     table.set_header(["job", "clients", "server", "per second", "p50 ms", "p99 ms", "willow is"]);
+    // Some jobs do not measure single cycles.
+    let ms = |us: u64| if us == 0 { "-".to_owned() } else { format!("{:.2}", us as f64 / 1000.0) };
     for row in rows {
         let same = |other: &&Row| other.job == row.job && other.report.clients == row.report.clients;
         // The last row of a group is the reference.
@@ -167,8 +174,8 @@ fn table(rows: &[Row]) -> Table {
             row.report.clients.to_string(),
             row.server.to_owned(),
             format!("{:.0}", row.report.per_second * row.items as f64),
-            format!("{:.2}", row.report.p50_us as f64 / 1000.0),
-            format!("{:.2}", row.report.p99_us as f64 / 1000.0),
+            ms(row.report.p50_us),
+            ms(row.report.p99_us),
             format!("{:.2}x", willow / row.report.per_second),
         ]);
     }

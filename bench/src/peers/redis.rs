@@ -1,6 +1,8 @@
 //! Redis with `appendfsync always`. Locks use `SET NX` and a script that compares and deletes. Queues use streams with
 //! a consumer group.
 
+use std::sync::Arc;
+
 use anyhow::ensure;
 use redis::{
     AsyncCommands, Script,
@@ -104,10 +106,11 @@ impl Client for Counters {
 }
 
 /// Enqueues, takes, acknowledges and deletes items. Each client has its own stream.
+#[derive(Clone)]
 pub(crate) struct Stream {
     connection: MultiplexedConnection,
     stream: String,
-    options: StreamReadOptions,
+    options: Arc<StreamReadOptions>,
     payload: String,
 }
 
@@ -116,8 +119,22 @@ impl Stream {
         let mut connection = connect(server).await?;
         let stream = format!("queue:{index}");
         let _made: String = connection.xgroup_create_mkstream(&stream, "group", "0").await?;
-        let options = StreamReadOptions::default().group("group", "consumer").count(1);
+        let options = Arc::new(StreamReadOptions::default().group("group", "consumer").count(1));
         Ok(Self { connection, stream, options, payload: payload.into() })
+    }
+
+    /// Another client of the same stream.
+    pub(crate) async fn with_own_connection(&self, server: &Server) -> anyhow::Result<Self> {
+        Ok(Self { connection: connect(server).await?, ..self.clone() })
+    }
+
+    /// Adds [`REFILL`] items.
+    pub(crate) async fn fill(&mut self) -> anyhow::Result<()> {
+        let mut add = redis::pipe();
+        for _ in 0..REFILL {
+            add.xadd(&self.stream, "*", &[("data", &self.payload)]).ignore();
+        }
+        Ok(add.query_async(&mut self.connection).await?)
     }
 }
 
@@ -143,24 +160,26 @@ impl Client for Stream {
 pub(crate) struct Worker {
     of: Stream,
     taken: Option<String>,
+    refills: bool,
 }
 
 impl Worker {
     pub(crate) fn new(of: Stream) -> Self {
-        Self { of, taken: None }
+        Self { of, taken: None, refills: true }
+    }
+
+    /// For a stream that has enough items.
+    pub(crate) fn of_full(of: Stream) -> Self {
+        Self { refills: false, ..Self::new(of) }
     }
 }
 
 impl Client for Worker {
     async fn cycle(&mut self) -> anyhow::Result<()> {
-        let Stream { connection, stream, options, payload } = &mut self.of;
-        if self.taken.is_none() {
-            let mut add = redis::pipe();
-            for _ in 0..REFILL {
-                add.xadd(&*stream, "*", &[("data", &*payload)]).ignore();
-            }
-            let (): () = add.query_async(connection).await?;
+        if self.taken.is_none() && self.refills {
+            self.of.fill().await?;
         }
+        let Stream { connection, stream, options, .. } = &mut self.of;
         let mut next = redis::pipe();
         if let Some(id) = &self.taken {
             next.xack(&*stream, "group", &[id]).ignore().xdel(&*stream, &[id]).ignore();
@@ -168,6 +187,7 @@ impl Client for Worker {
         let (reply,): (StreamReadReply,) =
             next.xread_options(&[&*stream], &[">"], options).query_async(connection).await?;
         self.taken = reply.keys.first().and_then(|key| key.ids.first()).map(|entry| entry.id.clone());
+        ensure!(self.taken.is_some() || self.refills, "the stream has enough items");
         Ok(())
     }
 }
