@@ -10,6 +10,9 @@
 //! in id order, is the ordered index on (value, id) that serves equality, ranges,
 //! prefixes and sorting alike. Nothing is kept per document but its id and terms.
 //!
+//! In a large index, a change mostly waits for memory. So it first lets the cache misses
+//! of all its trees and bitmaps overlap: see `prefetch`.
+//!
 //! Numbers of keys and terms depend on what was inserted and removed before; answers
 //! never do.
 
@@ -17,6 +20,7 @@ mod document;
 mod interner;
 mod matched;
 mod posting;
+mod prefetch;
 mod slab;
 mod tree;
 mod values;
@@ -150,19 +154,20 @@ impl Index {
         let mut document = Document::new(id.to_u128());
         self.documents.put(doc, document);
         let mut terms = Vec::with_capacity(16);
-        for (key, value) in pairs.encoded_pairs() {
-            document.user += u8::from(!is_reserved(key));
-            terms.push(self.add_pair(doc, document.id, key, value));
-        }
+        let own = pairs.encoded_pairs().inspect(|(key, _)| document.user += u8::from(!is_reserved(key)));
+        self.names.intern_pairs(own, &mut terms);
         document.own = terms.len() as u8;
         for &(key, value) in extra {
             if terms.len() < Document::TERMS_MAX && !terms.iter().any(|&term| self.key_is(term, key)) {
-                let mut bytes = std::mem::take(&mut self.scratch);
-                bytes.clear();
-                value.encode_into(&mut bytes);
-                terms.push(self.add_pair(doc, document.id, key, &bytes));
-                self.scratch = bytes;
+                self.scratch.clear();
+                value.encode_into(&mut self.scratch);
+                let key = self.names.intern_key(key);
+                terms.push(self.names.intern_term(key, &self.scratch));
             }
+        }
+        self.prefetch_places(doc, &document, &terms);
+        for &term in &terms {
+            self.add_pair(doc, document.id, term);
         }
         visits::note(1 + terms.len());
         self.store_terms(doc, &mut document, &terms);
@@ -181,11 +186,13 @@ impl Index {
 
     /// Removes a document, if it exists.
     pub fn remove(&mut self, doc: u32) {
+        self.documents.prefetch(doc);
         let Some(&document) = self.documents.get(doc) else {
             return;
         };
         let terms: Vec<u32> = self.terms_of(&document).to_vec();
         visits::note(1 + terms.len());
+        self.prefetch_places(doc, &document, &terms);
         if let Some(patterns) = &mut self.patterns {
             patterns.remove(doc);
         }
@@ -226,7 +233,10 @@ impl Index {
                 self.remove_pair(doc, document.id, terms.remove(at));
             }
             if value.is_some() && terms.len() < Document::TERMS_MAX {
-                terms.push(self.add_pair(doc, document.id, key, &bytes));
+                let key = self.names.intern_key(key);
+                let term = self.names.intern_term(key, &bytes);
+                self.add_pair(doc, document.id, term);
+                terms.push(term);
             }
             self.drop_overflow(&document);
             let mut changed = document;
@@ -301,13 +311,13 @@ impl Index {
         }
     }
 
-    fn add_pair(&mut self, doc: u32, id: u128, key: &str, value: &[u8]) -> u32 {
-        let key = self.names.intern_key(key);
-        let (term, new) = self.names.intern_term(key, value);
-        let of_key = &mut self.names.keys[key].payload;
-        if new {
+    /// Adds a document to a term that already counts it among its uses.
+    fn add_pair(&mut self, doc: u32, id: u128, term: u32) {
+        let of_term = &self.names.terms[term];
+        let of_key = &mut self.names.keys[of_term.key].payload;
+        if of_term.uses == 1 {
             let before = of_key.values.memory_bytes();
-            of_key.values.insert(value, term, &self.names.terms);
+            of_key.values.insert(of_term.value.as_slice(), term, &self.names.terms);
             self.postings_bytes = self.postings_bytes + of_key.values.memory_bytes() - before;
         }
         of_key.documents.insert(doc);
@@ -317,7 +327,6 @@ impl Index {
         posting.insert(&IdProbe::new(id, &self.documents), doc);
         // In the key's bitmap, a document takes at most two bytes if it is not the only one.
         self.postings_bytes = self.postings_bytes + posting.memory_bytes() + 2 - before;
-        term
     }
 
     fn remove_pair(&mut self, doc: u32, id: u128, term: u32) {

@@ -73,7 +73,7 @@ impl PatternTrie {
         let mut terms = Vec::with_capacity(16);
         for (key, value) in pattern.encoded_pairs() {
             let key = self.names.intern_key(key);
-            terms.push(self.names.intern_term(key, value).0);
+            terms.push(self.names.intern_term(key, value));
         }
         self.trie.insert(doc, &terms, &self.names);
         true

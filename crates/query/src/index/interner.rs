@@ -3,12 +3,19 @@
 //! A *term* is a pair of a key and an encoded value. An index stores its data for a term in the term's payload. The
 //! pattern trie needs no payload.
 
+use arrayvec::ArrayVec;
 use foldhash::SharedSeed;
 use foldhash::quality::SeedableRandomState;
 use std::hash::BuildHasher;
 
+use super::in_tests;
 use super::slab::Slab;
 use crate::by_hash::NumbersByHash;
+
+/// Fewer terms are mostly in the cache, so prefetching would only add work.
+const PREFETCH_TERMS_MIN: usize = in_tests(4, 1 << 16);
+/// Most pairs that are looked up together.
+const PAIRS_TOGETHER: usize = in_tests(3, 16);
 
 /// The bytes of an encoded value. Short values need no allocation.
 #[derive(Debug)]
@@ -133,19 +140,42 @@ impl<K: Default, P: Default> Interner<K, P> {
         key
     }
 
-    /// Adds one use of a pair. Returns its number, and whether it is new.
-    pub(crate) fn intern_term(&mut self, key: u32, value: &[u8]) -> (u32, bool) {
-        let hash = self.term_hash(key, value);
+    /// Adds one use of a pair. Returns its number.
+    pub(crate) fn intern_term(&mut self, key: u32, value: &[u8]) -> u32 {
+        self.intern_hashed(self.term_hash(key, value), key, value)
+    }
+
+    /// Adds one use of each pair, and appends their numbers to `terms`. The cache misses of the lookups overlap.
+    pub(crate) fn intern_pairs<'a>(&mut self, pairs: impl Iterator<Item = (&'a str, &'a [u8])>, terms: &mut Vec<u32>) {
+        let mut pairs = pairs.peekable();
+        while pairs.peek().is_some() {
+            let mut hashed = ArrayVec::<(u32, u32, &[u8]), PAIRS_TOGETHER>::new();
+            for (key, value) in pairs.by_ref().take(PAIRS_TOGETHER) {
+                let key = self.intern_key(key);
+                hashed.push((self.term_hash(key, value), key, value));
+            }
+            if self.terms.len() >= PREFETCH_TERMS_MIN {
+                for &(hash, ..) in &hashed {
+                    if let Some(term) = self.term_numbers.find(hash, |_| true) {
+                        self.terms.prefetch(term);
+                    }
+                }
+            }
+            terms.extend(hashed.iter().map(|&(hash, key, value)| self.intern_hashed(hash, key, value)));
+        }
+    }
+
+    fn intern_hashed(&mut self, hash: u32, key: u32, value: &[u8]) -> u32 {
         if let Some(term) = self.find_term(hash, key, value) {
             self.terms[term].uses += 1;
-            return (term, false);
+            return term;
         }
         let value = Bytes::new(value);
         self.heap_bytes += value.memory_bytes();
         let term = self.terms.add(Term { value, key, uses: 1, payload: P::default() });
         self.keys[key].terms += 1;
         self.term_numbers.insert(hash, term);
-        (term, true)
+        term
     }
 
     /// Removes one use of a term. Returns true if the term is now unused. Then call [`Self::forget_term`] after you

@@ -3,7 +3,8 @@
 use roaring::RoaringBitmap;
 
 use super::in_tests;
-use super::tree::{Cursor, Entry, Probe, Tree, lower_bound};
+use super::prefetch::prefetch;
+use super::tree::{Cursor, Descents, Entry, Probe, Tree, lower_bound};
 
 /// Up to this many documents are in a sorted vector. More are in a tree.
 const FEW_MAX: usize = in_tests(4, 64);
@@ -54,6 +55,25 @@ impl Posting {
         match self {
             Self::Many(many) => many.bits.as_ref(),
             _ => None,
+        }
+    }
+
+    /// Asks for the roots of the tree and the bitmap.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        if let Self::Many(many) = self {
+            prefetch(&many.tree);
+            prefetch(&many.bits);
+        }
+    }
+
+    /// Adds the way to the probe's place.
+    #[inline]
+    pub(crate) fn add_descent<'a>(&'a self, probe: &impl Probe, descents: &mut Descents<'a>) {
+        match self {
+            Self::Empty | Self::One(_) => {}
+            Self::Few(entries) => descents.add_slice(entries),
+            Self::Many(many) => descents.add(&many.tree, probe),
         }
     }
 

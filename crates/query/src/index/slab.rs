@@ -7,6 +7,8 @@
 
 use roaring::RoaringBitmap;
 
+use super::prefetch::{LINE, prefetch, prefetch_all};
+
 /// Slots per chunk.
 const CHUNK: usize = 1024;
 const WORDS: usize = CHUNK / 64;
@@ -154,6 +156,16 @@ impl<T: Default> Slab<T> {
         while matches!(self.chunks.last(), Some(Chunk::Few(None))) {
             self.chunks.pop();
             self.open.remove(self.chunks.len() as u32);
+        }
+    }
+
+    /// Asks for the memory of a slot, which may be free.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: u32) {
+        let (chunk, place) = split(slot);
+        if let Some(Chunk::Full { items, .. }) = self.chunks.get(chunk) {
+            // An item that is not aligned may lie across two lines.
+            if align_of::<T>() == LINE { prefetch(&items[place]) } else { prefetch_all(&items[place..=place]) }
         }
     }
 

@@ -10,12 +10,14 @@
 //! comparison with an old separator would then read other data.
 
 mod cursor;
+mod descents;
 mod search;
 
 use std::cmp::Ordering;
 
 use arrayvec::ArrayVec;
 pub(crate) use cursor::Cursor;
+pub(crate) use descents::{DESCENTS_MAX, Descents};
 use search::Span;
 pub(crate) use search::lower_bound;
 

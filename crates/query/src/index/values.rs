@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::in_tests;
 use super::interner::Term;
 use super::slab::Slab;
-use super::tree::{Cursor, Entry, Probe, Tree};
+use super::tree::{Cursor, Descents, Entry, Probe, Tree};
 
 /// Number of values at which their common prefix is first checked again.
 const REVIEW_FIRST: usize = in_tests(4, 64);
@@ -66,6 +66,11 @@ impl Values {
     /// A cursor before the first value that is not less than `value`.
     pub(crate) fn seek<P>(&self, value: &[u8], terms: &Slab<Term<P>>) -> Cursor<'_> {
         self.tree.seek(&self.probe(value, terms))
+    }
+
+    /// Adds the way to the place of a value.
+    pub(crate) fn add_descent<'a, P>(&'a self, value: &[u8], terms: &Slab<Term<P>>, descents: &mut Descents<'a>) {
+        descents.add(&self.tree, &self.probe(value, terms));
     }
 
     /// A number that decides the order of most values of this key.

@@ -39,14 +39,20 @@ impl Span {
         at
     }
 
+    /// The place of a word among `len` evenly distributed ones.
+    #[inline]
+    pub(super) fn guess(self, word: u64, len: usize) -> usize {
+        let part = word.saturating_sub(self.low) as f64 / (self.high - self.low).max(1) as f64;
+        ((part * len as f64) as usize).min(len.saturating_sub(1))
+    }
+
     /// Number of entries at the start for which `before` is true.
     #[inline]
     fn partition<P: Probe>(self, entries: &[Entry], probe: &P, before: impl Fn(&Entry) -> bool) -> usize {
         if !P::EVEN || entries.len() < Self::STEPS {
             return entries.partition_point(before);
         }
-        let part = probe.word().saturating_sub(self.low) as f64 / (self.high - self.low).max(1) as f64;
-        let guess = ((part * entries.len() as f64) as usize).min(entries.len() - 1);
+        let guess = self.guess(probe.word(), entries.len());
         let (left, right) = entries.split_at(guess);
         if right.first().is_some_and(&before) {
             let steps = right.iter().take(Self::STEPS).take_while(|entry| before(entry)).count();
