@@ -75,7 +75,8 @@ func WithName(name string) Option {
 }
 
 // WithHTTPClient makes calls with a client of yours, for example one that records traces. It must not have a timeout of
-// its own, because calls can wait. [WithTLS] then has no effect.
+// its own, because calls can wait. [WithTLS] then has no effect. Your client sees each call as a request of its own:
+// calls that are ready at the same moment no longer share one.
 func WithHTTPClient(client *http.Client) Option {
 	return func(s *settings) error {
 		if client.Timeout != 0 {

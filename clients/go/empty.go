@@ -16,7 +16,8 @@ func (w *Worker) RunUntilEmpty(ctx context.Context) error {
 // A crew says when a worker that runs until its queue is empty has nothing more to do.
 type crew struct {
 	// Only one goroutine waits for an item, so that the end is as quick with many.
-	door sync.Mutex
+	// It is a channel, because the clock of testing/synctest stands still while somebody waits for a mutex.
+	door chan struct{}
 	// Whether the queue has nothing more. It belongs to who has the door.
 	isOver bool
 
@@ -31,7 +32,7 @@ type crew struct {
 }
 
 func newCrew(size int) *crew {
-	crew := &crew{active: size}
+	crew := &crew{active: size, door: make(chan struct{}, 1)}
 	crew.quiet, crew.end = context.WithCancel(context.Background())
 	return crew
 }
@@ -83,8 +84,8 @@ func (w *Worker) takeIfAny(turns turns) (*taken, error) {
 	}
 	crew.connect()
 	crew.rest()
-	crew.door.Lock()
-	defer crew.door.Unlock()
+	crew.door <- struct{}{}
+	defer func() { <-crew.door }()
 	for !crew.isOver && turns.taking.Err() == nil {
 		quiet := crew.untilQuiet()
 		isLast := quiet.Err() != nil

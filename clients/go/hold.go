@@ -58,7 +58,8 @@ func (c *Client) holdOnce(ctx context.Context, request IncrementRequest) (*Hold,
 		hold.wantedBack.Store(reply.WantedBack)
 		return reply.ExpiresIn.Duration(), nil
 	}
-	if hold.lease, err = beginLease(ctx, sent, reply.Hold.ExpiresIn.Duration(), renew); err != nil {
+	renewal := renewal{renew, 1, &c.core.heartbeats}
+	if hold.lease, err = beginLease(ctx, sent, reply.Hold.ExpiresIn.Duration(), renewal); err != nil {
 		c.inBackground("release a hold", hold.end)
 		return nil, err
 	}

@@ -31,7 +31,7 @@ const (
 // A lease is renewed in the background until it is stopped or lost.
 //
 //	acquire ──► valid until sent + lease, by the clock of this machine
-//	              │ every lease/3: heartbeat ──► valid until sent + lease again
+//	              │ every lease/3, or earlier with other leases: heartbeat ──► valid until sent + lease again
 //	              │ refused (it ended, or was taken away by force), or no answer until then, or this program stood still
 //	              ▼
 //	            lost, at the latest when the server may give it to somebody else
@@ -45,8 +45,13 @@ type lease struct {
 	// Ends when the lease is stopped or lost.
 	running context.Context
 	stop    context.CancelFunc
-	// Sends a heartbeat, and returns how long the lease lasts from then on.
-	renew func(ctx context.Context) (time.Duration, error)
+	renewal
+	// Starts the goroutines that keep the lease. Most leases end before they need any.
+	start *time.Timer
+	// Brings the round in which to send the next heartbeat. It has room for one.
+	invited chan *round
+	// Says that the next heartbeat is due now. It has room for one.
+	hurried chan struct{}
 
 	mutex sync.Mutex
 	// When the last successful request was sent.
@@ -57,19 +62,27 @@ type lease struct {
 	trouble error
 }
 
+// A renewal says how to renew a lease.
+type renewal struct {
+	// Sends a heartbeat, and returns how long the lease lasts from then on.
+	renew func(ctx context.Context) (time.Duration, error)
+	// How many calls this makes, all at the same time.
+	calls int
+	// Those of the client.
+	heartbeats *heartbeats
+}
+
 // beginLease keeps a lease that an answer gave for this time. sent is when its request was sent.
-func beginLease(
-	ctx context.Context, sent moment, left time.Duration, renew func(ctx context.Context) (time.Duration, error),
-) (*lease, error) {
+func beginLease(ctx context.Context, sent moment, left time.Duration, renewal renewal) (*lease, error) {
 	if sent.age() <= left/3 {
-		return startLease(sent, left, renew), nil
+		return startLease(sent, left, renewal), nil
 	}
 	// During a long wait, it is unknown when the lease began. A heartbeat gives it a known start.
 	for answered := now(); ; {
 		sent = now()
-		renewed, err := renew(ctx)
+		renewed, err := renewal.renew(ctx)
 		if err == nil {
-			return startLease(sent, renewed, renew), nil
+			return startLease(sent, renewed, renewal), nil
 		}
 		// The server may just restart.
 		if !mayRenewLater(err) || answered.age() >= min(left, defaultLease) || sleep(ctx, min(left/10, linePause)) != nil {
@@ -79,24 +92,71 @@ func beginLease(
 }
 
 // startLease keeps a lease that an answer gave for this time. sent is when its request was sent.
-func startLease(sent moment, left time.Duration, renew func(ctx context.Context) (time.Duration, error)) *lease {
+func startLease(sent moment, left time.Duration, renewal renewal) *lease {
 	running, stop := context.WithCancel(context.Background())
 	lost, lose := context.WithCancelCause(context.Background())
-	l := &lease{lost: lost, lose: lose, running: running, stop: stop, renew: renew, sent: sent, left: left}
-	go l.keep(running, left/3)
-	go l.watch(running)
+	l := &lease{
+		lost: lost, lose: lose, running: running, renewal: renewal, sent: sent, left: left,
+		invited: make(chan *round, 1), hurried: make(chan struct{}, 1),
+	}
+	l.stop = func() {
+		stop()
+		l.start.Stop()
+	}
+	// The goroutines use l.start, and begin with this mutex.
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	// After a sixth, the lease can join the heartbeats of others.
+	l.start = time.AfterFunc(min(left/6-sent.age(), lookEvery), func() {
+		go l.watch(running)
+		l.keep(running, left/3)
+	})
 	return l
+}
+
+// hurry sends the next heartbeat now.
+func (l *lease) hurry() {
+	select {
+	case l.hurried <- struct{}{}:
+	default:
+	}
+	if l.start.Stop() {
+		l.start.Reset(0)
+	}
+}
+
+// rest waits until the lease has this age, is stopped, or has to send its heartbeat early. It returns the round of this
+// heartbeat, or nil. trouble is why the last one has failed.
+func (l *lease) rest(running context.Context, next time.Duration, trouble error) *round {
+	age, left := l.times()
+	if trouble == nil {
+		l.heartbeats.add(l, age, next)
+	}
+	for ; age < min(next, left); age, left = l.times() {
+		select {
+		case <-time.After(min(min(next, left)-age, lookEvery)):
+		case round := <-l.invited:
+			return round
+		case <-l.hurried:
+			return l.heartbeats.remove(l, false)
+		case <-running.Done():
+			return l.heartbeats.remove(l, false)
+		}
+	}
+	if errors.Is(trouble, ErrNoAnswer) {
+		// Another call of its bundle may be the slow one, and must not cost this lease.
+		return noRound
+	}
+	return l.heartbeats.remove(l, true)
 }
 
 // keep renews the lease until it is stopped or lost. next is the age at which the first heartbeat is due.
 func (l *lease) keep(running context.Context, next time.Duration) {
+	var trouble error
 	for running.Err() == nil {
+		round := l.rest(running, next, trouble)
 		age, left := l.times()
-		if wait := min(next, left) - age; wait > 0 {
-			_ = sleep(running, min(wait, lookEvery))
-			continue
-		}
-		if l.check() != nil {
+		if running.Err() != nil || l.check() != nil {
 			return
 		}
 		sent, limit := now(), min(left/3, left-age)
@@ -104,10 +164,11 @@ func (l *lease) keep(running context.Context, next time.Duration) {
 			limit = doubtTimeout
 		}
 		// A connection can hang for ever, so there must be time for another one.
-		limited, cancel := context.WithTimeoutCause(running, limit, ErrNoAnswer)
+		limited, cancel := context.WithTimeoutCause(context.WithValue(running, roundKey{}, round), limit, ErrNoAnswer)
 		renewed, err := l.renew(limited)
 		cancel()
 		age, _ = l.times()
+		trouble = err
 		switch {
 		case running.Err() != nil:
 			return

@@ -18,6 +18,11 @@ func renews(answer func(beat int32) error) (func(context.Context) (time.Duration
 	return func(context.Context) (time.Duration, error) { return testLease, answer(beats.Add(1)) }, beats
 }
 
+// startAlone starts the only lease of a client.
+func startAlone(sent moment, left time.Duration, renew func(context.Context) (time.Duration, error)) *lease {
+	return startLease(sent, left, renewal{renew, 1, &heartbeats{canBundle: func() bool { return true }}})
+}
+
 func lostAfter(t *testing.T, lease *lease, began time.Time) time.Duration {
 	t.Helper()
 	<-lease.lost.Done()
@@ -30,7 +35,7 @@ func lostAfter(t *testing.T, lease *lease, began time.Time) time.Duration {
 func TestALeaseIsRenewedAtAThird(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		renew, beats := renews(func(int32) error { return nil })
-		lease := startLease(now(), testLease, renew)
+		lease := startAlone(now(), testLease, renew)
 		defer lease.stop()
 		time.Sleep(61 * time.Second)
 		if beats.Load() != 6 || lease.validUntil().IsZero() {
@@ -43,7 +48,7 @@ func TestARefusedHeartbeatLosesTheLeaseAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		renew, _ := renews(func(int32) error { return &Error{Code: ErrItemCancelled} })
-		lease := startLease(now(), testLease, renew)
+		lease := startAlone(now(), testLease, renew)
 		if took := lostAfter(t, lease, began); took != testLease/3 || !errors.Is(context.Cause(lease.lost), ErrItemCancelled) {
 			t.Error(took, context.Cause(lease.lost))
 		}
@@ -54,12 +59,12 @@ func TestHeartbeatsAreRepeatedUntilTheLeaseEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		renew, beats := renews(func(int32) error { return &ConnectionError{Err: errors.New("refused")} })
-		took := lostAfter(t, startLease(now(), testLease, renew), began)
+		took := lostAfter(t, startAlone(now(), testLease, renew), began)
 		if took > testLease || took < testLease-4*time.Second || beats.Load() < 3 {
 			t.Error(took, beats.Load())
 		}
 		began = time.Now()
-		hanging := startLease(now(), testLease, func(ctx context.Context) (time.Duration, error) {
+		hanging := startAlone(now(), testLease, func(ctx context.Context) (time.Duration, error) {
 			<-ctx.Done()
 			return 0, context.Cause(ctx)
 		})
@@ -80,7 +85,7 @@ func TestTroubleInTimeDoesNotLoseTheLease(t *testing.T) {
 				}
 				return nil
 			})
-			lease := startLease(now(), testLease, renew)
+			lease := startAlone(now(), testLease, renew)
 			defer lease.stop()
 			time.Sleep(5 * time.Minute)
 			if lease.validUntil().IsZero() || beats.Load() < 10 {
@@ -148,7 +153,7 @@ func TestALeaseEndsWhileTheMachineSleeps(t *testing.T) {
 				return 0, context.Cause(ctx)
 			},
 		} {
-			lease := startLease(now(), testLease, renew)
+			lease := startAlone(now(), testLease, renew)
 			time.Sleep(testLease/3 + time.Millisecond)
 			lease.sleepFor(2 * testLease)
 			if !lease.validUntil().IsZero() {
@@ -178,7 +183,7 @@ func TestALeaseOf30DaysIsNotRenewedEverySecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const month = 30 * 24 * time.Hour
 		renew, beats := renews(func(int32) error { return nil })
-		lease := startLease(now(), month, renew)
+		lease := startAlone(now(), month, renew)
 		defer lease.stop()
 		time.Sleep(time.Hour)
 		if left := time.Until(lease.validUntil()); beats.Load() > 0 || left < month-2*time.Hour {
@@ -190,12 +195,12 @@ func TestALeaseOf30DaysIsNotRenewedEverySecond(t *testing.T) {
 func TestALeaseThatSleptAwaySaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		renew, beats := renews(func(int32) error { return nil })
-		late := startLease(moment{awake: time.Now().Add(-time.Hour), slept: slept()}, testLease, renew)
+		late := startAlone(moment{awake: time.Now().Add(-time.Hour), slept: slept()}, testLease, renew)
 		lostAfter(t, late, time.Now())
 		if !errors.Is(context.Cause(late.lost), errStoodStill) || beats.Load() > 0 {
 			t.Error("nobody could ask a server:", context.Cause(late.lost))
 		}
-		away := startLease(now(), testLease, func(context.Context) (time.Duration, error) { return 0, ErrNoAnswer })
+		away := startAlone(now(), testLease, func(context.Context) (time.Duration, error) { return 0, ErrNoAnswer })
 		lostAfter(t, away, time.Now())
 		if errors.Is(context.Cause(away.lost), errStoodStill) {
 			t.Error("the servers were away:", context.Cause(away.lost))

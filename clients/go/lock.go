@@ -72,7 +72,8 @@ func (c *Client) lockOnce(ctx context.Context, request AcquireRequest) (*Lock, e
 	}
 	beating := c.withAttemptTimeout(request.TTL.Duration() / triesPerLease)
 	renew := func(ctx context.Context) (time.Duration, error) { return renewLocks(ctx, beating, lock) }
-	if lock.lease, err = beginLease(ctx, sent, reply.ExpiresIn.Duration(), renew); err != nil {
+	renewal := renewal{renew, len(lock.grants), &c.core.heartbeats}
+	if lock.lease, err = beginLease(ctx, sent, reply.ExpiresIn.Duration(), renewal); err != nil {
 		c.inBackground("release a lock", lock.end)
 		return nil, err
 	}

@@ -17,7 +17,6 @@ import (
 var omittedOperations = map[string]string{
 	"GET /livez":              "for those who watch processes, such as Kubernetes",
 	"GET /readyz":             "for those who watch processes, such as Kubernetes",
-	"POST /v1/calls":          "the client uses it by itself",
 	"POST /v1/cluster/backup": "use willow backup create, which checks the file; its checksum is not in the standard library",
 }
 

@@ -40,8 +40,8 @@ func (o WaitOption) changeHold(request *IncrementRequest) {
 type LeaseOption time.Duration
 
 // Lease sets how long a lock, a hold or an item stays yours if your program ends without a word. The default is 30 s,
-// and the lease of the item. The client renews it after a third of this time. A shorter lease frees things sooner after
-// a crash. A longer one survives longer interruptions. The longest is 30 days.
+// and the lease of the item. The client renews it after at most a third of this time. A shorter lease frees things sooner
+// after a crash. A longer one survives longer interruptions. The longest is 30 days.
 func Lease(duration time.Duration) LeaseOption { return LeaseOption(duration) }
 
 func (o LeaseOption) changeLock(settings *lockSettings) {

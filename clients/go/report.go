@@ -4,14 +4,19 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
 const (
 	// reportPause is the pause between two reports of the same work. People do not read faster.
 	reportPause = time.Second
+	// reportPatience is how long a lost item waits for the answer to a report.
+	reportPatience = 100 * time.Millisecond
 	// maxOutput is how many bytes of JSON the work on an item can return.
 	maxOutput = 16 << 10
 )
@@ -73,6 +78,9 @@ func (w *Worker) tell(ctx context.Context, item *Item, progress string) {
 	news := Settlement{
 		Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionExtend, Progress: shortened(progress),
 	}
+	reported := make(chan struct{})
+	defer close(reported)
+	item.reported.Store(&reported)
 	reply, err := w.queue.Settle(ctx, SettleRequest{Items: []Settlement{news}})
 	if err != nil {
 		w.log.Debug("willow: could not report how far the work is", "item", news.Item, "error", err)
@@ -83,6 +91,14 @@ func (w *Worker) tell(ctx context.Context, item *Item, progress string) {
 			// The server says this only once.
 			item.lease.end(ErrItemCancelled)
 		}
+	}
+}
+
+// waitForReport is for a heartbeat that has failed. If a report has just learned that the item was cancelled, the heartbeat only
+// hears that the delivery has ended. The work should get the better reason.
+func (i *Item) waitForReport(err error) {
+	if reported := i.reported.Load(); reported != nil && !mayRenewLater(err) && !errors.Is(err, ErrItemCancelled) {
+		wait.For(*reported, reportPatience)
 	}
 }
 

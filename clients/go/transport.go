@@ -23,7 +23,7 @@ import (
 const (
 	// maxReply is the largest answer in bytes. It is enough for a dequeue of many large items.
 	maxReply = 256 << 20
-	// idleConnections is how many open connections are kept for each server. Each call has one of its own while it
+	// idleConnections is how many open connections are kept for each server. Each request has one of its own while it
 	// lasts.
 	idleConnections = 1024
 	// connectTimeout is how long a connection may take to open.
@@ -48,6 +48,10 @@ type core struct {
 	// Whether a server has ever answered.
 	isKnown    atomic.Bool
 	background *background
+	// Nil if each call has a request of its own.
+	bundler    *bundler
+	heartbeats heartbeats
+	lacksWatch lack
 }
 
 type server struct {
@@ -76,11 +80,16 @@ func newCore(servers string, settings settings) (*core, error) {
 	if len(core.servers) == 0 {
 		return nil, errors.New("there is no server address; " + writeURL)
 	}
+	if settings.http == nil {
+		// An HTTP client of the user may count, sign or mock single calls.
+		core.bundler = &bundler{lacks: make([]lack, len(core.servers))}
+	}
+	core.heartbeats.canBundle = func() bool { return core.canBundle(core.index.Load()) }
 	return core, nil
 }
 
 func newHTTPClient(settings settings) *http.Client {
-	// Each call has a connection of its own while it lasts. The server treats a connection as one caller, and gives
+	// Each request has a connection of its own while it lasts. The server treats a connection as one caller, and gives
 	// each caller the same share. So HTTP/2 would let urgent calls wait for large ones.
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
@@ -154,6 +163,10 @@ type call struct {
 	isGrant bool
 	// An answer was lost. A later refusal, such as that of a quota, does not say what became of the first try.
 	hasLostAnswer bool
+	// The call may share a request with others.
+	mayBundle bool
+	// The call is such a request.
+	isBundle bool
 }
 
 // A stream is the body of an answer that is still arriving.
@@ -177,7 +190,7 @@ func newCall(operation string, arguments ...string) *call {
 		_, after, _ := strings.Cut(rest, "}")
 		path = before + url.PathEscape(argument) + after
 	}
-	return &call{method: method, path: path, arguments: arguments, isGrant: granting[operation]}
+	return &call{method: method, path: path, arguments: arguments, isGrant: granting[operation], mayBundle: bundling[operation]}
 }
 
 func (c *call) json(body any) *call {
@@ -237,20 +250,22 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 	limited, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(ErrNoAnswer) })
 	defer timer.Stop()
-	response, err := c.open(limited, server, call)
-	if err == nil && call.isStream && response.StatusCode == http.StatusOK {
+	got := c.bundle(limited, index, call)
+	if got.done != nil {
+		defer got.done()
+	}
+	if got.response == nil && got.err == nil {
+		got = c.exchange(limited, server, call)
+	}
+	response, body := got.response, got.body
+	if got.err == nil && call.isStream && response.StatusCode == http.StatusOK {
 		call.stream = &stream{response.Body, cancel}
 		return nil, nil
 	}
 	defer cancel(nil)
-	if err != nil {
-		return nil, c.switchServer(ctx, index, broken(limited, server, err))
-	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxReply+1))
 	switch {
-	case err != nil:
-		return nil, c.switchServer(ctx, index, broken(limited, server, err))
+	case got.err != nil:
+		return nil, c.switchServer(ctx, index, broken(limited, server, got.err))
 	case len(body) > maxReply:
 		return nil, &failure{err: &ReplyError{Server: server.url, Err: errors.New("it is too large")}}
 	case response.StatusCode == http.StatusAccepted && call.wait > 0:
@@ -261,13 +276,19 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 	return body, nil
 }
 
-// open sends the call, and returns the answer before its body has arrived.
-func (c *Client) open(ctx context.Context, server server, call *call) (*http.Response, error) {
+// exchange sends the call in a request of its own, and reads the answer, unless that is a stream.
+func (c *Client) exchange(ctx context.Context, server server, call *call) outcome {
 	request, err := c.request(ctx, server, call)
 	if err != nil {
-		return nil, err
+		return outcome{err: err}
 	}
-	return c.core.http.Do(request)
+	response, err := c.core.http.Do(request)
+	if err != nil || call.isStream && response.StatusCode == http.StatusOK {
+		return outcome{response: response, err: err}
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxReply+1))
+	return outcome{response: response, body: body, err: err}
 }
 
 func (c *Client) request(ctx context.Context, server server, call *call) (*http.Request, error) {
@@ -306,7 +327,10 @@ func (c *Client) request(ctx context.Context, server server, call *call) (*http.
 	if c.core.token != nil {
 		set("Authorization", c.core.token.header())
 	}
-	if c.core.trace != nil {
+	if call.isBundle {
+		// This sends no header. It lets package http repeat the request if the server has just closed an idle connection.
+		request.Header["Idempotency-Key"] = nil
+	} else if c.core.trace != nil {
 		set("Traceparent", c.core.trace(ctx))
 	}
 	return request, nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -48,6 +49,8 @@ type Item struct {
 	reporter *reporter
 	// Whether others need the room that it has borrowed.
 	wantedBack atomic.Bool
+	// Is closed when the latest report has its answer.
+	reported atomic.Pointer[chan struct{}]
 }
 
 // ValidUntil returns until when the item is certainly yours. The time is zero if it is lost.
@@ -110,6 +113,15 @@ func Concurrency(items int) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.concurrency = max(items, 1) })
 }
 
+// Prefetch lets the worker hold up to so many items more than its [Concurrency], so that quick work does not wait for the
+// server between two items. The default is 0, because such items count under limits, and cost an attempt if the program dies.
+//
+// The worker only asks ahead while its items end quickly. An item that has not begun within 100 ms goes back to the queue, and
+// this does not count as an attempt.
+func Prefetch(items int) WorkerOption {
+	return workerOption(func(worker *Worker) { worker.prefetch = min(max(items, 0), math.MaxInt32) })
+}
+
 // Grace sets how long work may go on after the context of [Worker.Run] has ended. Then the context of the work ends,
 // too. The default is 20 s.
 func Grace(duration time.Duration) WorkerOption {
@@ -138,6 +150,7 @@ type Worker struct {
 	work        func(ctx context.Context, item *Item) error
 	request     DequeueRequest
 	concurrency int
+	prefetch    int
 	grace       time.Duration
 	log         *slog.Logger
 	// So that it reports only once that an output cannot be sent.
@@ -195,14 +208,20 @@ func (w *Worker) run(ctx context.Context, crew *crew) error {
 			giveUp()
 		}
 	})
+	turns := turns{request, taking, working, settling, crew, newWatcher(w)}
+	watching, stopWatching := context.WithCancel(working)
+	stages.Go(func() { turns.watcher.run(watching) })
+	supply := newSupply(w, turns)
 	for range w.concurrency {
 		slots.Go(func() {
-			if err := w.takeTurns(turns{request, taking, working, settling, crew}); err != nil {
+			if err := w.takeTurns(turns, supply); err != nil {
 				stop(err)
 			}
 		})
 	}
 	slots.Wait()
+	stopWatching()
+	supply.close()
 	close(done)
 	stages.Wait()
 	if ctx.Err() != nil {
@@ -223,6 +242,8 @@ type turns struct {
 	settling context.Context
 	// Says when to end. Without it, the worker waits for more items.
 	crew *crew
+	// Notices cancelled items.
+	watcher *watcher
 }
 
 // taken is an item that nobody has begun to work on.
@@ -233,7 +254,7 @@ type taken struct {
 }
 
 // takeTurns works on one item after the other. It returns nil if the worker was stopped, or why it cannot go on.
-func (w *Worker) takeTurns(turns turns) error {
+func (w *Worker) takeTurns(turns turns, supply *supply) error {
 	take := w.take
 	if turns.crew != nil {
 		take = w.takeIfAny
@@ -254,23 +275,27 @@ func (w *Worker) takeTurns(turns turns) error {
 			w.log.Warn("willow: an item was lost before the work began", "error", err)
 			continue
 		}
-		next = w.finish(turns, item)
+		next = w.finish(turns, supply, item)
 	}
 }
 
-// finish works on an item, settles it, and returns the next one.
-func (w *Worker) finish(turns turns, item *Item) *taken {
+// finish works on an item, hands in the result, and returns the next item.
+func (w *Worker) finish(turns turns, supply *supply, item *Item) *taken {
 	hasReturned := false
 	defer func() {
-		item.lease.stop()
 		// The function can also end its goroutine, as testing.T.FailNow does.
-		if !hasReturned && turns.crew != nil {
+		if hasReturned {
+			return
+		}
+		item.lease.stop()
+		if turns.crew != nil {
 			turns.crew.rest()
 		}
 	}()
-	next := w.settle(turns, item, w.workOn(turns, item))
+	began := time.Now()
+	settlement := w.workOn(turns, item)
 	hasReturned = true
-	return next
+	return supply.exchange(&ending{item, settlement}, time.Since(began))
 }
 
 // take waits for an item. It returns nil if the worker was stopped.
@@ -292,7 +317,7 @@ func (w *Worker) ask(ctx context.Context, turns turns, wait time.Duration, isPat
 	case err != nil && ctx.Err() == nil:
 		return nil, err
 	case err == nil && len(reply.Items) > 0:
-		return w.begin(turns, reply.Items, sent), nil
+		return w.begin(turns, reply.Items[0], sent), nil
 	case err == nil:
 		w.queue.client.core.warnOfMisfits("the worker for the queue "+w.queue.name+" gets no items", reply.UnknownKeys, reply.OtherValues)
 	}
@@ -343,13 +368,14 @@ func (w *Worker) keep(ctx context.Context, taken taken) (*Item, error) {
 	extend := func(ctx context.Context) (time.Duration, error) {
 		reply, err := queue.Extend(ctx, id, ExtendRequest{LeaseToken: token})
 		if err != nil {
+			item.waitForReport(err)
 			return 0, err
 		}
 		item.wantedBack.Store(reply.WantedBack)
 		return reply.ExpiresIn.Duration(), nil
 	}
 	var err error
-	if item.lease, err = beginLease(ctx, taken.sent, left, extend); err != nil {
+	if item.lease, err = beginLease(ctx, taken.sent, left, renewal{extend, 1, &queue.client.core.heartbeats}); err != nil {
 		return nil, err
 	}
 	return item, nil
@@ -360,6 +386,7 @@ func (w *Worker) keep(ctx context.Context, taken taken) (*Item, error) {
 func (w *Worker) workOn(turns turns, item *Item) (settlement Settlement) {
 	ctx, cancel := item.lease.context(turns.working)
 	defer cancel(nil)
+	defer turns.watcher.watch(item)()
 	settlement = Settlement{Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionAck}
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -399,56 +426,11 @@ func shortened(text string) string {
 	return strings.ToValidUTF8(text[:maxReason-len("…")], "") + "…"
 }
 
-// settle ends the work on an item, and takes the next one with the same call.
-func (w *Worker) settle(turns turns, item *Item, end Settlement) *taken {
-	request := SettleRequest{Items: []Settlement{end}, RequestID: newUUID()}
-	if turns.taking.Err() == nil {
-		request.Next = new(turns.request)
-	}
-	for {
-		sent := now()
-		reply, err := w.queue.Settle(turns.settling, request)
-		if err == nil {
-			w.report(item, reply)
-			return w.begin(turns, reply.Next, sent)
-		}
-		if last := &request.Items[0]; asRefusal(err) != nil && !Retryable(err) && (last.Output != nil || last.GiveUp) {
-			// An older server does not know this, or the output is nested too deeply. The work still counts.
-			if last.Output != nil {
-				w.reportOutput(item, err)
-			}
-			last.Output, last.GiveUp, request.RequestID = nil, false, newUUID()
-			continue
-		}
-		// As long as the lease lasts, the result still counts when the server is back.
-		if !Retryable(err) || item.ValidUntil().IsZero() || sleep(turns.settling, settlePause) != nil {
-			w.log.Warn("willow: the result of an item is lost, so it will be done again", "item", end.Item, "error", err)
-			if request.Next != nil && !isAnswered(err) {
-				w.giveBack(request.RequestID)
-			}
-			return nil
-		}
-	}
-}
-
-func (w *Worker) report(item *Item, reply *SettleReply) {
-	for _, result := range reply.Results {
-		if result.Error != nil {
-			w.log.Warn("willow: the result of an item came too late", "item", item.Delivery.Item, "error", result.Error)
-		}
-	}
-}
-
 // begin returns the next item. If the worker was stopped in the meantime, the item goes back.
-func (w *Worker) begin(turns turns, next []Delivery, sent moment) *taken {
-	if len(next) == 0 {
-		return nil
-	}
+func (w *Worker) begin(turns turns, next Delivery, sent moment) *taken {
 	if turns.taking.Err() == nil {
-		return &taken{next[0], sent}
+		return &taken{next, sent}
 	}
-	if err := w.queue.Release(turns.settling, next[0].Item, LeaseRequest{LeaseToken: next[0].LeaseToken}); err != nil {
-		w.log.Debug("willow: could not release an item; its lease will end by itself", "error", err)
-	}
+	w.release(turns, next)
 	return nil
 }

@@ -50,13 +50,15 @@ func (q *fakeQueue) answer(request *http.Request) (*http.Response, error) {
 		if err := json.NewDecoder(body).Decode(&settle); err != nil {
 			return nil, err
 		}
-		item := settle.Items[0]
-		q.settled = append(q.settled, fmt.Sprint(item.Item, " ", item.Action, " ", item.Reason))
-		next := ""
-		if settle.Next != nil && q.given < q.items {
-			next = q.next()
+		var results, next []string
+		for _, item := range settle.Items {
+			q.settled = append(q.settled, fmt.Sprint(item.Item, " ", item.Action, " ", item.Reason))
+			results = append(results, `{"item": "`+string(item.Item)+`", "status": "done"}`)
 		}
-		return answers(200, `{"results": [{"item": "`+string(item.Item)+`", "status": "done"}], "next": [`+next+`]}`)(request)
+		for settle.Next != nil && len(next) < int(settle.Next.MaxItems) && q.given < q.items {
+			next = append(next, q.next())
+		}
+		return answers(200, `{"results": [`+strings.Join(results, ",")+`], "next": [`+strings.Join(next, ",")+`]}`)(request)
 	default:
 		return answers(200, `{"expires_in_ms": 30000, "undone": true}`)(request)
 	}

@@ -1,0 +1,267 @@
+package willow
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Small calls that are ready at the same moment share one request: a bundle. This happens below the repeats, so a bundle holds
+// one try of each call. Each keeps its request id, its time limit and its error.
+
+const (
+	// maxBundled is the largest body of a call in a bundle.
+	maxBundled = 4 << 10
+	// maxBundle is how many calls a server accepts in one bundle.
+	maxBundle = 1000
+	// maxLanes is how many lanes a client remembers.
+	maxLanes = 1024
+	// askAgain is how long the client does without a call that a server lacks. Somebody may upgrade the server.
+	askAgain = time.Minute
+)
+
+// bundling has the calls that may be in a bundle, unless they wait. All of them are safe to repeat.
+var bundling = map[string]bool{
+	"POST /v1/locks":                               true,
+	"POST /v1/locks/{lock}/heartbeat":              true,
+	"POST /v1/locks/{lock}/release":                true,
+	"POST /v1/sessions":                            true,
+	"POST /v1/sessions/heartbeat":                  true,
+	"POST /v1/sessions/end":                        true,
+	"POST /v1/limiter/counters/increment":          true,
+	"POST /v1/limiter/counters/decrement":          true,
+	"POST /v1/limiter/holds/heartbeat":             true,
+	"POST /v1/limiter/holds/release":               true,
+	"POST /v1/queues/{queue}/items":                true,
+	"POST /v1/queues/{queue}/items/{item}/ack":     true,
+	"POST /v1/queues/{queue}/items/{item}/nack":    true,
+	"POST /v1/queues/{queue}/items/{item}/release": true,
+	"POST /v1/queues/{queue}/items/{item}/extend":  true,
+}
+
+// A lack remembers for a while that a server lacks a call.
+type lack struct{ since atomic.Pointer[time.Time] }
+
+func (l *lack) note() { l.since.Store(new(time.Now())) }
+
+// left returns how long to do without the call. It is not above 0 if the client may ask.
+func (l *lack) left() time.Duration {
+	if since := l.since.Load(); since != nil {
+		return askAgain - time.Since(*since)
+	}
+	return 0
+}
+
+// A bundler has the lanes of a client.
+type bundler struct {
+	// One for each server.
+	lacks []lack
+
+	mutex sync.Mutex
+	lanes map[laneKey]*lane
+}
+
+// laneKey is what the calls of a bundle have in common.
+type laneKey struct {
+	server int64
+	space  string
+	// It decides the name of the client.
+	hasOwnID bool
+}
+
+// A lane makes bundles of calls that fit together.
+type lane struct {
+	laneKey
+	batcher[*bundled]
+	client *Client
+}
+
+// bundled is one try of a call that waits for its part of an answer.
+type bundled struct {
+	// Ends when the caller no longer waits.
+	ctx   context.Context
+	lane  *lane
+	call  *call
+	trace string
+	// Has room for the one outcome.
+	outcome chan outcome
+}
+
+// An outcome is what became of a try. Without a response and an error, the caller has to send the call itself.
+type outcome struct {
+	response *http.Response
+	body     []byte
+	err      error
+	// What to call after a call that the caller has sent itself. It can be nil.
+	done func()
+}
+
+func (b *bundled) size() int { return len(b.call.path) + len(b.call.body) + len(b.trace) + 128 }
+
+// canBundle reports whether this server gets bundles now.
+func (c *core) canBundle(server int64) bool {
+	return c.bundler != nil && c.bundler.lacks[server].left() <= 0
+}
+
+func (c *Client) lane(key laneKey) *lane {
+	bundler := c.core.bundler
+	bundler.mutex.Lock()
+	defer bundler.mutex.Unlock()
+	found := bundler.lanes[key]
+	if found == nil {
+		if bundler.lanes == nil || len(bundler.lanes) >= maxLanes {
+			bundler.lanes = map[laneKey]*lane{}
+		}
+		found = &lane{laneKey: key, client: c}
+		found.batcher = batcher[*bundled]{turns: fewCalls, longest: longestTurn, most: maxBundle, send: found.sendBundle}
+		bundler.lanes[key] = found
+	}
+	return found
+}
+
+// bundle sends a call together with others, if it can and if there are some.
+func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
+	if !call.mayBundle || call.wait > 0 || len(call.body) > maxBundled || !c.core.canBundle(server) {
+		return outcome{}
+	}
+	round, _ := ctx.Value(roundKey{}).(*round)
+	if round == noRound {
+		return outcome{}
+	}
+	lane := c.lane(laneKey{server, c.space, call.hasOwnID})
+	if round == nil {
+		if done := lane.tryAlone(); done != nil {
+			return outcome{done: done}
+		}
+	}
+	try := &bundled{ctx: ctx, lane: lane, call: call, outcome: make(chan outcome, 1)}
+	if c.core.trace != nil {
+		try.trace = c.core.trace(ctx)
+	}
+	if round == nil || !round.join(try) {
+		lane.add(try)
+	}
+	select {
+	case outcome := <-try.outcome:
+		return outcome
+	case <-ctx.Done():
+		// Another call of the bundle may be the slow one.
+		call.mayBundle = false
+		return outcome{err: ctx.Err()}
+	}
+}
+
+// sendBundle sends the calls whose callers still wait, and gives each its outcome.
+func (l *lane) sendBundle(batch []*bundled, done func()) {
+	var tries []*bundled
+	for _, try := range batch {
+		if try.ctx.Err() == nil {
+			tries = append(tries, try)
+		}
+	}
+	if len(tries) == 1 {
+		tries[0].outcome <- outcome{done: done}
+		return
+	}
+	defer done()
+	if len(tries) == 0 {
+		return
+	}
+	outcomeOf := l.exchange(tries)
+	for i, try := range tries {
+		try.outcome <- outcomeOf(i)
+	}
+	// Callers that go on with another call at once stay together.
+	runtime.Gosched()
+}
+
+// exchange sends a bundle, and returns how to get the outcome of each call.
+func (l *lane) exchange(tries []*bundled) func(at int) outcome {
+	alone := func(int) outcome { return outcome{} }
+	core := l.client.core
+	if !core.canBundle(l.server) {
+		return alone
+	}
+	ctx, cancel := whileAnybodyWaits(tries)
+	defer cancel()
+	call := newCall("POST /v1/calls")
+	call.body, call.hasOwnID, call.isBundle = bundleBody(tries), l.hasOwnID, true
+	whole := l.client.exchange(ctx, core.servers[l.server], call)
+	if whole.err != nil {
+		return func(int) outcome { return whole }
+	}
+	var reply struct {
+		Answers []struct {
+			Status int             `json:"status"`
+			Body   json.RawMessage `json:"body"`
+		} `json:"answers"`
+		Code Code `json:"code"`
+	}
+	err := json.Unmarshal(whole.body, &reply)
+	switch whole.response.StatusCode {
+	case http.StatusOK:
+		if err == nil && len(reply.Answers) == len(tries) {
+			return func(at int) outcome {
+				answer := reply.Answers[at]
+				response := &http.Response{StatusCode: answer.Status, Status: http.StatusText(answer.Status)}
+				return outcome{response: response, body: answer.Body}
+			}
+		}
+		// This is no Willow server, but perhaps the stand-in of a test.
+		core.bundler.lacks[l.server].note()
+		return alone
+	case http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
+		http.StatusRequestEntityTooLarge:
+		switch reply.Code {
+		case "", ErrRouteNotFound, ErrMethodNotAllowed, ErrBodyTooLarge:
+			// An older server, or a proxy, would refuse the next bundle, too.
+			core.bundler.lacks[l.server].note()
+		}
+		return alone
+	}
+	return func(int) outcome { return whole }
+}
+
+// whileAnybodyWaits returns a context that ends when the last caller has given up.
+func whileAnybodyWaits(tries []*bundled) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		for _, try := range tries {
+			select {
+			case <-try.ctx.Done():
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return ctx, cancel
+}
+
+// bundleBody joins bodies that are JSON already. Package json would read them all again.
+func bundleBody(tries []*bundled) []byte {
+	size := 0
+	for _, try := range tries {
+		size += try.size()
+	}
+	body := append(make([]byte, 0, size), `{"calls":[`...)
+	for _, try := range tries {
+		body = append(append(body, `{"body":`...), try.call.body...)
+		// A path is escaped, and the client has made the key. So neither has a character that JSON would escape.
+		body = append(append(body, `,"path":"`...), try.call.path...)
+		if try.call.key != "" {
+			body = append(append(body, `","request_id":"`...), try.call.key...)
+		}
+		body = append(body, '"')
+		if try.trace != "" {
+			trace, _ := json.Marshal(try.trace)
+			body = append(append(body, `,"traceparent":`...), trace...)
+		}
+		body = append(body, "},"...)
+	}
+	return append(body[:len(body)-1], "]}"...)
+}

@@ -1,0 +1,102 @@
+package willow
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// takeLeases takes locks and holds, one after the other within the time between two heartbeats.
+func takeLeases(t *testing.T, client *Client, count int) (leases []*lease) {
+	for i := range count / 2 {
+		lock, err := client.Lock(t.Context(), KV{"n": i})
+		if err != nil {
+			t.Fatal(err)
+		}
+		hold, err := client.Hold(t.Context(), KV{"n": i})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(lock.lease.stop)
+		t.Cleanup(hold.lease.stop)
+		leases = append(leases, lock.lease, hold.lease)
+		time.Sleep(testLease / 3 / time.Duration(count/2))
+	}
+	return leases
+}
+
+func expectValid(t *testing.T, leases []*lease) {
+	t.Helper()
+	for _, lease := range leases {
+		if lease.validUntil().IsZero() {
+			t.Fatal(context.Cause(lease.lost))
+		}
+	}
+}
+
+func TestHeartbeatsOfAllLeasesAreOneCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := newFakes(map[string]answer{"a": grantsAll()})
+		leases := takeLeases(t, servers.bundlingClient(t, "a"), 200)
+		time.Sleep(testLease)
+		before := len(servers.requests("a"))
+		time.Sleep(testLease)
+		requests := servers.requests("a")[before:]
+		if len(requests) != 3 {
+			t.Fatal(len(requests))
+		}
+		for _, request := range requests {
+			if calls := innerCalls(request.body); len(calls) != 200 {
+				t.Error(len(calls))
+			}
+		}
+		expectValid(t, leases)
+	})
+}
+
+func TestALongLeaseIsNotRenewedWithEachShortOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := &heartbeats{canBundle: func() bool { return true }}
+		renew, beats := renews(func(int32) error { return nil })
+		defer startLease(now(), testLease, renewal{renew, 1, all}).stop()
+		short := func(context.Context) (time.Duration, error) { return 900 * time.Millisecond, nil }
+		defer startLease(now(), 900*time.Millisecond, renewal{short, 1, all}).stop()
+		time.Sleep(time.Minute)
+		// After half of its interval, and the rest of that of the short one.
+		if beats.Load() != 11 {
+			t.Error(beats.Load())
+		}
+	})
+}
+
+func TestARefusedHeartbeatLosesOnlyItsLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := newFakes(map[string]answer{"a": grantsAll()})
+		leases := takeLeases(t, servers.bundlingClient(t, "a"), 2)
+		servers.set("a", forBundles(unbundles(func(request *http.Request) (*http.Response, error) {
+			if strings.Contains(request.URL.Path, "/holds/") {
+				return refuses(ErrHoldNotFound, 404, "")(request)
+			}
+			return answers(200, acquired)(request)
+		})))
+		time.Sleep(2 * testLease)
+		expectValid(t, leases[:1])
+		if cause := context.Cause(leases[1].lost); !errors.Is(cause, ErrHoldNotFound) {
+			t.Error(cause)
+		}
+	})
+}
+
+func TestLeasesSurviveIfBundlesDoNotWork(t *testing.T) {
+	for _, bundles := range []answer{hangs, refuses(ErrRouteNotFound, 404, "")} {
+		synctest.Test(t, func(t *testing.T) {
+			leases := takeLeases(t, newFakes(map[string]answer{"a": forBundles(bundles)}).bundlingClient(t, "a"), 20)
+			time.Sleep(5 * testLease)
+			expectValid(t, leases)
+		})
+	}
+}

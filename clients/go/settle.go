@@ -1,0 +1,96 @@
+package willow
+
+import (
+	"encoding/json"
+	"slices"
+	"sync"
+)
+
+// maxSettled is how many results a server settles in one step.
+const maxSettled = 250
+
+// An ending is how the work on an item has ended.
+type ending struct {
+	item       *Item
+	settlement Settlement
+}
+
+func (e *ending) size() int {
+	output, _ := e.settlement.Output.(json.RawMessage)
+	// JSON may need six bytes for one.
+	return len(output) + 6*len(e.settlement.Reason) + 256
+}
+
+// settle ends the work on items, and takes up to so many next ones with the same call.
+func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
+	request := SettleRequest{RequestID: newUUID()}
+	for _, end := range batch {
+		request.Items = append(request.Items, end.settlement)
+	}
+	if wanted > 0 && turns.taking.Err() == nil {
+		request.Next = new(turns.request)
+		request.Next.MaxItems = uint32(wanted)
+	}
+	for {
+		sent := now()
+		reply, err := w.queue.Settle(turns.settling, request)
+		if err == nil {
+			return w.settled(reply, sent)
+		}
+		isRefused := asRefusal(err) != nil && !Retryable(err)
+		if only := &request.Items[0]; isRefused && len(batch) == 1 && (only.Output != nil || only.GiveUp) {
+			// An older server does not know this, or the output is nested too deeply. The work still counts.
+			if only.Output != nil {
+				w.reportOutput(batch[0].item, err)
+			}
+			only.Output, only.GiveUp, request.RequestID = nil, false, newUUID()
+			continue
+		}
+		// As long as a lease lasts, its result still counts when the server is back.
+		isValid := func(end *ending) bool { return !end.item.ValidUntil().IsZero() }
+		if Retryable(err) && slices.ContainsFunc(batch, isValid) && sleep(turns.settling, settlePause) == nil {
+			continue
+		}
+		if request.Next != nil && !isAnswered(err) {
+			w.giveBack(request.RequestID)
+		}
+		if isRefused && len(batch) > 1 {
+			w.settleEach(turns, batch)
+			return nil
+		}
+		for _, end := range request.Items {
+			w.log.Warn("willow: the result of an item is lost, so it will be done again", "item", end.Item, "error", err)
+		}
+		return nil
+	}
+}
+
+// settleEach gives each result a call of its own, because one of them may be why the server has refused all.
+func (w *Worker) settleEach(turns turns, batch []*ending) {
+	var calls sync.WaitGroup
+	for _, end := range batch {
+		calls.Go(func() { w.settle(turns, []*ending{end}, 0) })
+	}
+	calls.Wait()
+}
+
+// settled reports the results that did not count, and returns the next items.
+func (w *Worker) settled(reply *SettleReply, sent moment) []taken {
+	for _, result := range reply.Results {
+		if result.Error != nil {
+			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
+		}
+	}
+	next := make([]taken, len(reply.Next))
+	for i, delivery := range reply.Next {
+		next[i] = taken{delivery, sent}
+	}
+	return next
+}
+
+// release returns an item on which no work has begun.
+func (w *Worker) release(turns turns, delivery Delivery) {
+	if err := w.queue.Release(turns.settling, delivery.Item, LeaseRequest{LeaseToken: delivery.LeaseToken}); err != nil {
+		w.log.Debug("willow: could not release an item; its lease will end by itself", "error", err)
+	}
+}
