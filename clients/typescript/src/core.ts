@@ -1,10 +1,13 @@
 // Sends calls: to several servers, again if that is safe, and with the same request id.
 
 import { blame, type Misfits, misfits } from "./blame.js";
+import { type Answer, answerOf, Bundles, type Outgoing } from "./bundles.js";
 import { NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError, refusal } from "./errors.js";
 import { parse, stringify } from "./json.js";
+import type { Lease } from "./lease.js";
 import { explain, ownOptions, withNames } from "./names.js";
 import { fetchWith } from "./node.js";
+import { areRequestsObserved } from "./observers.js";
 import { after, type Duration, LinkedController, milliseconds, sleep } from "./time.js";
 import { inSpace, type ParseQueryReply, type Problem, type Query } from "./types.js";
 import { headerOf } from "./within.js";
@@ -51,7 +54,7 @@ export interface Options {
   attemptTimeout?: Duration;
   /** When calls are repeated. */
   retry?: Partial<RetryPolicy>;
-  /** Replaces `fetch`, for example to record traces. */
+  /** Replaces `fetch`, for example to record traces. Then each call is a request of its own. */
   fetch?: typeof fetch;
   /** Gets warnings, such as that of a worker that cannot reach the server. The default is `console.warn`. */
   warn?: (message: string, error?: unknown) => void;
@@ -91,6 +94,8 @@ export interface Call {
 /** An answer, or the beginning of one without an end. */
 interface Reply {
   text: string;
+  /** What it says, if it came together with other answers. Then there is no text. */
+  value?: unknown;
   stream?: ReadableStream<Uint8Array>;
 }
 
@@ -182,9 +187,14 @@ export class Core {
    */
   waitPart = 25;
   readonly warn: (message: string, error?: unknown) => void;
+  /** The leases that are being renewed. */
+  readonly leases = new Set<Lease>();
+  /** When workers may watch their items again, after a server did not know this call. */
+  readonly watches = { notBefore: 0 };
   private readonly warnings = { quietUntil: 0 };
   private readonly servers: { urls: string[]; index: number };
   private readonly fetch: typeof fetch;
+  private readonly bundles: Bundles;
   private readonly retry: { attempts: number; firstDelay: number; maxDelay: number; patience: number };
   private readonly randomName = crypto.randomUUID();
   private readonly texts = new Map<string, Query>();
@@ -199,6 +209,7 @@ export class Core {
     for (const url of urls) checkUrl(url, options.token !== undefined);
     this.servers = { urls, index: 0 };
     this.fetch = fetchOf(options);
+    this.bundles = new Bundles(this.exchange.bind(this), () => !!options.fetch || areRequestsObserved());
     this.timeout = milliseconds(options.timeout ?? "30s");
     this.attemptTimeout = milliseconds(options.attemptTimeout ?? "10s");
     this.warn = options.warn ?? ((message, error) => console.warn(`willow: ${message}`, error ?? ""));
@@ -215,6 +226,11 @@ export class Core {
   /** Returns whether both call the same space of the same servers. */
   hasSpaceOf(other: Core): boolean {
     return this.space === other.space && this.servers.urls.some((url) => other.servers.urls.includes(url));
+  }
+
+  /** Whether calls that are ready together leave in one request. */
+  get sendsTogether(): boolean {
+    return this.bundles.areOn(this.servers.urls[this.servers.index]!);
   }
 
   /** Warns of an outage, but not again and again. */
@@ -266,7 +282,7 @@ export class Core {
     if (waitOf(call)) call.within = headerOf(this, call);
     call.body = await this.withQueries(call.body);
     try {
-      return parse((await this.send(call)).text);
+      return valueOf(await this.send(call));
     } catch (error) {
       if (call.isGrant && !call.hasOwnId && (call.hasLostAnswer || !isAnswer(error))) this.giveBack(call.key!);
       if (!(error instanceof SyntaxError)) throw error;
@@ -274,6 +290,16 @@ export class Core {
         `unexpected answer: ${error.message}; check that this is a Willow server of the same version`,
       );
     }
+  }
+
+  /** Sends a call without repeats and without warnings. There is no answer if it still waits. */
+  async once(call: Call): Promise<any> {
+    const url = this.servers.urls[this.servers.index]!;
+    const result = await this.attempt(url, call, stringify(call.body), this.attemptTimeout + waitOf(call));
+    if (result === stillWaits) return undefined;
+    if ("text" in result) return valueOf(result);
+    if (isServersFault(result)) this.leave(url);
+    throw result.error;
   }
 
   /** Ends a call that nobody repeats any more, and gives back what it was granted. */
@@ -407,25 +433,23 @@ export class Core {
     );
     try {
       controller.signal.throwIfAborted();
-      const [method, address, headers] = await this.request(url, call, body);
-      const { fetch: send } = this;
-      const response = await send(address, {
-        method,
-        headers,
-        body,
-        signal: controller.signal,
-        redirect: "error",
-        cache: "no-store",
-      });
-      if (call.isStream && response.ok) return { text: "", stream: response.body! };
-      // Within the time limit, the whole answer must arrive.
-      const text = await response.text();
-      if (response.status === 202 && waitOf(call)) return stillWaits;
-      return response.ok ? { text } : refused(url, response, text, (problem) => blame(problem, call, this.space));
+      const request = await this.request(url, call, body);
+      const mayShare = this.bundles.accepts(call.operation, request);
+      let answer = mayShare ? await this.bundles.send(request, controller.signal) : undefined;
+      if (!answer) {
+        const response = await this.exchange(request, controller.signal);
+        if (call.isStream && response.ok) return { text: "", stream: response.body! };
+        // Within the time limit, the whole answer must arrive.
+        answer = await answerOf(response);
+      }
+      if (answer.status === 202 && waitOf(call)) return stillWaits;
+      const isOk = answer.status >= 200 && answer.status < 300;
+      return isOk ? answer : refused(url, answer, (problem) => blame(problem, call, this.space));
     } catch (error: any) {
       if (call.signal?.aborted) throw call.signal.reason;
       // If the body is late, the error is not the reason.
       if (controller.signal.aborted) return { error: controller.signal.reason };
+      if (error instanceof ReplyError) return { error };
       const cause = error?.cause ?? error;
       const advice = unknownCa.test(cause?.code) ? "; set caFile to the CA of the servers" : "";
       return {
@@ -439,7 +463,12 @@ export class Core {
     }
   }
 
-  private async request(url: string, call: Call, body?: string): Promise<[string, string, Record<string, string>]> {
+  private exchange({ method, server, space, path, headers, body }: Outgoing, signal: AbortSignal): Promise<Response> {
+    const { fetch: send } = this;
+    return send(`${server}${space}${path}`, { method, headers, body, signal, redirect: "error", cache: "no-store" });
+  }
+
+  private async request(server: string, call: Call, body?: string): Promise<Outgoing> {
     const [method, template] = call.operation.split(" ") as [string, string];
     const parts = [...call.path];
     const path = template.replace(/{\w+}/g, () => encodeURIComponent(parts.shift()!));
@@ -461,7 +490,8 @@ export class Core {
       Authorization: token && `Bearer ${token.trim()}`,
     };
     const given = Object.entries(headers).filter((header): header is [string, string] => !!header[1]);
-    return [method, `${url}${space}${path}${parameters.size ? `?${parameters}` : ""}`, Object.fromEntries(given)];
+    const search = parameters.size ? `?${parameters}` : "";
+    return { method, server, space, path: path + search, headers: Object.fromEntries(given), body };
   }
 }
 
@@ -495,6 +525,10 @@ function waitOf({ body }: Call): number {
   return Number(body?.wait_ms ?? 0);
 }
 
+function valueOf({ text, value }: Reply): any {
+  return value ?? parse(text);
+}
+
 function repeatsOf({ error }: Failure): string {
   if (error instanceof RefusedError) return error.repeats;
   return error instanceof ServerError ? "Broken" : "Never";
@@ -511,17 +545,17 @@ export function isAnswer(error: unknown): boolean {
 }
 
 /** Describes an answer that is no success. `named` adds what the call was about. */
-function refused(url: string, response: Response, text: string, named: (problem: Problem) => Problem): Failure {
+function refused(url: string, answer: Answer, named: (problem: Problem) => Problem): Failure {
   try {
-    const problem: Problem = parse(text);
+    const problem: Problem = valueOf(answer);
     if (problem.code) return { error: refusal(named(problem)), retryAfter: problem.retry_after_ms };
   } catch {
     // Something between the client and the server has answered.
   }
-  const about = `${url}: status ${response.status} without a code of Willow`;
+  const about = `${url}: status ${answer.status} without a code of Willow`;
   // A proxy answers like this while the server behind it is away. With HTTP/2, Apache answers 500.
-  if ([429, 500, 502, 503, 504].includes(response.status)) {
-    return { error: new ServerError(about), retryAfter: (Number(response.headers.get("Retry-After")) || 0) * 1000 };
+  if ([429, 500, 502, 503, 504].includes(answer.status)) {
+    return { error: new ServerError(about), retryAfter: (Number(answer.retryAfter) || 0) * 1000 };
   }
   return { error: new ReplyError(`${about}; check that this is a Willow server of the same version`) };
 }

@@ -22,6 +22,11 @@ export function stringify(value: unknown): string {
   return text.replace(marked, "$1");
 }
 
+/** Returns the size of a text in UTF-8. */
+export function byteLength(text: string): number {
+  return /[^\0-\x7f]/.test(text) ? new TextEncoder().encode(text).length : text.length;
+}
+
 /** Reads JSON. An integer that would be rounded becomes a `bigint`, and the key value `2.0` becomes `{ f64: 2 }`. */
 export function parse(text: string): any {
   if (!special.test(text)) return JSON.parse(text);

@@ -3,7 +3,7 @@
 import { type Core, linePause, withOwnOptions } from "./core.js";
 import { LeaseLostError, RefusedError, WillowError } from "./errors.js";
 import { Moment } from "./moment.js";
-import { sleep } from "./time.js";
+import { after, sleep } from "./time.js";
 import type { AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant, RenewedReply, SessionId } from "./types.js";
 import { type Possession, within } from "./within.js";
 
@@ -37,6 +37,9 @@ const doubtTimeout = 1000;
  *
  * The time is counted from before a request is sent. So this side never believes in a lease for longer than the server
  * does. Time in which the program stood still or the machine slept counts, too.
+ *
+ * When a heartbeat is due, all leases of the client that are at least halfway to their next one are renewed, too. So they
+ * fall into step, and their heartbeats leave in one request.
  */
 export abstract class Lease {
   /**
@@ -46,7 +49,7 @@ export abstract class Lease {
    */
   readonly signal: AbortSignal;
   private readonly ended = new AbortController();
-  private readonly stopped = new AbortController();
+  private isStopped = false;
   /** Why the work must stop. */
   private reason?: WillowError;
   /** When the last successful request was sent, and how long the lease lasts from then on, in ms. */
@@ -56,6 +59,13 @@ export abstract class Lease {
   private next = Infinity;
   /** Whether the next heartbeat has something to say. Then it is sent within a second. */
   protected hasNews = false;
+  /** From when on it is renewed together with another lease, by `performance.now()`. */
+  private joinsFrom = Infinity;
+  /** Whether the next heartbeat is sent at once. */
+  private isUrgent = false;
+  /** Ends the pause between two heartbeats. */
+  private wake?: () => void;
+  private cancelWatch?: () => void;
   /** Why the last heartbeat has failed. */
   private trouble?: unknown;
 
@@ -97,7 +107,7 @@ export abstract class Lease {
 
   /** Only for the client: returns what this is, unless it was given back or lost. */
   possession(): Possession | undefined {
-    return this.stopped.signal.aborted || this.isLost ? undefined : { core: this.core, ...this.describe() };
+    return this.isStopped || this.isLost ? undefined : { core: this.core, ...this.describe() };
   }
 
   protected abstract describe(): Omit<Possession, "core">;
@@ -107,11 +117,18 @@ export abstract class Lease {
 
   /** Keeps a lease that an answer has given for this time. `sent` is when its request was sent. */
   async begin(sent: Moment, left: number): Promise<void> {
+    // Asking for an age reads a file on Linux, which costs more than all the rest.
+    let { age } = sent;
     // After a long wait, it is unknown when the lease began. A heartbeat gives it a known start.
-    if (sent.age > left / 3) [sent, left] = await this.renewFirst(left);
+    if (age > left / 3) {
+      [sent, left] = await this.renewFirst(left);
+      age = sent.age;
+    }
     this.extend(sent, left);
-    void this.keep();
-    void this.watch();
+    if (this.isStopped) return;
+    this.core.leases.add(this);
+    void this.keep(age);
+    this.watch(age);
   }
 
   /** Returns when the heartbeat was sent, and how long the lease lasts from then on, in ms. */
@@ -132,7 +149,16 @@ export abstract class Lease {
 
   /** Renews it no more. */
   stop(): void {
-    this.stopped.abort();
+    this.isStopped = true;
+    this.cancelWatch?.();
+    this.core.leases.delete(this);
+    this.wake?.();
+  }
+
+  /** Only for the client: sends the next heartbeat of a lease at once. */
+  static renewNow(lease: Lease): void {
+    lease.isUrgent = true;
+    lease.wake?.();
   }
 
   /** Tells the work to stop. The lease goes on until it has done so. */
@@ -147,7 +173,7 @@ export abstract class Lease {
   }
 
   private lossReason(): WillowError | undefined {
-    const hasEnded = !this.stopped.signal.aborted && this.sent.age >= this.left;
+    const hasEnded = !this.isStopped && this.sent.age >= this.left;
     return this.reason ?? (hasEnded ? this.lossError() : undefined);
   }
 
@@ -163,19 +189,39 @@ export abstract class Lease {
 
   private extend(sent: Moment, left: number): void {
     [this.sent, this.left, this.next, this.trouble] = [sent, left, left / 3, undefined];
+    this.joinsFrom = sent.steady + this.next / 2;
   }
 
-  /** Renews the lease in time. */
-  private async keep(): Promise<void> {
-    while (!this.stopped.signal.aborted) {
-      const due = Math.min(this.next, this.left) - this.sent.age;
-      if (due > 0) await sleep(Math.min(due, lookEvery), this.stopped.signal);
-      if (due <= 0 || (this.hasNews && !this.stopped.signal.aborted)) await this.heartbeat();
+  /** Renews the lease in time. `age` is that of `sent`. */
+  private async keep(age: number): Promise<void> {
+    while (!this.isStopped) {
+      const due = Math.min(this.next, this.left) - age;
+      if (due <= 0) this.renewOthers();
+      else if (!this.isUrgent) await this.pause(Math.min(due, lookEvery));
+      if (!this.isStopped && (due <= 0 || this.hasNews || this.isUrgent)) await this.heartbeat();
+      if (!this.isStopped) age = this.sent.age;
     }
   }
 
+  private pause(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = after(ms, resolve);
+      this.wake = () => {
+        cancel();
+        resolve();
+      };
+    });
+  }
+
+  /** An early heartbeat is always safe, but it only saves something if it shares a request. */
+  private renewOthers(): void {
+    if (!this.core.sendsTogether) return;
+    const now = performance.now();
+    for (const lease of this.core.leases) if (lease.joinsFrom <= now) Lease.renewNow(lease);
+  }
+
   private async heartbeat(): Promise<void> {
-    this.hasNews = false;
+    [this.hasNews, this.isUrgent, this.joinsFrom] = [false, false, Infinity];
     const [sent, left] = [new Moment(), this.left - this.sent.age];
     // A connection can hang for ever, so there must be time for another one.
     const timeout = left > 0 ? Math.min(this.left / 3, left) : doubtTimeout;
@@ -187,17 +233,15 @@ export abstract class Lease {
       // This allows several tries in the rest of the lease, but does not overload a server in trouble.
       this.next = this.sent.age + Math.max(this.left / 10, 10);
       const isLost = !mayRenewLater(error) || this.sent.age >= this.left;
-      if (isLost && !this.stopped.signal.aborted) this.lose();
+      if (isLost && !this.isStopped) this.lose();
     }
   }
 
   /** Tells the work when the lease has ended, also while a heartbeat is on its way. */
-  private async watch(): Promise<void> {
-    while (!this.stopped.signal.aborted) {
-      if (this.sent.isCertainly(this.left)) return this.lose();
-      const left = this.left - this.sent.age;
-      await sleep(left > 0 ? Math.min(left, lookEvery) : lookEvery, this.stopped.signal);
-    }
+  private watch(age: number): void {
+    const left = this.left - age;
+    if (left <= 0 && this.sent.isCertainly(this.left)) return this.lose();
+    this.cancelWatch = after(left > 0 ? Math.min(left, lookEvery) : lookEvery, () => this.watch(this.sent.age));
   }
 }
 

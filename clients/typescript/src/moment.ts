@@ -20,7 +20,8 @@ function findClock(): [realTime: () => number, canBeSet: boolean] {
 
 /** A moment in the past. */
 export class Moment {
-  private readonly steady = performance.now();
+  /** When it was, by a clock that may stand still. */
+  readonly steady = performance.now();
   private real = realTime();
 
   /** How much time has passed since then, in ms. */

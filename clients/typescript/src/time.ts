@@ -67,3 +67,17 @@ export class LinkedController extends AbortController {
     else if (signal) this.unlink = onAbort(signal, () => this.abort(signal.reason));
   }
 }
+
+/** Fake timers of tests replace the global function, and calls would then never leave. Browsers have neither. */
+const immediate = globalThis.process?.getBuiltinModule?.("node:timers").setImmediate ?? globalThis.setImmediate;
+
+/** Calls a function when everything that is ready now has run. Unlike a timer, this adds no delay. */
+export function atEndOfTurn(call: () => void): void {
+  if (immediate) return void immediate(call);
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {
+    port1.close();
+    call();
+  };
+  port2.postMessage(null);
+}

@@ -1,0 +1,193 @@
+// Sends small calls that are ready in the same turn of the event loop as one request, `POST /v1/calls`.
+//
+// This is below the repeats: it gets one attempt of a call, and gives back what the server has answered to this call. So each
+// call keeps its request id, its time limit and its error.
+
+import { ReplyError } from "./errors.js";
+import { byteLength, parse } from "./json.js";
+import { atEndOfTurn, onAbort } from "./time.js";
+
+/** The calls that programs make all the time, and that have small answers. */
+const frequent = new Set([
+  "POST /v1/locks",
+  "POST /v1/locks/{lock}/heartbeat",
+  "POST /v1/locks/{lock}/release",
+  "POST /v1/sessions",
+  "POST /v1/sessions/heartbeat",
+  "POST /v1/sessions/end",
+  "POST /v1/limiter/counters/increment",
+  "POST /v1/limiter/counters/decrement",
+  "POST /v1/limiter/holds/heartbeat",
+  "POST /v1/limiter/holds/release",
+  "POST /v1/queues/{queue}/items",
+  "POST /v1/queues/{queue}/items/{item}/ack",
+  "POST /v1/queues/{queue}/items/{item}/nack",
+  "POST /v1/queues/{queue}/items/{item}/release",
+  "POST /v1/queues/{queue}/items/{item}/extend",
+]);
+
+/** The largest body of a call that goes with others, in bytes. */
+const maxCallBytes = 4096;
+
+/** How many calls and bytes one request has at most. */
+const [maxCalls, maxBytes] = [1000, 512 * 1024];
+
+/** With these, a server or a proxy refuses the whole request, and has done none of its calls. */
+const refusals = [400, 403, 404, 405, 413];
+
+/** How long the client remembers that a server does not know a call, in ms. */
+export const askAgain = 60_000;
+
+/** One attempt of a call. */
+export interface Outgoing {
+  method: string;
+  server: string;
+  /** `/v1/spaces/…`, or nothing for the default space. */
+  space: string;
+  /** With its parameters, if it has some. */
+  path: string;
+  headers: Record<string, string>;
+  body?: string;
+}
+
+/** What has come back. It has the `text` of a whole response, or the `value` that was a part of one. */
+export interface Answer {
+  status: number;
+  text: string;
+  value?: any;
+  /** The header `Retry-After`. */
+  retryAfter?: string | null;
+}
+
+/** A call that waits for its part of the answer. */
+interface Member {
+  /** Its element of `calls`. */
+  json: string;
+  signal: AbortSignal;
+  resolve: (answer?: Answer) => void;
+  reject: (error: unknown) => void;
+}
+
+/** Calls for the same space of the same server, from the same caller. */
+interface Bundle {
+  first: Outgoing;
+  members: Member[];
+  bytes: number;
+}
+
+/** Collects the calls of a client. */
+export class Bundles {
+  private readonly open = new Map<string, Bundle>();
+  /** Until when calls go alone, for each server that does not know `POST /v1/calls`. */
+  private readonly aloneUntil = new Map<string, number>();
+  /** This shrinks if a server or a proxy accepts less. */
+  private maxBytes = maxBytes;
+
+  /** `isObserved` says whether somebody counts, signs, traces or mocks single requests. Then each call stays one. */
+  constructor(
+    private readonly exchange: (request: Outgoing, signal: AbortSignal) => Promise<Response>,
+    private readonly isObserved: () => boolean,
+  ) {}
+
+  /** Returns whether calls to this server can go together. */
+  areOn(server: string): boolean {
+    return performance.now() >= (this.aloneUntil.get(server) ?? 0) && !this.isObserved();
+  }
+
+  /** Returns whether a call may go with others. */
+  accepts(operation: string, { server, path, headers, body }: Outgoing): boolean {
+    const isPlain = !headers.Prefer && !headers["If-Match"] && !path.includes("?");
+    const isSmall = body !== undefined && body.length <= maxCallBytes && byteLength(body) <= maxCallBytes;
+    return frequent.has(operation) && isPlain && isSmall && this.areOn(server);
+  }
+
+  /** Sends a call with the others of this turn. If there is no answer, nothing was done, and the call has to go alone. */
+  send(request: Outgoing, signal: AbortSignal): Promise<Answer | undefined> {
+    const { server, space, path, headers, body } = request;
+    const id = headers["Idempotency-Key"];
+    const json = `{"path":${JSON.stringify(path)},"body":${body}${id ? `,"request_id":${JSON.stringify(id)}` : ""}}`;
+    const bytes = byteLength(json) + 1;
+    const key = `${server}\n${space}\n${headers["Willow-Client"] ?? ""}\n${headers.Authorization ?? ""}`;
+    let bundle = this.open.get(key);
+    if (!bundle || bundle.members.length === maxCalls || bundle.bytes + bytes > this.maxBytes) {
+      const begun = (bundle = { first: request, members: [], bytes: '{"calls":[]}'.length });
+      this.open.set(key, begun);
+      atEndOfTurn(() => {
+        if (this.open.get(key) === begun) this.open.delete(key);
+        void this.flush(begun);
+      });
+    }
+    bundle.bytes += bytes;
+    const { members } = bundle;
+    return new Promise((resolve, reject) => members.push({ json, signal, resolve, reject }));
+  }
+
+  private async flush(bundle: Bundle): Promise<void> {
+    const members = bundle.members.filter(({ signal }) => !signal.aborted);
+    // A call that was given up notices this itself, as soon as it tries to go alone.
+    for (const member of bundle.members) if (members.length < 2 || member.signal.aborted) member.resolve();
+    if (members.length < 2) return;
+    const whole = new AbortController();
+    let waiting = members.length;
+    // Each signal belongs to one attempt, so its listener needs no removal.
+    for (const { signal, reject } of members) {
+      onAbort(signal, () => {
+        reject(signal.reason);
+        if (!--waiting) whole.abort(signal.reason);
+      });
+    }
+    try {
+      const answers = await this.ask(bundle, members, whole.signal);
+      members.forEach((member, index) => member.resolve(answers[index]));
+    } catch (error) {
+      for (const member of members) member.reject(error);
+    }
+  }
+
+  /** Returns the answer for each call, or nothing for those that have to go alone. */
+  private async ask({ first, bytes }: Bundle, members: Member[], signal: AbortSignal): Promise<(Answer | undefined)[]> {
+    const { "Idempotency-Key": _, ...headers } = first.headers;
+    const body = `{"calls":[${members.map(({ json }) => json).join(",")}]}`;
+    const whole = await answerOf(await this.exchange({ ...first, path: "/v1/calls", headers, body }, signal));
+    if (whole.status === 200) return partsOf(whole.text, members.length, first.server);
+    if (whole.status < 300) throw unexpected(first.server);
+    if (!refusals.includes(whole.status)) return members.map(() => whole);
+    if (whole.status === 413) this.maxBytes = Math.min(this.maxBytes, Math.max(bytes / 2, maxCallBytes));
+    else if (isUnknownCall(whole)) this.aloneUntil.set(first.server, performance.now() + askAgain);
+    return [];
+  }
+}
+
+/** Reads a whole response. */
+export async function answerOf(response: Response): Promise<Answer> {
+  const retryAfter = response.ok ? undefined : response.headers.get("Retry-After");
+  return { status: response.status, text: await response.text(), retryAfter };
+}
+
+function partsOf(text: string, count: number, server: string): (Answer | undefined)[] {
+  const answers = parseIfJson(text)?.answers;
+  const isPart = (part: any) => typeof part?.status === "number";
+  if (!Array.isArray(answers) || answers.length !== count || !answers.every(isPart)) throw unexpected(server);
+  return answers.map(({ status, body }) => {
+    const mustGoAlone = status === 400 && body?.code === "INVALID_FIELD" && body.field === "calls";
+    return mustGoAlone ? undefined : { status, text: "", value: body };
+  });
+}
+
+/** Returns whether the next request would be refused, too: the server is older, or a proxy does not let it through. */
+function isUnknownCall({ status, text }: Answer): boolean {
+  const code = parseIfJson(text)?.code;
+  return !code || code === "ROUTE_NOT_FOUND" || status === 403 || status === 405;
+}
+
+function parseIfJson(text: string): any {
+  try {
+    return parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function unexpected(server: string): ReplyError {
+  return new ReplyError(`${server}: unexpected answer; check that this is a Willow server of the same version`);
+}
