@@ -3,6 +3,7 @@
 import * as api from "./api.js";
 import { type CallOptions, Core, type Options } from "./core.js";
 import { RefusedError } from "./errors.js";
+import type { Item } from "./item.js";
 import { Hold, Lock, waitFor } from "./lease.js";
 import { Moment } from "./moment.js";
 import { processName } from "./names.js";
@@ -21,7 +22,7 @@ import type {
   LockSpec,
   Value,
 } from "./types.js";
-import { type Item, Worker, type WorkerOptions } from "./worker.js";
+import { Worker, type WorkerOptions } from "./worker.js";
 
 /** Any value of a key. Only rules and overrides can have it. */
 export const any: Value = { any: true };

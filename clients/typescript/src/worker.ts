@@ -1,23 +1,16 @@
 // Workers take items from a queue, and call a function for each.
 
-import { type Core, isAnswer, withOwnOptions } from "./core.js";
-import { LeaseLostError, RefusedError, StoppingError, WillowError } from "./errors.js";
-import { parse, stringify } from "./json.js";
-import { Lease } from "./lease.js";
+import { type Core, withOwnOptions } from "./core.js";
+import { RefusedError, StoppingError, WillowError } from "./errors.js";
+import { Item, shortened } from "./item.js";
+import { byteLength, parse, stringify } from "./json.js";
 import { Moment } from "./moment.js";
 import { processName } from "./names.js";
+import { settlePause, Settler, type Taken } from "./settler.js";
 import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "./time.js";
-import type {
-  Delivery,
-  DequeueReply,
-  DequeueRequest,
-  Id,
-  KeyValues,
-  Settlement,
-  SettleReply,
-  SettleResult,
-} from "./types.js";
-import { type Possession, workingOn } from "./within.js";
+import type { Delivery, DequeueReply, DequeueRequest, Settlement } from "./types.js";
+import { Watch } from "./watch.js";
+import { workingOn } from "./within.js";
 
 /** How long a worker waits for an item in the same place in line, in ms. Servers of all versions allow this. */
 const waitForItem = 300_000;
@@ -25,14 +18,8 @@ const waitForItem = 300_000;
 /** The first wait is shorter, because only its end says whether the query has misspelt keys. In ms. */
 const firstWait = 20_000;
 
-/** The pause between two tries to settle an item, in ms. */
-const settlePause = 500;
-
 /** The longest pause between two tries to reach a server, in ms. */
 const maxPause = 5000;
-
-/** How many bytes of an error or of a progress the server keeps. */
-const maxReason = 256;
 
 /** How many bytes of JSON a function can return for whoever has added the item. */
 const maxOutput = 16 * 1024;
@@ -60,105 +47,36 @@ export class GiveUp extends Error {}
 /** Throw this in the function of a worker to return an item to its queue, without counting a failed attempt. */
 export class Release extends Error {}
 
-/** An item that your function works on. The client renews its lease until the function has ended. */
-export class Item<T = any> extends Lease {
-  /** What the server does not know yet. */
-  private progress?: string;
-
-  constructor(
-    core: Core,
-    private readonly queue: string,
-    /** Everything that the server says about it. */
-    readonly delivery: Delivery,
-  ) {
-    super(core);
-  }
-
-  get id(): Id {
-    return this.delivery.item;
-  }
-
-  /** The key values of its channel. */
-  get keyValues(): KeyValues {
-    return this.delivery.key_values;
-  }
-
-  /** Its data, if it is JSON. Other data is in `delivery.data_base64`. */
-  get data(): T {
-    return this.delivery.data;
-  }
-
-  /** The trace to which the work belongs, for OpenTelemetry. */
-  get traceparent(): string | undefined {
-    return this.delivery.traceparent;
-  }
-
-  /** How many times it was delivered, including this time. */
-  get attempt(): number {
-    return this.delivery.attempt;
-  }
-
-  /** The fencing token of this delivery. It is larger for each delivery of the item. */
-  get token(): number {
-    return Number.parseInt(this.delivery.lease_token, 10);
-  }
-
-  /**
-   * Shows people how far the work is, such as `40%`, or a link to its log. Call this as often as you like: only the newest
-   * text is sent, about once a second.
-   */
-  report(progress: string): void {
-    this.progress = shortened(String(progress));
-    this.hasNews = true;
-  }
-
-  protected describe(): Omit<Possession, "core"> {
-    return { holdings: [`item:${this.id}`], counter: this.keyValues };
-  }
-
-  protected async renew(core: Core): Promise<number> {
-    const body = { lease_token: this.delivery.lease_token };
-    const { progress } = this;
-    if (progress !== undefined) {
-      const result = await this.renewWith(core, { ...body, item: this.id, action: "extend", progress });
-      if (this.progress === progress) this.progress = undefined;
-      if (result?.status === "cancelled") throw new LeaseLostError("somebody has cancelled the item");
-      if (result?.expires_in_ms !== undefined) {
-        return this.noteRenewal({ expires_in_ms: result.expires_in_ms, wanted_back: result.wanted_back });
-      }
-    }
-    return this.noteRenewal(
-      await core.repeatable("POST /v1/queues/{queue}/items/{item}/extend", [this.queue, this.id], body, {}),
-    );
-  }
-
-  /** Renews the lease, and says how far the work is. Older servers refuse this, and then there is no result. */
-  private async renewWith(core: Core, news: Settlement): Promise<SettleResult | undefined> {
-    try {
-      const body = { items: [news] };
-      const reply: SettleReply = await core.repeatable("POST /v1/queues/{queue}/settle", [this.queue], body, {});
-      return reply.results[0];
-    } catch (error) {
-      if (error instanceof RefusedError && !error.isRetryable) return undefined;
-      throw error;
-    }
-  }
-}
-
 /** The options of a worker. Those of a dequeue, such as `query`, are options, too. */
 export interface WorkerOptions extends Omit<DequeueRequest, "max_items" | "wait_ms" | "request_id" | "lease_ms"> {
   /** A name for people who look at the queue. With Node.js, the default names this process, such as ann@build-7:4711. */
   consumer?: string;
   /** On how many items it works at the same time. The default is 1. */
   concurrency?: number;
+  /**
+   * How many items it may hold beyond `concurrency`, so that quick work never waits for the server. The default is 0, because
+   * these items count under limits, and each loses an attempt if the program dies. An item that has not begun within 100 ms
+   * returns to the queue.
+   */
+  prefetch?: number;
   /** How long an item stays with a program that ends without a word. The default is the lease of the item. */
   lease?: Duration;
   /** How long work may go on after the worker was stopped. The default is 20 s. Kubernetes allows 30 s. */
   grace?: Duration;
 }
 
-/** An item that nobody has begun to work on, and when its request was sent. */
-type Taken = { delivery: Delivery; sent: Moment } | undefined;
+/** What the places of a worker share while it runs. */
+interface Run {
+  /** The items that are not settled yet. */
+  items: Set<Item>;
+  /** Ends the lease of an item that is settled, or lost because of an error. */
+  onEnd: (item: Item, error?: unknown) => void;
+  settler: Settler;
+  watch: Watch;
+}
+
+/** An item that a place has got by a call of its own, and when this call was sent. */
+type Asked = [Delivery, Moment] | undefined;
 
 /** Says when a worker that runs until its queue is empty has nothing more to do. */
 class Turns {
@@ -194,6 +112,7 @@ class Turns {
 /** Takes items from a queue, and calls your function for each. `run` starts it. */
 export class Worker<T> {
   private readonly concurrency: number;
+  private readonly prefetch: number;
   private readonly grace: number;
   private request: DequeueRequest;
   /** Whether somebody was told already that the function returns something that nobody can get. */
@@ -203,9 +122,12 @@ export class Worker<T> {
     private readonly core: Core,
     private readonly queue: string,
     private readonly work: (item: Item<T>) => unknown,
-    { concurrency = 1, grace = "20s", lease, consumer = processName(), ...request }: WorkerOptions,
+    { concurrency = 1, prefetch = 0, grace = "20s", lease, consumer = processName(), ...request }: WorkerOptions,
   ) {
+    if (!Number.isInteger(prefetch) || prefetch < 0)
+      throw new TypeError(`the prefetch ${prefetch} is not valid; give a number of items, or 0 for none`);
     this.concurrency = concurrency;
+    this.prefetch = prefetch;
     this.grace = milliseconds(grace);
     this.request = { ...request, consumer, lease_ms: lease === undefined ? undefined : milliseconds(lease) };
   }
@@ -235,34 +157,65 @@ export class Worker<T> {
   private async start(signal?: AbortSignal, turns?: Turns): Promise<void> {
     this.request = await this.core.withQueries(this.request);
     const taking = new LinkedController(signal);
-    const items = new Set<Item<T>>();
     const done = new AbortController();
     let failure: unknown;
+    const fail = (error: unknown) => {
+      failure ??= error;
+      taking.abort();
+    };
+    const run = this.newRun(taking.signal, fail);
     const interruptLater = async () => {
       await sleep(this.grace, done.signal);
-      for (const item of items) item.interrupt(new StoppingError("the worker is stopping"));
+      for (const item of run.items) item.interrupt(new StoppingError("the worker is stopping"));
     };
     taking.signal.addEventListener("abort", interruptLater);
     if (taking.signal.aborted) return;
     const takeTurns = async () => {
       try {
-        const take = () => (turns ? this.takeIfAny(turns, taking.signal) : this.take(taking.signal));
+        const take = async () => {
+          const asked = await (turns ? this.takeIfAny(turns, taking.signal) : this.take(taking.signal));
+          return asked && run.settler.enter(...asked);
+        };
         let next = await take();
-        while (next) next = (await this.handle(next, taking.signal, items)) ?? (await take());
+        while (next) next = (await this.handle(next, run)) ?? (await take());
       } catch (error) {
-        failure ??= error;
-        taking.abort();
+        fail(error);
       }
     };
     await Promise.all(Array.from({ length: this.concurrency }, takeTurns));
     done.abort();
+    run.settler.close();
+    run.watch.close();
     taking.unlink();
     if (failure) throw failure;
   }
 
+  private newRun(taking: AbortSignal, fail: (error: unknown) => void): Run {
+    const { core, queue, request, concurrency, prefetch } = this;
+    const items = new Set<Item>();
+    // The caller's `warn` may throw. That ends the worker, also if it happens in the background.
+    const tell = (say: () => void) => {
+      try {
+        say();
+      } catch (error) {
+        fail(error);
+      }
+    };
+    const onEnd = (item: Item, error?: unknown) => {
+      items.delete(item);
+      item.stop();
+      if (error) tell(() => core.warn(`the item ${item.id} is lost, so it will be done again`, error));
+    };
+    const onLate = (item: Item, problem: unknown) =>
+      tell(() => core.warn(`the result of the item ${item.id} came too late`, problem));
+    const complain = (error: unknown) => tell(() => this.complain(error));
+    const settler = new Settler({ core, queue, request, concurrency, prefetch, taking, complain, onLate, onEnd });
+    return { items, onEnd, settler, watch: new Watch(core, queue) };
+  }
+
   /** Waits for an item. There is none if the worker was stopped. */
-  private async take(taking: AbortSignal): Promise<Taken> {
-    let next: Taken;
+  private async take(taking: AbortSignal): Promise<Asked> {
+    let next: Asked;
     for (let wait = firstWait; !next && !taking.aborted; wait = waitForItem) next = await this.ask(wait, taking);
     return next;
   }
@@ -271,7 +224,7 @@ export class Worker<T> {
    * Takes an item if there is one now. If not, this waits as long as other work of this worker goes on, because that may
    * add items, or make room under a limit. One turn waits for all, so that the end is as quick with many.
    */
-  private async takeIfAny(turns: Turns, taking: AbortSignal): Promise<Taken> {
+  private async takeIfAny(turns: Turns, taking: AbortSignal): Promise<Asked> {
     const next = await this.ask(0, taking, turns.isConnected);
     turns.isConnected = true;
     if (next || taking.aborted) return next;
@@ -294,7 +247,7 @@ export class Worker<T> {
   }
 
   /** Waits for an item until a signal is aborted. */
-  private async askUntil(quiet: AbortSignal, taking: AbortSignal): Promise<Taken> {
+  private async askUntil(quiet: AbortSignal, taking: AbortSignal): Promise<Asked> {
     const waiting = new LinkedController(taking);
     const forget = onAbort(quiet, () => waiting.abort());
     try {
@@ -306,11 +259,11 @@ export class Worker<T> {
   }
 
   /** Asks for an item, and waits for it for at most this time, in ms. */
-  private async ask(wait: number, taking: AbortSignal, isPatient = true): Promise<Taken> {
+  private async ask(wait: number, taking: AbortSignal, isPatient = true): Promise<Asked> {
     const id = crypto.randomUUID();
     try {
       const [items, sent] = await this.insist({ ...this.request, wait_ms: wait, request_id: id }, taking, isPatient);
-      return await this.begin(items, sent, taking);
+      return items[0] && [items[0], sent];
     } catch (error) {
       // A lost answer may have brought an item.
       this.core.giveBack(id, true);
@@ -344,34 +297,20 @@ export class Worker<T> {
     }
   }
 
-  /** Returns the next item. If the worker was stopped in the meantime, the item goes back. */
-  private async begin([delivery]: Delivery[], sent: Moment, taking: AbortSignal): Promise<Taken> {
-    if (!delivery) return undefined;
-    if (!taking.aborted) return { delivery, sent };
-    const [path, body] = [[this.queue, delivery.item], { lease_token: delivery.lease_token }];
-    // If this fails, its lease ends by itself.
-    await this.core.change("POST /v1/queues/{queue}/items/{item}/release", path, body, {}).catch(() => {});
-    return undefined;
-  }
-
   /** Works on an item. Returns the next one, if there is one already. */
-  private async handle(
-    { delivery, sent }: NonNullable<Taken>,
-    taking: AbortSignal,
-    items: Set<Item<T>>,
-  ): Promise<Taken> {
-    const item = new Item<T>(this.core, this.queue, delivery);
+  private async handle({ delivery, sent }: NonNullable<Taken>, { items, onEnd, settler, watch }: Run): Promise<Taken> {
+    const [item, began] = [new Item<T>(this.core, this.queue, delivery), performance.now()];
+    let end: Settlement | undefined;
     items.add(item);
     try {
       await item.begin(sent, delivery.expires_in_ms);
-      return await this.settle(item, await this.workOn(item), taking);
+      watch.add(item);
+      end = await this.workOn(item);
     } catch (error) {
-      this.core.warn(`the item ${item.id} is lost, so it will be done again`, error);
-      return undefined;
-    } finally {
-      items.delete(item);
-      item.stop();
+      onEnd(item, error);
     }
+    watch.delete(item);
+    return settler.finish(item, end, performance.now() - began);
   }
 
   /** Calls the function, and says how to settle the item. */
@@ -403,7 +342,7 @@ export class Worker<T> {
     try {
       // In a list, everything has a text.
       const text = stringify([result]);
-      const size = new TextEncoder().encode(text).length - 2;
+      const size = byteLength(text) - 2;
       if (size > maxOutput) throw new RangeError(`it has ${size} bytes, and at most ${maxOutput} are possible`);
       // The function may have kept it, and change it later.
       return parse(`{"output":${text}}`).output[0];
@@ -417,45 +356,9 @@ export class Worker<T> {
     if (!this.hasComplained) this.core.warn(`nobody can get what the worker of the queue ${this.queue} returns`, error);
     this.hasComplained = true;
   }
-
-  /** Ends the work on an item, and takes the next one with the same call. */
-  private async settle(item: Item<T>, end: Settlement, taking: AbortSignal): Promise<Taken> {
-    // With a request id of our own, a repeat gets the recorded answer, however late it comes.
-    const body = { items: [end], request_id: crypto.randomUUID(), next: taking.aborted ? undefined : this.request };
-    for (;;) {
-      const sent = new Moment();
-      try {
-        const reply: SettleReply = await this.core.grant("POST /v1/queues/{queue}/settle", [this.queue], body, {});
-        const error = reply.results[0]?.error;
-        // If the work was told to stop, its result is not expected.
-        if (error && !item.signal.aborted) this.core.warn(`the result of the item ${item.id} came too late`, error);
-        return await this.begin(reply.next ?? [], sent, taking);
-      } catch (error) {
-        const { output, give_up, ...rest } = end;
-        if (error instanceof RefusedError && !error.isRetryable && (output !== undefined || give_up)) {
-          // The server does not know this, or the output is nested too deeply. The work still counts.
-          if (output !== undefined) this.complain(error);
-          return this.settle(item, rest, taking);
-        }
-        // As long as the lease lasts, the result still counts when the server is back.
-        const mayTryAgain = error instanceof WillowError && error.isRetryable;
-        if (mayTryAgain) await sleep(settlePause, item.signal);
-        if (mayTryAgain && !item.signal.aborted) continue;
-        if (body.next && !isAnswer(error)) this.core.giveBack(body.request_id, true);
-        throw error;
-      }
-    }
-  }
 }
 
 /** Returns whether there may soon be a new token. */
 function isOldToken(error: WillowError): boolean {
   return error instanceof RefusedError && error.code === "UNAUTHENTICATED";
-}
-
-/** Returns as much of a text as the server accepts. */
-function shortened(text: string): string {
-  const bytes = new TextEncoder().encode(text);
-  if (bytes.length <= maxReason) return text;
-  return `${new TextDecoder().decode(bytes.slice(0, maxReason - 6)).replace(/\uFFFD$/, "")}…`;
 }
