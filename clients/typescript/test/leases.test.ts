@@ -52,7 +52,8 @@ test("a lock without heartbeats is lost", async () => {
     });
     const work = fake.client().withLock({ deploy: "web" }, {}, ({ signal }) => {
       isAway = true;
-      return new Promise((resolve) => signal.addEventListener("abort", resolve));
+      // On a busy machine, so short a lease may have ended already.
+      return signal.aborted ? undefined : once(signal, "abort");
     });
     await assert.rejects(work, LeaseLostError);
   }
