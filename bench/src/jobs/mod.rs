@@ -31,9 +31,17 @@ pub(crate) async fn measure<C: Client>(
     span: Span,
     connect: impl AsyncFn(usize) -> anyhow::Result<C>,
 ) -> anyhow::Result<Report> {
+    willow_load::run(&format!("{job}, {server}"), connect_all(count, connect).await?, span).await
+}
+
+/// Makes so many clients, one after the other.
+pub(crate) async fn connect_all<C>(
+    count: usize,
+    connect: impl AsyncFn(usize) -> anyhow::Result<C>,
+) -> anyhow::Result<Vec<C>> {
     let mut clients = Vec::with_capacity(count);
     for index in 0..count {
         clients.push(connect(index).await?);
     }
-    willow_load::run(&format!("{job}, {server}"), clients, span).await
+    Ok(clients)
 }

@@ -89,8 +89,6 @@ fn requests() {
         history::CountHistoryRequest,
         facets::FacetsRequest,
         request::CancelRequest,
-        calls::CallsRequest,
-        calls::InnerCall,
         query_text::ParseQueryRequest,
         changes::QueryChangesRequest,
         space::CreateSpaceRequest,
@@ -105,6 +103,11 @@ fn requests() {
         login::FinishLoginRequest,
         access::CanRequest,
     );
+}
+
+#[test]
+fn calls_in_one_request() {
+    check!(calls::CallsRequest, calls::InnerCall, calls::CallsReply, calls::InnerAnswer);
 }
 
 #[test]
@@ -168,8 +171,6 @@ fn replies() {
         facets::FacetsReply,
         query_text::ParseQueryReply,
         request::CancelReply,
-        calls::CallsReply,
-        calls::InnerAnswer,
         cluster::Cluster,
         cluster::HealthReply,
         cluster::LeaderReply,

@@ -120,23 +120,35 @@ impl FromStr for Id {
     /// Reads the hyphenated form, in either case.
     fn from_str(text: &str) -> Result<Self, Error> {
         let error = || Error::Id { text: text.chars().take(40).collect() };
-        if text.len() != TEXT_LEN {
+        let bytes: &[u8; TEXT_LEN] = text.as_bytes().try_into().map_err(|_| error())?;
+        // Every call has ids. So there is no branch for each digit.
+        let mut faults = 0;
+        let mut read = |digits: &[u8]| {
+            u128::from(digits.iter().fold(0_u64, |bits, digit| {
+                let nibble = NIBBLES[usize::from(*digit)];
+                faults |= nibble;
+                bits << 4 | u64::from(nibble)
+            }))
+        };
+        let first = read(&bytes[..8]) << 96 | read(&bytes[9..13]) << 80 | read(&bytes[14..18]) << 64;
+        let bits = first | read(&bytes[19..23]) << 48 | read(&bytes[24..]);
+        if faults > 15 || HYPHENS.iter().any(|place| bytes[*place] != b'-') {
             return Err(error());
-        }
-        let mut bits = 0_u128;
-        for (place, byte) in text.bytes().enumerate() {
-            if HYPHENS.contains(&place) {
-                if byte != b'-' {
-                    return Err(error());
-                }
-            } else {
-                let nibble = char::from(byte).to_digit(16).ok_or_else(error)?;
-                bits = bits << 4 | u128::from(nibble);
-            }
         }
         Ok(Self::from_u128(bits))
     }
 }
+
+/// The value of each hexadecimal digit. All other bytes have 255.
+const NIBBLES: [u8; 256] = {
+    let (mut nibbles, mut value) = ([u8::MAX; 256], 0);
+    while value < 16 {
+        let digit = b"0123456789abcdef"[value as usize];
+        (nibbles[digit as usize], nibbles[digit.to_ascii_uppercase() as usize]) = (value, value);
+        value += 1;
+    }
+    nibbles
+};
 
 impl Serialize for Id {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

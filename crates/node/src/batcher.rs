@@ -56,6 +56,11 @@ pub(crate) struct BatchBuilder {
 }
 
 impl BatchBuilder {
+    fn with_capacity(commands: usize) -> Self {
+        let (envelopes, encoded) = (Vec::with_capacity(commands), Vec::with_capacity(commands));
+        Self { envelopes, encoded, callers: Vec::with_capacity(commands), work: 0 }
+    }
+
     /// A batch always has room for one command, even a large one.
     fn has_room(&self, command: &EncodedCommand, limits: &BatchLimits) -> bool {
         let fits = self.envelopes.len() < limits.batch_commands && self.work + command.work() <= limits.batch_work;
@@ -64,7 +69,7 @@ impl BatchBuilder {
 
     fn push(&mut self, command: EncodedCommand, caller: Option<AnswerSender>) {
         self.work += command.work();
-        self.envelopes.push(command.envelope);
+        self.envelopes.push(*command.envelope);
         self.encoded.push(command.bytes);
         self.callers.push(caller);
     }
@@ -288,7 +293,7 @@ impl Batcher {
         // Each batch lets the time of the machine go on.
         self.is_tick_requested = false;
         self.gone_callers.extend(self.unconfirmed_gone_callers.drain(..));
-        let mut builder = BatchBuilder::default();
+        let mut builder = BatchBuilder::with_capacity(self.commands.len().min(self.limits.batch_commands));
         let has_long_write = self.has_long_write();
         let mut is_long_write = false;
         while let Some(next) = self

@@ -19,7 +19,8 @@ const LONG_WRITE_BYTES: usize = 1024 * 1024;
 /// A command and its encoding. The caller's task encodes it, without any lock.
 #[derive(Debug)]
 pub(crate) struct EncodedCommand {
-    pub(crate) envelope: Envelope,
+    /// Boxed, because it has some hundred bytes, and is moved many times on its way to the log.
+    pub(crate) envelope: Box<Envelope>,
     /// Shared with the task that may have to send it to another node.
     pub(crate) bytes: Bytes,
 }
@@ -27,6 +28,7 @@ pub(crate) struct EncodedCommand {
 impl EncodedCommand {
     /// Encodes a command for a log of this version. It is refused if such a log has no place for the value of a new field.
     pub(crate) fn new(envelope: Envelope, version: LogVersion) -> Result<Self, ProposeError> {
+        let envelope = Box::new(envelope);
         let (bytes, since) = record::encode_envelope(version.layout(), &envelope).map_err(encoding_error)?;
         if since > version {
             return Err(ProposeError::Refused(Refusal::NodeTooOld { version: since }));
@@ -34,7 +36,7 @@ impl EncodedCommand {
         Self::of(envelope, bytes)
     }
 
-    fn of(envelope: Envelope, bytes: Bytes) -> Result<Self, ProposeError> {
+    fn of(envelope: Box<Envelope>, bytes: Bytes) -> Result<Self, ProposeError> {
         if bytes.len() > COMMAND_BYTES {
             return Err(ProposeError::TooLarge { bytes: bytes.len(), limit: COMMAND_BYTES });
         }
@@ -54,7 +56,7 @@ impl EncodedCommand {
         if bytes.len() > COMMAND_BYTES {
             return Err(ProposeError::TooLarge { bytes: bytes.len(), limit: COMMAND_BYTES });
         }
-        let envelope = record::decode_envelope(&bytes).map_err(encoding_error)?;
+        let envelope = Box::new(record::decode_envelope(&bytes).map_err(encoding_error)?);
         Ok(Self { envelope, bytes })
     }
 

@@ -245,7 +245,7 @@ impl Node {
             _ => space,
         };
         match inner.group_of(space) {
-            GroupId::DATA => Box::pin(inner.data.propose_in(space, command, request_id, caller)),
+            GroupId::DATA => inner.data.propose_in(space, command, request_id, caller),
             group => Box::pin(async move {
                 inner.space_destination(group).await?.propose_in(space, command, request_id, caller).await
             }),

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use willow_core::command::CallerGone;
 use willow_core::{CallId, Command, Envelope, LogVersion, Outcome, Refusal, Request, RequestId, SpaceNumber};
@@ -105,6 +106,10 @@ struct RoutedCommand {
     is_left: Arc<AtomicBool>,
 }
 
+fn done((outcome, receipt): (Outcome, Receipt)) -> Proposed {
+    Proposed::Done(outcome, receipt)
+}
+
 impl Group {
     /// Proposes a command for the machine itself, or for the space `default`.
     pub(crate) async fn propose(
@@ -117,30 +122,52 @@ impl Group {
     }
 
     /// See [`crate::Node::propose_in`].
-    pub(crate) async fn propose_in(
+    pub(crate) fn propose_in(
         self: &Arc<Self>,
         space: SpaceNumber,
         command: Command,
         request_id: Option<RequestId>,
         caller: Caller,
-    ) -> Result<Proposed, ProposeError> {
-        let command = self.readable(command)?;
-        let is_for_queue = matches!(command.itself(), Command::Queue(_));
-        let done = |(outcome, receipt)| Proposed::Done(outcome, receipt);
-        let NewCommand { encoded, is_repeatable, may_wait } =
-            NewCommand::new(self.entropy.draw(), self.version(), space, command, request_id)?;
-        let receipt = self.receipt(&encoded, CallId::whole, request_id.is_none());
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
         // Only the space `default` never moves to another group, but its queues can.
-        if self.peers.is_single_node() && space == SpaceNumber::DEFAULT && !is_for_queue {
-            return match self.propose_here(encoded, caller).await {
-                Ok(CommandAnswer::Done(outcome)) => Ok(Proposed::Done(outcome, receipt)),
-                Ok(CommandAnswer::Waiting(wait)) => {
-                    let outcome = async move { receipt.attach(wait.await) };
-                    Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), Arc::default())))
-                }
-                Err(error) => receipt.attach(Err(error)).map(done),
-            };
+        let stays = self.peers.is_single_node()
+            && space == SpaceNumber::DEFAULT
+            && !matches!(command.itself(), Command::Queue(_));
+        // The command is encoded before there is a future, so that the future needs no room for it.
+        let new = |command| NewCommand::new(self.entropy.draw(), self.version(), space, command, request_id);
+        match self.readable(command).and_then(new) {
+            Ok(command) if stays => Box::pin(self.propose_alone(command.encoded, request_id.is_none(), caller)),
+            Ok(command) => Box::pin(self.propose_anywhere(command, request_id.is_none(), caller)),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
         }
+    }
+
+    /// Proposes a command for which there is no other node or group.
+    async fn propose_alone(
+        &self,
+        encoded: EncodedCommand,
+        is_unnamed: bool,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        let receipt = self.receipt(&encoded, CallId::whole, is_unnamed);
+        match self.propose_here(encoded, caller).await {
+            Ok(CommandAnswer::Done(outcome)) => Ok(Proposed::Done(outcome, receipt)),
+            Ok(CommandAnswer::Waiting(wait)) => {
+                let outcome = async move { receipt.attach(wait.await) };
+                Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), Arc::default())))
+            }
+            Err(error) => receipt.attach(Err(error)).map(done),
+        }
+    }
+
+    /// Proposes a command here if this node leads, and otherwise sends it on.
+    async fn propose_anywhere(
+        self: &Arc<Self>,
+        NewCommand { encoded, is_repeatable, may_wait }: NewCommand,
+        is_unnamed: bool,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        let receipt = self.receipt(&encoded, CallId::whole, is_unnamed);
         let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node());
         let to = Destination::Here(Arc::clone(self));
         let was_tried = is_leader;
@@ -169,7 +196,7 @@ impl Group {
                 }
             }
         }
-        command.send(may_wait).await
+        Box::pin(command.send(may_wait)).await
     }
 
     /// The command as every node can read it. During an upgrade, a node that still runs the old build could not read a new

@@ -94,8 +94,9 @@ impl RecordedAnswer {
     }
 
     pub(super) fn encode(&self, version: LogVersion) -> Box<[u8]> {
-        let written = willow_encoding::write_marked(version.layout(), Vec::new(), self);
-        written.expect("answers have an encoding").bytes.into()
+        let written = willow_encoding::write_marked(version.layout(), Vec::with_capacity(128), self);
+        // One copy costs less than a buffer that grows several times, and then shrinks.
+        written.expect("answers have an encoding").bytes.as_slice().into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Self {

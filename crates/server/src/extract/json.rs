@@ -7,7 +7,9 @@ use willow_api::{ErrorCode, Problem};
 /// Reads a body that has passed [`check_depth`]. If this fails, a second pass finds the place of the fault, because keeping track of the place takes
 /// time.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(bytes).map_err(|error| explain::<T>(bytes, &error))
+    // One check of the whole text costs less than one for each string in it.
+    let read = std::str::from_utf8(bytes).map_or_else(|_| serde_json::from_slice(bytes), serde_json::from_str);
+    read.map_err(|error| explain::<T>(bytes, &error))
 }
 
 /// Refuses JSON that is too deep, before any recursive function runs. It counts brackets outside strings. The parser

@@ -114,8 +114,7 @@ impl Metrics {
             "Connections closed because a client was too slow to send a head or to take a reply",
             timed_out.clone(),
         );
-        let audit_lost = Counter::default();
-        registry.register("audit_lost", "Entries that could not be written to the audit log", audit_lost.clone());
+        let audit_lost = counter(&mut registry, "audit_lost", "Entries that could not be written to the audit log");
         let certificate_ends = Family::default();
         registry.register_with_unit(
             "certificate_end_timestamp",
@@ -124,15 +123,13 @@ impl Metrics {
             Family::clone(&certificate_ends),
         );
         registry.register("http_requests_refused", "Requests answered 503, too many being served", shed.clone());
-        let short_way_requests = Counter::default();
-        registry.register(
-            "http_short_way_requests",
-            "Plain requests that were served without hyper",
-            short_way_requests.clone(),
-        );
         Self {
             of_rows: crate::routes::table::all().map(|_| OnceLock::new()).collect(),
-            short_way_requests,
+            short_way_requests: counter(
+                &mut registry,
+                "http_short_way_requests",
+                "Plain requests served without hyper",
+            ),
             registry,
             requests,
             durations,
@@ -185,6 +182,12 @@ impl Metrics {
     pub(crate) fn connection(&self) -> Raised {
         Raised::new(&self.connections)
     }
+}
+
+fn counter(registry: &mut Registry, name: &str, help: &str) -> Counter {
+    let counter = Counter::default();
+    registry.register(name, help, counter.clone());
+    counter
 }
 
 /// Raises a gauge by one until it is dropped.

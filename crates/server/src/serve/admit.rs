@@ -81,7 +81,7 @@ pub(super) struct Routed {
 impl Routed {
     pub(super) fn new(request: Request<RawBody>) -> Self {
         let in_space = space::split(request.uri());
-        let path = in_space.as_ref().map_or(request.uri(), |(_, uri)| uri).path();
+        let path = in_space.as_ref().map_or_else(|| request.uri(), |(_, uri)| uri).path();
         let endpoint = table::find(request.method(), path);
         Self { request, in_space, endpoint }
     }

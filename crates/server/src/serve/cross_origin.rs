@@ -90,14 +90,14 @@ fn text(value: &HeaderValue) -> &str {
 }
 
 fn without_port(authority: &str) -> &str {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => authority,
-    }
+    authority.trim_end_matches(|sign: char| sign.is_ascii_digit()).strip_suffix(':').unwrap_or(authority)
 }
 
 /// A server on loopback knows its names. Elsewhere, it accepts all names, unless its settings list them.
 fn is_own_host(host: &str, config: &Config) -> bool {
+    if matches!(host, "localhost" | "127.0.0.1") {
+        return true;
+    }
     let is_checked = config.listen.ip().to_canonical().is_loopback() || !config.allow_host.is_empty();
     let client_host = config.client_url.as_deref().and_then(|url| url.split_once("://"));
     let client_host = client_host.map(|(_, rest)| without_port(rest.split('/').next().unwrap_or_default()));

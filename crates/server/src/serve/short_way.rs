@@ -87,7 +87,11 @@ pub(super) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &Cancellatio
         let goes_on = match way.next() {
             Next::Call(routed, bytes) => {
                 let mut first = Some((routed, bytes));
-                poll_fn(|cx| Poll::Ready(way.begin(first.take(), cx))).await;
+                let begin = |cx: &mut Context<'_>| {
+                    way.begin(first.take(), cx);
+                    Poll::Ready(())
+                };
+                poll_fn(begin).await;
                 way.answer(closing).await?
             }
             Next::Nothing => {
