@@ -264,7 +264,8 @@ impl ClaimedBatch {
     pub(crate) async fn take(self, mut room: impl FnMut(usize) -> Room) -> Option<(BatchId, Proposal)> {
         let_callers_add_commands().await;
         self.0.batcher.lock().end_claim();
-        self.0.try_next(&mut room, true)
+        // Only a lone node promises an order. In a cluster, a batch may stay in flight for long, and must not hold up the next.
+        self.0.try_next(&mut room, self.0.clock.is_alone())
     }
 }
 
