@@ -61,6 +61,8 @@ export abstract class Lease {
   protected hasNews = false;
   /** From when on it is renewed together with another lease, by `performance.now()`. */
   private joinsFrom = Infinity;
+  /** When the round began that has asked for its next heartbeat, by `performance.now()`. */
+  private roundBegan?: number;
   /** Whether the next heartbeat is sent at once. */
   private isUrgent = false;
   /** Ends the pause between two heartbeats. */
@@ -187,9 +189,13 @@ export abstract class Lease {
     return new LeaseLostError(`${message}: ${why}`, { cause: trouble });
   }
 
-  private extend(sent: Moment, left: number): void {
+  /**
+   * All leases of a round count from its beginning. It takes time to make many heartbeats, so by their own times, the next round
+   * could take along only the first of them. These two groups would then stay half an interval apart.
+   */
+  private extend(sent: Moment, left: number, roundBegan = sent.steady): void {
     [this.sent, this.left, this.next, this.trouble] = [sent, left, left / 3, undefined];
-    this.joinsFrom = sent.steady + this.next / 2;
+    this.joinsFrom = roundBegan + this.next / 2;
   }
 
   /** Renews the lease in time. `age` is that of `sent`. */
@@ -217,17 +223,22 @@ export abstract class Lease {
   private renewOthers(): void {
     if (!this.core.sendsTogether) return;
     const now = performance.now();
-    for (const lease of this.core.leases) if (lease.joinsFrom <= now) Lease.renewNow(lease);
+    for (const lease of this.core.leases) {
+      if (lease.joinsFrom > now) continue;
+      lease.roundBegan ??= now;
+      Lease.renewNow(lease);
+    }
   }
 
   private async heartbeat(): Promise<void> {
-    [this.hasNews, this.isUrgent, this.joinsFrom] = [false, false, Infinity];
+    const { roundBegan } = this;
+    [this.hasNews, this.isUrgent, this.joinsFrom, this.roundBegan] = [false, false, Infinity, undefined];
     const [sent, left] = [new Moment(), this.left - this.sent.age];
     // A connection can hang for ever, so there must be time for another one.
     const timeout = left > 0 ? Math.min(this.left / 3, left) : doubtTimeout;
     const attemptTimeout = Math.min(this.left / triesPerLease, this.core.attemptTimeout);
     try {
-      this.extend(sent, await this.renew(this.core.with({ timeout, attemptTimeout })));
+      this.extend(sent, await this.renew(this.core.with({ timeout, attemptTimeout })), roundBegan);
     } catch (error) {
       this.trouble = error;
       // This allows several tries in the rest of the lease, but does not overload a server in trouble.

@@ -167,7 +167,8 @@ export class Cluster {
 
 /** Repeats a check until it is true. */
 export async function waitUntil(isTrue: () => boolean | Promise<boolean>, what: string): Promise<void> {
-  for (const end = performance.now() + startTimeout; performance.now() < end;) {
+  // A test may have replaced `performance.now`.
+  for (const end = process.uptime() + startTimeout / 1000; process.uptime() < end;) {
     if (await isTrue()) return;
     await new Promise((resolve) => setTimeout(resolve, pollInterval));
   }

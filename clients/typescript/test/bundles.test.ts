@@ -6,7 +6,7 @@ import { after, afterEach, before, beforeEach, mock, test } from "node:test";
 
 import { LockHeldError, NoAnswerError, type Options, ReplyError, ServerError, Willow } from "../src/index.js";
 import { Server, waitUntil } from "../src/testing.js";
-import { sleep } from "../src/time.js";
+import { stopClock } from "./clock.js";
 import { gate, problem, Relay, type Reply, upTo } from "./relay.js";
 
 let server: Server;
@@ -218,32 +218,46 @@ test("whoever looks at requests sees each call", async () => {
   assert.deepEqual(sizes(), [2]);
 });
 
-test("the heartbeats of 200 leases that began at different times become one request", async () => {
-  // The client takes these leases for short, but no delay can end them at the server.
-  relay.handle = async (_, pass) => {
-    const reply = await pass();
-    if (reply === "hang up") return reply;
-    return { ...reply, text: reply.text.replace(/"expires_in_ms":\d+/g, '"expires_in_ms":6000') };
-  };
-  const willow = client();
-  const take = async (n: number) => (n % 2 ? willow.lock({ queue, n }, { lease: "10m" }) : willow.hold({ queue, n }));
-  const held = await Promise.all(upTo(200).map((n) => sleep(100 * (n % 20)).then(() => take(n))));
-  await waitUntil(() => sizes().includes(200), "one request for all");
-  const { body } = relay.to("/calls").find(({ body }) => body.calls.length === 200)!;
-  assert(body.calls.every(({ path }: any) => path.endsWith("/heartbeat")));
-  const beats = relay.seen.filter((seen) => JSON.stringify(seen).includes("/heartbeat"));
-  assert(beats.length < 20, `it took ${beats.length} requests`);
-  assert(held.every((one) => !one.isLost));
-  await Promise.all(held.map((one) => one.release()));
-});
+/** These leases are due after 20 steps of the clock, and are renewed with others after 10. */
+const [lease, step] = ["10h", 600_000] as const;
 
-test("a lease that is far from due is not renewed with others, and one that is lost is lost alone", async () => {
-  const willow = client();
-  const long = await willow.lock({ queue, n: 0 }, { lease: "1h" });
-  const [kept, taken] = await Promise.all([1, 2].map((n) => willow.lock({ queue, n }, { lease: "6s" })));
+for (const [machine, slowness] of [["quick", 0] as const, ["slow", step / 50] as const]) {
+  test(`the heartbeats of 200 leases that began at different times become one request, on a ${machine} machine`, async (t) => {
+    const [willow, advance] = [client(), stopClock(t)];
+    const { repeatable } = willow["core"];
+    // So long does it take to make a heartbeat.
+    willow["core"].repeatable = function (...call) {
+      advance(slowness);
+      return repeatable.apply(this, call);
+    };
+    const take = (n: number) => (n % 2 ? willow.lock({ queue, n }, { lease }) : willow.hold({ queue, n }, { lease }));
+    const held: Awaited<ReturnType<typeof take>>[] = [];
+    t.after(() => held.forEach((one) => one.stop()));
+    const began = performance.now();
+    for (const group of upTo(20)) {
+      if (group) advance(step);
+      held.push(...(await Promise.all(upTo(10).map((n) => take(10 * group + n)))));
+    }
+    const requestsAt = async (steps: number) => {
+      relay.seen = [];
+      advance(began + steps * step - performance.now());
+      await waitUntil(() => relay.seen.length > 0 && held.every((one) => one["joinsFrom"] < Infinity), "the answers");
+      return relay.seen.map(({ body }) => body.calls?.filter(({ path }: any) => path.endsWith("/heartbeat")).length);
+    };
+    assert.deepEqual(await requestsAt(20), [110], "the first group is due, and takes ten more along");
+    assert.deepEqual(await requestsAt(31), [200], "the next group is due, and takes all others along");
+    assert(held.every((one) => !one.isLost));
+  });
+}
+
+test("a lease that is far from due is not renewed with others, and one that is lost is lost alone", async (t) => {
+  const [willow, advance] = [client(), stopClock(t)];
+  const long = await willow.lock({ queue, n: 0 }, { lease: "24h" });
+  const [kept, taken] = await Promise.all([1, 2].map((n) => willow.lock({ queue, n }, { lease })));
   await direct.locks.forceRelease(taken!.grants[0]!.lock, { by: "test" });
+  advance(20 * step);
   await waitUntil(() => taken!.isLost, "the heartbeat");
-  assert(!kept!.isLost);
+  assert.deepEqual([sizes(), kept!.isLost], [[2, 2], false]);
   assert(!JSON.stringify(relay.seen).includes(long.session));
   await Promise.all([long.release(), kept!.release()]);
 });

@@ -1,8 +1,9 @@
 // An HTTP proxy that notes requests, and can answer them itself. Unlike a `fetch` of a test, the client does not know of it.
 
 import { Agent, createServer, type IncomingHttpHeaders, type IncomingMessage, request } from "node:http";
-import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
+
+import { Listening } from "./listening.js";
 
 export interface Seen {
   path: string;
@@ -19,13 +20,12 @@ export const problem = (status: number, code: string, facts: object = {}): Reply
   text: JSON.stringify({ status, code, detail: "", retryable: false, ...facts }),
 });
 
-export class Relay {
-  url = "";
+export class Relay extends Listening {
   seen: Seen[] = [];
   /** Decides what becomes of a request. `pass` sends it to the server. */
   handle: (seen: Seen, pass: () => Promise<Reply>) => Reply | Promise<Reply> = (_, pass) => pass();
   private readonly agent = new Agent({ keepAlive: true });
-  private readonly listener = createServer(async (incoming, outgoing) => {
+  protected readonly listener = createServer(async (incoming, outgoing) => {
     const gone = new AbortController();
     const body = await text(incoming).catch(() => "");
     const seen = { path: incoming.url!, headers: incoming.headers, body: body && JSON.parse(body), hasEnded: false };
@@ -39,17 +39,14 @@ export class Relay {
     else outgoing.writeHead(reply.status).end(reply.text);
   });
 
-  constructor(private readonly server: string) {}
-
-  async start(): Promise<this> {
-    await new Promise<void>((resolve) => this.listener.listen(0, "127.0.0.1", resolve));
-    this.url = `http://127.0.0.1:${(this.listener.address() as AddressInfo).port}`;
-    return this;
+  constructor(private readonly server: string) {
+    super();
+    // Otherwise, it could close a connection under a request after the machine has stood still.
+    this.listener.keepAliveTimeout = 0;
   }
 
-  stop(): void {
-    this.listener.close();
-    this.listener.closeAllConnections();
+  override stop(): void {
+    super.stop();
     this.agent.destroy();
   }
 

@@ -7,6 +7,7 @@ import { after, afterEach, before, beforeEach, test } from "node:test";
 import { type Item, Willow } from "../src/index.js";
 import { Server, waitUntil } from "../src/testing.js";
 import { sleep } from "../src/time.js";
+import { stopClock } from "./clock.js";
 import { gate, problem, Relay, upTo } from "./relay.js";
 
 let server: Server;
@@ -130,7 +131,8 @@ test("items that arrive after the stop go back", async () => {
   assert.deepEqual([waiting, in_flight], [17, 0]);
 });
 
-test("with prefetch, a place works while its last item is being settled, within its credit", async () => {
+test("with prefetch, a place works while its last item is being settled, within its credit", async (t) => {
+  stopClock(t);
   await fill(300);
   const seen: number[] = [];
   let [held, most] = [0, 0];
@@ -149,7 +151,8 @@ test("with prefetch, a place works while its last item is being settled, within 
   await assertAllDone(seen, 300);
 });
 
-test("a worker with prefetch ends only when its results have arrived, and takes what they set free", async () => {
+test("a worker with prefetch ends only when its results have arrived, and takes what they set free", async (t) => {
+  stopClock(t);
   await fill(30);
   const last = await queue().enqueue({ key_values: { a: 2 }, data: 30, after: [{ key_values: { a: 1 } }] });
   const seen: number[] = [];
@@ -175,10 +178,12 @@ async function stuckWorker(seen: number[], signal?: AbortSignal) {
   return { running, goOn: goOn.open };
 }
 
-test("a worker that becomes slow leaves its stock to an idle one, and takes nothing more ahead", async () => {
+test("a worker that becomes slow leaves its stock to an idle one, and takes nothing more ahead", async (t) => {
+  const advance = stopClock(t);
   await fill(40);
   const [seen, enough] = [[] as number[], new AbortController()];
   const { running, goOn } = await stuckWorker(seen);
+  advance(1000);
   const attempts = new Set<number>();
   const work = ({ data, attempt }: Item<number>) => void (seen.push(data), attempts.add(attempt));
   const other = direct.worker(name, work).run(enough.signal);
@@ -193,7 +198,8 @@ test("a worker that becomes slow leaves its stock to an idle one, and takes noth
   await assertAllDone(seen, 40);
 });
 
-test("a stop returns the stock", async () => {
+test("a stop returns the stock", async (t) => {
+  stopClock(t);
   await fill(40);
   const [seen, enough] = [[] as number[], new AbortController()];
   const { running, goOn } = await stuckWorker(seen, enough.signal);
@@ -257,19 +263,21 @@ test("a wrong hint costs one heartbeat, and an older server is asked only once",
   await fill(1);
   const hint = (item: string) => ({ status: 200, text: JSON.stringify({ ended: [item] }) });
   relay.handle = ({ path, body }, pass) => (path.endsWith("/watch") ? hint(body.items[0].item) : pass());
-  const outlast = (end: string) => async (item: Item) => {
-    await waitUntil(() => relay.to(end).some(({ hasEnded }) => hasEnded), end);
+  const outlast = (hasHappened: () => boolean) => async (item: Item) => {
+    await waitUntil(hasHappened, "the answer to the watch");
     await sleep(200);
     item.check();
   };
-  await willow.worker(name, outlast("/extend")).runUntilEmpty();
+  const isRenewed = () => relay.to("/extend").some(({ hasEnded }) => hasEnded);
+  await willow.worker(name, outlast(isRenewed)).runUntilEmpty();
   assert.deepEqual([relay.to("/watch").length, relay.to("/extend").length], [1, 1]);
 
   relay.seen = [];
   relay.handle = ({ path }, pass) => (path.endsWith("/watch") ? problem(404, "ROUTE_NOT_FOUND") : pass());
+  const isRefused = () => willow["core"].watches.notBefore > 0;
   for (const _ of upTo(2)) {
     await fill(1);
-    await willow.worker(name, outlast("/watch")).runUntilEmpty();
+    await willow.worker(name, outlast(isRefused)).runUntilEmpty();
   }
   assert.deepEqual([relay.to("/watch").length, warnings], [1, []]);
 });
