@@ -1,7 +1,9 @@
 package willow
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 )
@@ -35,7 +37,7 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 		sent := now()
 		reply, err := w.queue.Settle(turns.settling, request)
 		if err == nil {
-			return w.settled(reply, sent)
+			return w.settled(batch, reply, sent)
 		}
 		isRefused := asRefusal(err) != nil && !Retryable(err)
 		if only := &request.Items[0]; isRefused && len(batch) == 1 && (only.Output != nil || only.GiveUp) {
@@ -75,9 +77,11 @@ func (w *Worker) settleEach(turns turns, batch []*ending) {
 }
 
 // settled reports the results that did not count, and returns the next items.
-func (w *Worker) settled(reply *SettleReply, sent moment) []taken {
-	for _, result := range reply.Results {
-		if result.Error != nil {
+func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []taken {
+	for i, result := range reply.Results {
+		// The delivery of a cancelled item has ended with the heartbeat that heard of it.
+		isCancelled := i < len(batch) && errors.Is(context.Cause(batch[i].item.lease.lost), ErrItemCancelled)
+		if result.Error != nil && !isCancelled {
 			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
 		}
 	}

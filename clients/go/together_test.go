@@ -1,9 +1,11 @@
 package willow_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -106,16 +108,19 @@ func TestAServerAnswersAllCallsInBundles(t *testing.T) {
 	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	var callers sync.WaitGroup
-	for i := range 32 {
-		callers.Go(func() {
-			own := willow.KV{"n": i}
-			if err := errors.Join(useLocksAndLimits(t.Context(), client, own), useItems(t.Context(), queue, own)); err != nil {
-				t.Error(err)
-			}
-		})
+	// What comes together depends on the machine. One round is nearly always enough.
+	for round := 0; round < 20 && count("calls") < 8; round++ {
+		var callers sync.WaitGroup
+		for i := range 32 {
+			callers.Go(func() {
+				own := willow.KV{"round": round, "n": i}
+				if err := errors.Join(useLocksAndLimits(t.Context(), client, own), useItems(t.Context(), queue, own)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
 	}
-	callers.Wait()
 	// If the server refused bundles, only the first few would be sent.
 	if count("calls") < 8 {
 		t.Error(count("calls"))
@@ -172,6 +177,39 @@ func TestCancelledWorkStopsLongBeforeItsHeartbeat(t *testing.T) {
 	}, willow.Lease(veryLong)).RunUntilEmpty(t.Context())
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAResultIsLateOnlyIfItsItemWasNotCancelled(t *testing.T) {
+	var log bytes.Buffer
+	client := connect(t, willow.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	queue := client.Queue("q")
+	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	for _, isCancelled := range []bool{true, false} {
+		if _, err := queue.Enqueue(t.Context(), willow.EnqueueRequest{KeyValues: willow.KV{"a": 1}}); err != nil {
+			t.Fatal(err)
+		}
+		err := client.Worker("q", func(ctx context.Context, item *willow.Item) (err error) {
+			if isCancelled {
+				_, err = queue.CancelItem(t.Context(), item.Delivery.Item)
+			} else {
+				err = queue.Ack(t.Context(), item.Delivery.Item, willow.LeaseRequest{LeaseToken: item.LeaseToken})
+			}
+			if err != nil {
+				t.Error(err)
+			}
+			select {
+			case <-ctx.Done():
+			case <-time.After(patience):
+				t.Error("the work was not told to stop")
+			}
+			return nil
+		}, willow.Lease(veryLong)).RunUntilEmpty(t.Context())
+		if err != nil || strings.Contains(log.String(), "came too late") == isCancelled {
+			t.Error(isCancelled, err, log.String())
+		}
 	}
 }
 

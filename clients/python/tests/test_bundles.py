@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import threading
+import time
 from collections.abc import AsyncIterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -110,7 +111,9 @@ async def test_an_answer_that_does_not_fit_fails_each_call(client: AsyncClient, 
 
 
 @pytest.mark.asyncio
-async def test_each_caller_can_give_up(client: AsyncClient, relay: Relay, direct: Client) -> None:
+async def test_each_caller_can_give_up(
+    client: AsyncClient, relay: Relay, direct: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     granted, go_on = threading.Event(), threading.Event()
 
     def delay(_: Seen, forward: Forward) -> httpx.Response:
@@ -120,7 +123,9 @@ async def test_each_caller_can_give_up(client: AsyncClient, relay: Relay, direct
         return response
 
     relay.rules["calls"] = delay
-    hasty = client._with(timeout=1)
+    loop = asyncio.get_running_loop()
+    monkeypatch.setattr(loop, "time", lambda: time.monotonic() + clock.slept)
+    hasty, client = client._with(timeout=60), client._with(timeout=600)
     early, first, late, kept = (
         asyncio.ensure_future((hasty if n == 2 else client).lock({"n": n}, lease=600)) for n in range(4)
     )
@@ -128,6 +133,7 @@ async def test_each_caller_can_give_up(client: AsyncClient, relay: Relay, direct
     early.cancel()
     await until(granted)
     first.cancel()
+    clock.slept += 60
     with pytest.raises(NoAnswerError):
         await late
     go_on.set()
@@ -220,6 +226,8 @@ def test_leases_outlive_a_round_that_fails(relay: Relay, direct: Client, clock: 
     relay.rules["calls"] = unknown_route if fault == "older server" else lambda *_: None
     with Client(relay.url, retry=QUICK) as client:
         locks = [client.space(direct._core.space).lock({"n": n}, lease=600) for n in range(3)]
+        kept = client._core.runtime.local(Heartbeats).leases
+        testing.wait_until(lambda: len(kept) == 3, "all leases")
         before: dict[Any, float] = {lock: lock._until for lock in locks}
         clock.slept += 60
         if fault == "broken connection":

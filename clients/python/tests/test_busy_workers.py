@@ -10,11 +10,12 @@ from typing import Any
 
 import httpx
 import pytest
-from fakes import QUICK
+from fakes import QUICK, Clock
 from relay import Forward, Relay, Seen, unknown_route
 
 from willow_client import AsyncClient, AsyncItem, Client, Item, _settling, _watch, testing
 from willow_client._batches import Batches
+from willow_client._heartbeats import Heartbeats
 
 
 @pytest.fixture
@@ -171,7 +172,8 @@ def test_a_place_goes_on_while_it_settles_and_a_stop_gives_back_the_rest(
 def test_another_worker_gets_what_a_slow_one_has_taken_ahead(
     client: Client, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_settling, "MAX_READY", 1)
+    # All work seems to take no time, even on a busy machine.
+    monkeypatch.setattr("willow_client._worker.now", lambda: 0.0)
     is_stuck, go_on = threading.Event(), threading.Event()
     attempts: dict[int, int] = {}
 
@@ -208,7 +210,7 @@ def test_prefetch_is_a_number_of_items(client: Client) -> None:
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
 def test_cancelled_work_stops_long_before_its_heartbeat(
-    client: Client, relay: Relay, direct: Client, is_async: bool
+    client: Client, relay: Relay, direct: Client, caplog: pytest.LogCaptureFixture, is_async: bool
 ) -> None:
     stopped: list[str] = []
 
@@ -242,6 +244,35 @@ def test_cancelled_work_stops_long_before_its_heartbeat(
             worker.stop()
         running.result(60)
     assert stopped == ids[::-1] and len(relay.bodies("extend")) == 3
+    assert not caplog.records
+
+
+@pytest.mark.parametrize("end", ["cancelled", "cancelled with progress", "done by somebody else"])
+def test_a_result_is_late_only_if_its_item_was_not_cancelled(
+    client: Client, relay: Relay, direct: Client, clock: Clock, caplog: pytest.LogCaptureFixture, end: str
+) -> None:
+    """Without a watch, the item hears of its end by a report, or in a round with the heartbeat of a lock."""
+    relay.rules["watch"] = unknown_route
+
+    @client.worker("jobs", lease=600)
+    def work(item: Item) -> None:
+        kept = client._core.runtime.local(Heartbeats).leases
+        testing.wait_until(lambda: len(kept) == 2, "both leases")
+        if end == "done by somebody else":
+            direct.queue("jobs").ack(item.id, lease_token=item.delivery["lease_token"])
+        else:
+            direct.queue("jobs").cancel_item(item.id)
+        if end == "cancelled with progress":
+            item.report("40%")
+        else:
+            clock.slept += 60
+        item.wait_until_lost(60)
+
+    (id,) = fill(direct, 1)
+    with client.lock({"n": 1}, lease=600):
+        work.run(until_empty=True)
+    late = [f"the result of the item {id} came too late"] if end == "done by somebody else" else []
+    assert [message.split(":")[0] for message in caplog.messages] == late
 
 
 @pytest.mark.parametrize("fault", ["older server", "wrong hint"])
@@ -264,9 +295,13 @@ def test_work_does_not_depend_on_the_watch(
     assert len(relay.bodies("watch")) == 1 and not caplog.records
 
 
-def test_an_item_is_renewed_while_it_runs(client: Client, relay: Relay, direct: Client) -> None:
-    @client.worker("jobs", lease=3)
+def test_an_item_is_renewed_while_it_runs(client: Client, relay: Relay, direct: Client, clock: Clock) -> None:
+    # Otherwise, the watch could be what makes it send a heartbeat.
+    relay.rules["watch"] = unknown_route
+
+    @client.worker("jobs", lease=600)
     def work(item: Item) -> None:
+        clock.slept += 60
         testing.wait_until(lambda: bool(relay.bodies("extend")), "a heartbeat")
         work.stop()
 

@@ -84,6 +84,9 @@ async def send(due: Lease[Any], round: Round, sent: float) -> None:
         if all(status == 200 and isinstance(body, dict) and "expires_in_ms" in body for status, body in own):
             lease._prolong(sent, min(lease._note_renewal(body) for _, body in own))
         else:
+            lease._is_cancelled |= any(
+                isinstance(body, dict) and body.get("code") == "ITEM_CANCELLED" for _, body in own
+            )
             lease._renew_now()
 
 

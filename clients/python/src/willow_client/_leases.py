@@ -78,6 +78,8 @@ class Lease(Part[R]):
         self._has_news = False
         """Whether the next heartbeat has something to say. Then it is sent within `LOOK_PAUSE`."""
         self._is_wanted_back = False
+        self._is_cancelled = False
+        """Whether a heartbeat has heard that somebody has cancelled the work. The server says this only once."""
 
     @abstractmethod
     def _heartbeats(self) -> list[Call]:
@@ -163,6 +165,7 @@ class Lease(Part[R]):
                 self._prolong(sent, await self._renew(self._hurried(sent, self._interval)))
             except Exception as error:
                 if not may_renew_later(error):
+                    self._is_cancelled |= isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED"
                     return str(error)
                 self._note_failure(error)
 

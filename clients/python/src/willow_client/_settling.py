@@ -236,7 +236,8 @@ class Settling:
                         self._core.give_back(body["request_id"], has_own_id=True)
                     raise
         for ending, result in zip(endings, reply["results"], strict=False):
-            if ending.item and "error" in result:
+            # The delivery of a cancelled item has ended with the heartbeat that heard of it.
+            if ending.item and "error" in result and not ending.item._is_cancelled:
                 log.warning("the result of the item %s came too late: %s", ending.item.id, refusal(result["error"]))
         return [(delivery, sent) for delivery in reply.get("next", [])]
 

@@ -154,6 +154,7 @@ class Item(Lease[R]):
             if self._progress is progress:
                 self._progress = None
             if result.get("status") == "cancelled":
+                self._is_cancelled = True
                 raise LeaseLostError("somebody has cancelled the item")
             if "expires_in_ms" in result:
                 return self._note_renewal(result)
