@@ -6,6 +6,9 @@
 //!  a heartbeat ───────────────► it waits for the others of its round ───────────► they go together
 //! ```
 //! Repeats, time limits and cancellation are above this, so each call keeps its own.
+//!
+//! Only calls about the same queue, or about none, share a request. A queue can have nodes of its own, and a request is as slow as its
+//! slowest call. So if these nodes are down, they must not hold up the heartbeats of locks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -76,6 +79,7 @@ impl Bundles {
 struct Waiting {
     /// Its element of `calls`.
     json: Vec<u8>,
+    queue: Option<String>,
     answer: oneshot::Sender<Answer>,
 }
 
@@ -121,9 +125,10 @@ impl Server {
     fn get_in_line(self: &Arc<Self>, call: &Call, is_round: bool) -> oneshot::Receiver<Answer> {
         let (answer, answered) = oneshot::channel();
         let json = inner_call(call, self.traceparent.and_then(|current| current()));
+        let queue = queue_of(&call.path).map(str::to_owned);
         let is_first = {
             let mut line = self.bundles.line(is_round).lock();
-            line.push(Waiting { json, answer });
+            line.push(Waiting { json, queue, answer });
             line.len() == 1
         };
         if is_first {
@@ -221,10 +226,12 @@ async fn wait_for_round(line: &Mutex<Vec<Waiting>>) {
 }
 
 /// Divides calls into requests. Those whose callers have given up are not sent.
-fn parts(calls: Vec<Waiting>) -> Vec<Vec<Waiting>> {
-    let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+fn parts(mut calls: Vec<Waiting>) -> Vec<Vec<Waiting>> {
+    let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::<Waiting>::new(), 0);
+    calls.sort_by(|one, other| one.queue.cmp(&other.queue));
     for call in calls.into_iter().filter(|call| !call.answer.is_closed()) {
-        if part.len() == MOST_CALLS || bytes + call.json.len() > MOST_BYTES {
+        let is_other_queue = part.last().is_some_and(|last| last.queue != call.queue);
+        if is_other_queue || part.len() == MOST_CALLS || bytes + call.json.len() > MOST_BYTES {
             parts.push(std::mem::take(&mut part));
             bytes = 0;
         }
@@ -233,6 +240,10 @@ fn parts(calls: Vec<Waiting>) -> Vec<Vec<Waiting>> {
     }
     parts.push(part);
     parts
+}
+
+fn queue_of(path: &str) -> Option<&str> {
+    path.strip_prefix("/v1/queues/")?.split('/').next()
 }
 
 /// Whether a call is small, frequent, and never waits.
@@ -287,4 +298,23 @@ fn split(reply: &Bytes) -> Option<Vec<Answer>> {
         Some(Answer::Replied(Ok((StatusCode::from_u16(status).ok()?, body))))
     };
     serde_json::from_slice::<Answers<'_>>(reply).ok()?.answers.into_iter().map(answer).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_queue_has_requests_of_its_own() {
+        let paths =
+            ["/v1/queues/a/items", "/v1/locks", "/v1/queues/b/items", "/v1/queues/a/items/1/ack", "/v1/sessions"];
+        let (mut calls, mut callers) = (Vec::new(), Vec::new());
+        for (number, path) in (0..).zip(paths) {
+            let (answer, caller) = oneshot::channel();
+            calls.push(Waiting { json: vec![number], queue: queue_of(path).map(str::to_owned), answer });
+            callers.push(caller);
+        }
+        let numbers = |part: Vec<Waiting>| part.iter().map(|call| call.json[0]).collect::<Vec<u8>>();
+        assert_eq!(parts(calls).into_iter().map(numbers).collect::<Vec<_>>(), [vec![1, 4], vec![0, 3], vec![2]]);
+    }
 }

@@ -142,7 +142,7 @@ fn request_id(headers: &HeaderMap, who: &Who, in_body: Option<String>) -> Result
     let id = if let Who::Identity(one) = who { id.of_identity(one.right.identity) } else { id };
     if client.is_none() && text.len() < NAMELESS_ID_BYTES {
         let detail = format!(
-            "{field} has fewer than {NAMELESS_ID_BYTES} bytes, so another client could use the same: use a UUID, or \
+            "the request id has fewer than {NAMELESS_ID_BYTES} bytes, so another client could use the same: use a UUID, or \
             send a random name of this client in the header Willow-Client"
         );
         return Err(Problem::new(ErrorCode::InvalidField, detail).at(field).into());

@@ -82,7 +82,7 @@ impl Metrics {
         let (refused, timed_out, shed) = (Counter::default(), Counter::default(), Counter::default());
         registry.register(
             "http_requests",
-            "Requests answered, by route, method and status; 499 is a client that went away",
+            "Requests answered, by route, method and status; 499 is a client that went away; each call inside of /v1/calls counts, too",
             Family::clone(&requests),
         );
         registry.register_with_unit(

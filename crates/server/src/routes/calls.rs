@@ -1,10 +1,5 @@
 //! Several calls in one request.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
-
 use axum::{
     body::to_bytes,
     response::{IntoResponse as _, Response},
@@ -17,23 +12,18 @@ use willow_api::{
     calls::{CallsReply, CallsRequest, InnerAnswer, InnerCall, MAX_CALLS},
     item::RawJson,
 };
-use willow_node::ProposeError;
 
-use super::table::{self, Effect, Endpoint};
+use super::table;
 use crate::{
     access::{Allowed, HELD_BACK, Nothing},
     convert,
     extract::Body,
-    refusal,
     reply::{self, Answer, Failure},
     serve::Carrier,
 };
 
 /// How many calls of one request are served at the same time.
 const AT_ONCE: usize = 128;
-/// How long a call that can be repeated holds back the answers of others. Its queue may be in a group without a leader, and the others
-/// may be heartbeats.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 pub(crate) async fn send_calls(_: Allowed<Nothing>, carrier: Carrier, body: Body<CallsRequest>) -> Answer {
     let Body { value: CallsRequest { calls }, caller } = body;
@@ -47,8 +37,7 @@ pub(crate) async fn send_calls(_: Allowed<Nothing>, carrier: Carrier, body: Body
     // They must not use up a quota only because they came together.
     let quota = caller.who.quotas().calls_at_once.and_then(|most| usize::try_from(most).ok());
     let at_once = quota.unwrap_or(AT_ONCE).clamp(1, AT_ONCE);
-    let has_success = AtomicBool::new(false);
-    let answers = futures_util::stream::iter(calls).map(|call| answer(&carrier, call, &has_success)).buffered(at_once);
+    let answers = futures_util::stream::iter(calls).map(|call| answer(&carrier, call)).buffered(at_once);
     let answers: Vec<InnerAnswer> = answers.collect::<Vec<_>>().await.into_iter().collect::<Result<_, _>>()?;
     if answers.iter().all(|answer| answer.status == ErrorCode::QuotaReached.status()) {
         tokio::time::sleep(HELD_BACK).await;
@@ -56,27 +45,11 @@ pub(crate) async fn send_calls(_: Allowed<Nothing>, carrier: Carrier, body: Body
     Ok(reply::json(&CallsReply { answers }))
 }
 
-/// `has_success` says whether one of the calls has succeeded.
-async fn answer(carrier: &Carrier, call: InnerCall, has_success: &AtomicBool) -> Result<InnerAnswer, Failure> {
-    let begun = check(&call).and_then(|endpoint| {
-        let is_repeatable = call.request_id.is_some() || endpoint.effect == Effect::Renews;
-        Ok((carrier.begin(call)?, is_repeatable))
-    });
-    let response = match begun {
-        Ok((mut response, is_repeatable)) => loop {
-            match tokio::time::timeout(PATIENCE, &mut response).await {
-                Ok(response) => break response,
-                Err(_) if is_repeatable && has_success.load(Relaxed) => {
-                    let reason = "it took much longer than the calls that came with it".to_owned();
-                    break Failure::from(refusal::propose_error(ProposeError::OutcomeUnknown { reason }, true))
-                        .into_response();
-                }
-                Err(_) => {}
-            }
-        },
+async fn answer(carrier: &Carrier, call: InnerCall) -> Result<InnerAnswer, Failure> {
+    let response = match check(&call).and_then(|()| carrier.begin(call)) {
+        Ok(response) => response.await,
         Err(failure) => failure.into_response(),
     };
-    has_success.fetch_or(response.status().is_success(), Relaxed);
     inner(response).await.ok_or_else(|| Failure::unexpected(&"an answer that is not JSON"))
 }
 
@@ -87,7 +60,7 @@ async fn inner(response: Response) -> Option<InnerAnswer> {
 }
 
 /// Refuses a call that would hold up the others.
-fn check(call: &InnerCall) -> Result<&'static Endpoint, Failure> {
+fn check(call: &InnerCall) -> Result<(), Failure> {
     #[derive(Deserialize)]
     struct Waits {
         wait_ms: u64,
@@ -95,9 +68,10 @@ fn check(call: &InnerCall) -> Result<&'static Endpoint, Failure> {
     let waits = |body: &RawJson| serde_json::from_str(body.get()).is_ok_and(|Waits { wait_ms }| wait_ms > 0);
     let detail = match table::find(&Method::POST, &call.path) {
         None => "the API has no POST call with this path; give a path such as /v1/locks, without a space",
-        Some(endpoint) if !endpoint.may_be_carried() => "this call may take long, or is about no space; send it alone",
+        Some(endpoint) if !endpoint.signature.is_in_space => "this call is about the whole server; send it alone",
+        Some(endpoint) if !endpoint.may_be_carried() => "this call could hold up the others; send it alone",
         Some(_) if call.body.as_ref().is_some_and(waits) => "a call that waits would hold up the others; send it alone",
-        Some(endpoint) => return Ok(endpoint),
+        Some(_) => return Ok(()),
     };
     Err(Problem::new(ErrorCode::InvalidField, detail).at("calls").into())
 }

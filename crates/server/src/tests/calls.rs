@@ -89,13 +89,3 @@ async fn permissions_and_quotas_count_for_each_call() {
     assert_eq!(results[0], 201);
     assert!(results.iter().filter(|result| *result == "QUOTA_REACHED").count() > 400, "{results:?}");
 }
-
-#[tokio::test]
-async fn a_call_that_hangs_does_not_keep_back_the_others() {
-    let server = Harness::start().await;
-    server.faults.hangs.store(true, std::sync::atomic::Ordering::Relaxed);
-    let calls = json!({"calls": [{"path": "/v1/sessions", "request_id": "1"}, acquire("a")]});
-    let reply = server.post("/v1/calls", &calls).await.ok(200);
-    assert_eq!(json!(results(&reply)), json!(["OUTCOME_UNKNOWN", 200]));
-    assert_eq!(reply["answers"][0]["body"]["retryable"], true);
-}

@@ -2,10 +2,7 @@
 
 use std::{
     net::SocketAddr,
-    sync::{
-        Arc, LazyLock, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, LazyLock, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -77,8 +74,8 @@ impl Harness {
         let mut node = willow_node::Config::new(dir.path());
         node.clock = Arc::<ManualClock>::clone(&clock);
         let node = Node::start(node).await.unwrap();
-        let (propose, read, health, cluster, hangs) = Default::default();
-        let faults = Arc::new(Faults { node, propose, read, health, cluster, hangs });
+        let (propose, read, health, cluster) = Default::default();
+        let faults = Arc::new(Faults { node, propose, read, health, cluster });
         let mut config = Config { listen: "127.0.0.1:0".parse().unwrap(), ..Config::default() };
         change(&mut config);
         let server = Server::with_backend(config, Arc::<Faults>::clone(&faults)).unwrap();
@@ -244,8 +241,6 @@ pub(super) struct Faults {
     read: Mutex<Option<ReadError>>,
     health: Mutex<Option<Health>>,
     cluster: Mutex<Option<ClusterError>>,
-    /// Whether the next proposal never ends.
-    pub(super) hangs: AtomicBool,
 }
 
 impl Faults {
@@ -291,9 +286,6 @@ impl Backend for Faults {
         request_id: Option<RequestId>,
         from: Caller,
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
-        if self.hangs.swap(false, Ordering::Relaxed) {
-            return Box::pin(std::future::pending());
-        }
         match self.propose.lock().unwrap_or_else(PoisonError::into_inner).take() {
             Some(error) => Box::pin(std::future::ready(Err(error))),
             None => self.node.propose_in(space, command, request_id, from),
