@@ -347,11 +347,15 @@ pub struct WatchRequest {
 
 /// The deliveries that have ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"]}))]
+#[schema(example = json!({"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"], "cancelled": ["0190163d-8694-739b-aea5-966c26f8ad97"]}))]
 pub struct WatchReply {
     /// The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`.
     #[schema(value_type = Vec<IdSchema>)]
     pub ended: Vec<Id>,
+    /// Those of them that are cancelled, and still count under the limits. Stop their work, and only then settle them. Do not extend
+    /// them meanwhile, because this ends them, too.
+    #[schema(value_type = Vec<IdSchema>)]
+    pub cancelled: Vec<Id>,
 }
 
 crate::object::object! {

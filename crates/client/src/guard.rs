@@ -389,11 +389,12 @@ impl DeliveryGuard {
         let heartbeat = move || extend(Arc::clone(&extended), delivered, length);
         let hint = async move {
             if !is_no_news.load(Ordering::Relaxed) {
-                watched.ended(delivered).await;
+                let hint = watched.ended(delivered).await;
+                if !is_no_news.load(Ordering::Relaxed) {
+                    return hint;
+                }
             }
-            if is_no_news.load(Ordering::Relaxed) {
-                std::future::pending::<()>().await;
-            }
+            std::future::pending().await
         };
         let lease = Lease::start_watched(items.client.rounds(), sent, left, heartbeat, hint);
         Self { items, delivery, lease, is_ending, output: Mutex::default() }
@@ -451,7 +452,8 @@ impl DeliveryGuard {
         self.lease.lost().await;
     }
 
-    /// Whether somebody has cancelled the work. Then the item is gone.
+    /// Whether somebody has cancelled the work. Then the item does not come back. Its limits are free when you end or drop this, at the
+    /// latest.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.lease.is_cancelled()
@@ -492,6 +494,17 @@ impl DeliveryGuard {
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
         self.begin_to_end();
         self.items.release(self.delivery.item, &request).await.map(drop)
+    }
+}
+
+/// The work on a cancelled item has stopped, so the next item may begin.
+impl Drop for DeliveryGuard {
+    fn drop(&mut self) {
+        if self.is_cancelled() && !self.is_ending.load(Ordering::Relaxed) {
+            let (items, Delivery { item, lease_token, .. }) = (Arc::clone(&self.items), &self.delivery);
+            let (item, request) = (*item, LeaseRequest { lease_token: *lease_token, request_id: None });
+            self.items.client.in_background(async move { items.release(item, &request).await.map(drop) });
+        }
     }
 }
 

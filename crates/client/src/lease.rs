@@ -37,8 +37,14 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Work that ends sooner is not watched, so it costs no call.
 const UNWATCHED: Duration = Duration::from_millis(30);
 
-/// Resolves if the lease may have ended. Then its heartbeat is sent at once.
-type Hint = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// What the watch of a delivery has heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hint {
+    /// The work has to stop. No heartbeat follows, because it would let the next item begin beside this work.
+    Cancelled,
+    /// A heartbeat is sent at once.
+    MayHaveEnded,
+}
 
 /// Tells the leases of a client that one of them is renewed now.
 #[derive(Clone, Debug, Default)]
@@ -112,7 +118,7 @@ impl Lease {
         sent: Moment,
         lease: Duration,
         heartbeat: impl Fn() -> F + Send + 'static,
-        hint: impl Future<Output = ()> + Send + 'static,
+        hint: impl Future<Output = Hint> + Send + 'static,
     ) -> Self
     where
         F: Future<Output = Result<Renewed, Error>> + Send + 'static,
@@ -199,7 +205,7 @@ async fn renew<F>(
     rounds: Rounds,
     (mut sent, mut lease): (Moment, Duration),
     heartbeat: impl Fn() -> F + Send,
-    mut hint: Option<Hint>,
+    mut hint: Option<Pin<Box<dyn Future<Output = Hint> + Send>>>,
 ) where
     F: Future<Output = Result<Renewed, Error>> + Send,
 {
@@ -208,8 +214,12 @@ async fn renew<F>(
     loop {
         let end = sent + lease;
         tokio::select! {
+            biased;
+            Some(heard) = OptionFuture::from(hint.as_mut()) => match heard {
+                Hint::Cancelled => return note_cancelled(&publish),
+                Hint::MayHaveEnded => hint = None,
+            },
             () = rounds.wait(next.0, next.1, end) => {}
-            Some(()) = OptionFuture::from(hint.as_mut()) => hint = None,
         }
         let now = Moment::now();
         match timeout_at(end, in_round(heartbeat())).await {
@@ -223,11 +233,7 @@ async fn renew<F>(
                 tracing::warn!(%error, "a heartbeat failed and will be repeated");
                 next = (Moment::now(), pause(lease));
             }
-            Some(Err(error)) if error.code() == Some(ErrorCode::ItemCancelled) => {
-                tracing::info!("the work was cancelled");
-                publish.send_replace(State::Lost { is_cancelled: true });
-                return;
-            }
+            Some(Err(error)) if error.code() == Some(ErrorCode::ItemCancelled) => return note_cancelled(&publish),
             outcome => {
                 let reason = match outcome {
                     Some(Err(error)) => error.to_string(),
@@ -239,6 +245,11 @@ async fn renew<F>(
             }
         }
     }
+}
+
+fn note_cancelled(publish: &watch::Sender<State>) {
+    tracing::info!("the work was cancelled");
+    publish.send_replace(State::Lost { is_cancelled: true });
 }
 
 /// The time between two heartbeats.

@@ -1,6 +1,7 @@
 //! Hears at once if an item is cancelled. One call for each queue watches all deliveries of a client.
 //!
-//! Its answer is only a hint: the lease sends its heartbeat, and learns the truth from that. So failures do no harm.
+//! If a delivery has ended in another way, the lease sends its heartbeat, and learns more from that. If the call fails, heartbeats
+//! notice everything, only later.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,10 +18,10 @@ use tokio::{
 };
 use willow_api::{
     ErrorCode,
-    item::{Delivered, WatchRequest},
+    item::{Delivered, WatchReply, WatchRequest},
 };
 
-use crate::{Error, Items, guard::millis};
+use crate::{Error, Items, guard::millis, lease::Hint};
 
 /// How long one call waits.
 const WAIT: Duration = Duration::from_secs(20);
@@ -45,7 +46,7 @@ struct Watch {
 
 #[derive(Debug, Default)]
 struct Deliveries {
-    by_number: BTreeMap<u64, (Delivered, oneshot::Sender<()>)>,
+    by_number: BTreeMap<u64, (Delivered, oneshot::Sender<Hint>)>,
     added: u64,
 }
 
@@ -60,7 +61,7 @@ impl Drop for Watched {
 
 impl Items {
     /// Resolves if the delivery is cancelled, or may have ended in another way.
-    pub(crate) async fn ended(&self, delivered: Delivered) {
+    pub(crate) async fn ended(&self, delivered: Delivered) -> Hint {
         let (hint, ended) = oneshot::channel();
         let (watched, is_new) = {
             let mut watches = self.client.inner.shared.watches.0.lock();
@@ -76,7 +77,7 @@ impl Items {
             tokio::spawn(Watcher { items: self.clone(), watch: Arc::clone(&watched.0) }.run());
         }
         watched.0.added.notify_waiters();
-        let _ended = ended.await;
+        ended.await.unwrap_or(Hint::MayHaveEnded)
     }
 }
 
@@ -123,11 +124,11 @@ impl Watcher {
     async fn call(&self, deliveries: &[(u64, Delivered)]) -> Result<(), Error> {
         let items = deliveries.iter().map(|(_, delivered)| *delivered).collect();
         let wait_ms = Some(millis(WAIT.min(self.items.client.inner.options.wait_part).max(PAUSE)));
-        let ended = self.items.watch(&WatchRequest { items, wait_ms }).await?.ended;
+        let WatchReply { ended, cancelled } = self.items.watch(&WatchRequest { items, wait_ms }).await?;
         let watched = &mut self.watch.deliveries.lock().by_number;
-        for (number, _) in deliveries.iter().filter(|(_, delivered)| ended.contains(&delivered.item)) {
+        for (number, Delivered { item, .. }) in deliveries.iter().filter(|(_, one)| ended.contains(&one.item)) {
             if let Some((_, hint)) = watched.remove(number) {
-                let _gone = hint.send(());
+                let _gone = hint.send(if cancelled.contains(item) { Hint::Cancelled } else { Hint::MayHaveEnded });
             }
         }
         Ok(())

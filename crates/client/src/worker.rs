@@ -96,8 +96,8 @@ impl Items {
 
 impl Worker {
     /// Lets [`Worker::run`] hold so many items more than it works on, so that a place never waits for the server. This helps if
-    /// the work on an item takes a few milliseconds at most. The default is 0, because these items count under limits, and
-    /// lose an attempt if the program dies.
+    /// the work on an item takes a few milliseconds at most. The default is 0, because these items count under limits (under a
+    /// window even if they go back), and lose an attempt if the program dies or stands still.
     ///
     /// The worker asks ahead only while items end quickly. An item that has not begun within 100 ms goes back to the queue,
     /// which does not count as an attempt.

@@ -314,6 +314,23 @@ async fn the_work_on_cancelled_items_stops_long_before_their_heartbeats() {
         assert!(item.is_cancelled() && items.iter().all(|(other, _)| other.lease().valid_until().is_some()));
     }
     running.stop().await;
+    jobs.client.settled().await;
+    assert!(jobs.items().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_cancelled_item_counts_until_its_work_has_stopped() {
+    let jobs = Jobs::start().await;
+    jobs.add("a=1", "1").await;
+    let items = jobs.client.queue("jobs").items();
+    let mut worker = items.worker(DequeueRequest { lease_ms: Some(3_600_000), ..DequeueRequest::default() });
+    let work = worker.take().await.expect("an answer").expect("an item");
+    items.cancel(work.delivery().item).await.expect("it is there");
+    timeout(Duration::from_secs(60), work.lost()).await.expect("it hears of it");
+    assert!(work.is_cancelled());
+    assert_eq!(jobs.items().await.iter().map(|item| item.state).collect::<Vec<_>>(), [ItemState::InFlight]);
+    drop(work);
+    jobs.client.settled().await;
     assert!(jobs.items().await.is_empty());
 }
 

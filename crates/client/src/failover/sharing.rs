@@ -130,7 +130,10 @@ async fn an_older_server_is_not_asked_again_to_watch() {
     for _ in 0..3 {
         kept.push(items.keep(delivery(600_000), Some(Instant::now())).await.unwrap());
         until_requests(&fake, 1).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        // In many steps, so that one stall of the machine cannot use up the time.
+        for _ in 0..20 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
     assert_eq!((fake.requests().len(), bodies(&fake, "/v1/queues/q/deliveries/watch").len()), (1, 1));
     assert!(kept.iter().all(|item| item.lease().valid_until().is_some()));

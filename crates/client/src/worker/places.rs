@@ -215,6 +215,10 @@ where
         let for_each_place = usize::try_from(AHEAD.as_nanos() / took.as_nanos().max(1)).unwrap_or(usize::MAX);
         self.ahead = self.worker.prefetch.min(self.places.saturating_mul(for_each_place));
         let id = item.delivery().item;
+        if end == WorkEnd::Returned && item.is_cancelled() {
+            // The item tells the server when it is dropped. Until then, a task of the work may still run.
+            return;
+        }
         if end == WorkEnd::Returned && item.lease().valid_until().is_none() {
             tracing::warn!(item = %id, "the lease has ended, so the work was interrupted");
             return item.lease().end();

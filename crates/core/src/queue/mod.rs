@@ -162,7 +162,7 @@ pub use taint_channels::TaintChannels;
 pub use update_queue::UpdateQueue;
 pub(crate) use view::OLDEST_LOOKED_AT;
 pub use view::{ChannelView, Counts, Death, ItemState, ItemView, QueueView};
-pub use watch_deliveries::WatchDeliveries;
+pub use watch_deliveries::{EndedDeliveries, WatchDeliveries};
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

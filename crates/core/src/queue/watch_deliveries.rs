@@ -24,41 +24,52 @@ pub struct WatchDeliveries {
     pub within: Filter,
 }
 
+/// The answer to [`WatchDeliveries`]: items, in the order of the request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndedDeliveries {
+    /// Those whose deliveries are cancelled, or no longer valid.
+    pub ended: Vec<Id>,
+    /// Those of them that are cancelled, and still count under the limits.
+    pub cancelled: Vec<Id>,
+}
+
 /// The progress of [`WatchDeliveries`].
 #[derive(Debug, Default)]
 pub struct DeliveryCheck {
     checked: usize,
-    ended: Vec<Id>,
+    found: EndedDeliveries,
 }
 
 impl Answer for WatchDeliveries {
-    /// Their items, in the order of the request.
-    type Reply = Vec<Id>;
+    type Reply = EndedDeliveries;
     type Progress = DeliveryCheck;
 
-    fn answer(&self, check: &mut DeliveryCheck, space: &Space, lookup: Lookup<'_>) -> Answered<Vec<Id>> {
+    fn answer(&self, check: &mut DeliveryCheck, space: &Space, lookup: Lookup<'_>) -> Answered<EndedDeliveries> {
         let queues = &space.queues;
         let queue = queues.queue_to_read(&self.queue)?;
-        let goes_on = |delivered| {
-            queues.delivery(queue, delivered, lookup.now_ms).is_ok_and(|slot| {
-                let key_values = &queues.channel_row(queues.item_row(slot).channel).key_values;
-                !queues.extra(slot).is_cancelled && self.within.matches(&|key: &str| key_values.get(key))
+        let valid = |delivered| {
+            queues.delivery(queue, delivered, lookup.now_ms).ok().filter(|slot| {
+                let key_values = &queues.channel_row(queues.item_row(*slot).channel).key_values;
+                self.within.matches(&|key: &str| key_values.get(key))
             })
         };
         let in_this_step = (lookup.rows / (1 + self.within.rows_per_test())).max(1);
         for delivered in self.items.iter().skip(check.checked).take(in_this_step) {
             check.checked += 1;
-            if !goes_on(delivered) {
-                check.ended.push(delivered.item);
+            match valid(delivered) {
+                Some(slot) if queues.extra(slot).is_cancelled => check.found.cancelled.push(delivered.item),
+                Some(_) => continue,
+                None => {}
             }
+            check.found.ended.push(delivered.item);
         }
         if check.checked < self.items.len() {
             return Ok(Step::Continue);
         }
-        let DeliveryCheck { ended, .. } = std::mem::take(check);
-        if ended.is_empty() && self.wait_ms > 0 && !lookup.waits_no_longer {
+        let DeliveryCheck { found, .. } = std::mem::take(check);
+        if found.ended.is_empty() && self.wait_ms > 0 && !lookup.waits_no_longer {
             return Ok(Step::Wait { ms: self.wait_ms });
         }
-        Ok(Step::Done(ended))
+        Ok(Step::Done(found))
     }
 }

@@ -14,7 +14,14 @@ use crate::reply::Failure;
 
 /// What identities with quotas use now.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Quotas(Arc<Mutex<HashMap<IdentityNumber, Usage>>>);
+pub(crate) struct Quotas(Arc<Mutex<HashMap<Account, Usage>>>);
+
+/// The watches of an identity are counted apart from its other calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Account {
+    identity: IdentityNumber,
+    is_for_watches: bool,
+}
 
 #[derive(Debug)]
 struct Usage {
@@ -27,7 +34,7 @@ struct Usage {
 #[derive(Debug)]
 pub(crate) struct Counted {
     quotas: Quotas,
-    identity: IdentityNumber,
+    account: Account,
 }
 
 /// So much of the allowed rate can be used at once.
@@ -38,14 +45,14 @@ pub(crate) const HELD_BACK: Duration = Duration::from_millis(100);
 
 impl Quotas {
     /// Counts a call. `None` if the identity has no quotas.
-    pub(crate) fn count(&self, identity: &Identity, now: Instant) -> Result<Option<Counted>, Failure> {
+    pub(crate) fn count(&self, identity: &Identity, is_watch: bool, now: Instant) -> Result<Option<Counted>, Failure> {
         let quotas = identity.quotas;
         if quotas == willow_core::access::Quotas::default() {
             return Ok(None);
         }
         let mut usages = self.0.lock();
-        let identity = identity.right.identity;
-        let usage = usages.entry(identity).or_insert(Usage { calls: 0, paced_until: now });
+        let account = Account { identity: identity.right.identity, is_for_watches: is_watch };
+        let usage = usages.entry(account).or_insert(Usage { calls: 0, paced_until: now });
         if let Some(most) = quotas.calls_at_once.filter(|most| usage.calls >= *most) {
             return Err(reached(&format!("you have {most} calls at once, which is your quota"), BURST));
         }
@@ -58,17 +65,17 @@ impl Quotas {
             usage.paced_until = paced_until;
         }
         usage.calls += 1;
-        Ok(Some(Counted { quotas: self.clone(), identity }))
+        Ok(Some(Counted { quotas: self.clone(), account }))
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
         let mut usages = self.quotas.0.lock();
-        if let Some(usage) = usages.get_mut(&self.identity) {
+        if let Some(usage) = usages.get_mut(&self.account) {
             usage.calls -= 1;
             if usage.calls == 0 && usage.paced_until <= Instant::now() {
-                usages.remove(&self.identity);
+                usages.remove(&self.account);
             }
         }
     }
@@ -97,19 +104,19 @@ mod tests {
     #[test]
     fn calls_at_once_are_counted_until_they_end() {
         let (quotas, now) = (Quotas::default(), Instant::now());
-        let count = || quotas.count(&identity(None, Some(2)), now);
+        let count = || quotas.count(&identity(None, Some(2)), false, now);
         let (first, _second) = (count().unwrap(), count().unwrap());
         let problem = count().unwrap_err().0;
         assert_eq!((problem.code, problem.facts.retry_after_ms), (ErrorCode::QuotaReached, Some(900)));
         drop(first);
         assert!(count().is_ok());
-        assert!(quotas.count(&identity(None, None), now).unwrap().is_none());
+        assert!(quotas.count(&identity(None, None), false, now).unwrap().is_none());
     }
 
     #[test]
     fn a_rate_allows_a_burst_and_then_what_it_says() {
         let (quotas, start) = (Quotas::default(), Instant::now());
-        let count = |ms| quotas.count(&identity(Some(10), None), start + Duration::from_millis(ms));
+        let count = |ms| quotas.count(&identity(Some(10), None), false, start + Duration::from_millis(ms));
         let taken = |ms| (0..100).take_while(|_| count(ms).is_ok()).count();
         assert_eq!((taken(0), taken(99), taken(100), taken(450)), (10, 0, 1, 3));
         assert_eq!(count(450).unwrap_err().0.facts.retry_after_ms, Some(1), "it is due before the refusal has arrived");

@@ -27,7 +27,7 @@ pub(super) fn complete(document: &mut Value) {
         let facts = [
             ("x-willow-grants", endpoint.effect == Effect::Grants),
             ("x-willow-in-space", endpoint.signature.is_in_space),
-            ("x-willow-repeatable", matches!(endpoint.effect, Effect::Reads | Effect::Renews)),
+            ("x-willow-repeatable", matches!(endpoint.effect, Effect::Reads | Effect::Watches | Effect::Renews)),
         ];
         for (name, _) in facts.into_iter().filter(|(_, is_true)| *is_true) {
             operation[name] = true.into();
@@ -57,7 +57,7 @@ fn common(endpoint: &Endpoint, operation: &Value) -> Vec<ErrorCode> {
         codes.extend([C::RequestIdMismatch, C::RequestIdReused, C::OutOfBounds, C::InvalidField]);
     }
     // A round-robin lookup moves its cursor, so it writes.
-    if endpoint.effect != Effect::Reads {
+    if !matches!(endpoint.effect, Effect::Reads | Effect::Watches) {
         codes.extend([C::DiskFull, C::MemoryFull, C::OutcomeUnknown, C::NoLeader, C::NodeRemoved]);
     }
     codes

@@ -56,6 +56,8 @@ struct Part {
 pub(crate) enum Effect {
     /// Nothing.
     Reads,
+    /// Nothing. Workers keep it open beside their other calls, so it has quotas of its own. Otherwise, it would crowd out their heartbeats.
+    Watches,
     /// Nothing, except that a round robin moves its cursor.
     Queries,
     /// It renews a lease. A repeat does no harm.
@@ -99,7 +101,7 @@ pub(crate) enum Reply {
 impl Effect {
     /// Whether it changes nothing that a repeat could change again.
     pub(crate) fn is_read(self) -> bool {
-        matches!(self, Self::Reads | Self::Queries)
+        matches!(self, Self::Reads | Self::Watches | Self::Queries)
     }
 
     /// Whether it counts under the quota of its caller.

@@ -4,7 +4,7 @@ use willow_api::{
     Consistency,
     item::{WatchReply, WatchRequest},
 };
-use willow_core::queue::WatchDeliveries;
+use willow_core::queue::{EndedDeliveries, WatchDeliveries};
 use willow_query::Filter;
 
 use super::items::{check_batch, read_until};
@@ -27,6 +27,7 @@ pub(crate) async fn watch_deliveries(
         let read = WatchDeliveries { queue: queue.clone(), items: items.clone(), wait_ms, within: Filter::all() };
         app.read(read, Consistency::Linearizable)
     };
-    let ended = read_until(&app, wait_ms.unwrap_or(0), read, |ended| !ended.is_empty()).await?;
-    Ok(reply::json(&WatchReply { ended }))
+    let EndedDeliveries { ended, cancelled } =
+        read_until(&app, wait_ms.unwrap_or(0), read, |found| !found.ended.is_empty()).await?;
+    Ok(reply::json(&WatchReply { ended, cancelled }))
 }

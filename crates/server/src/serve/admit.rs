@@ -167,7 +167,8 @@ impl Admit {
         if let Who::Identity(identity) = &caller.who
             && endpoint.is_none_or(|endpoint| endpoint.effect.counts_under_quota())
         {
-            match self.app.quotas.count(identity, Instant::now()) {
+            let is_watch = endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Watches);
+            match self.app.quotas.count(identity, is_watch, Instant::now()) {
                 Ok(counted) => running.quota = counted,
                 Err(failure) => return held_back(failure, running),
             }

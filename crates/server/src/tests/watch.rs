@@ -39,7 +39,7 @@ async fn watch(server: &Harness, items: &[&Value]) -> JoinHandle<Reply> {
 }
 
 async fn ended(watch: JoinHandle<Reply>) -> Value {
-    timeout(PATIENCE, watch).await.expect("it ends").expect("an answer").ok(200)["ended"].take()
+    timeout(PATIENCE, watch).await.expect("it ends").expect("an answer").ok(200)
 }
 
 #[tokio::test]
@@ -48,7 +48,7 @@ async fn a_watch_ends_when_an_item_is_cancelled_and_changes_nothing() {
     let (first, second) = (deliver(&server, 1, 600_000).await, deliver(&server, 2, 600_000).await);
     for wait_ms in [0, 20] {
         let reply = server.post(WATCH, &json!({"items": [first, second], "wait_ms": wait_ms})).await;
-        assert_eq!(reply.ok(200), json!({"ended": []}));
+        assert_eq!(reply.ok(200), json!({"ended": [], "cancelled": []}));
     }
     let waiting = watch(&server, &[&first, &second]).await;
     // Progress changes the item, but does not end its delivery.
@@ -57,7 +57,7 @@ async fn a_watch_ends_when_an_item_is_cancelled_and_changes_nothing() {
     server.post("/v1/queues/q/settle", &json!({"items": [progress]})).await.ok(200);
     let path = format!("/v1/queues/q/items/{}", second["item"].as_str().unwrap());
     server.delete(&path).await.ok(200);
-    assert_eq!(ended(waiting).await, json!([second["item"]]));
+    assert_eq!(ended(waiting).await, json!({"ended": [second["item"]], "cancelled": [second["item"]]}));
     assert_eq!(server.get(&path).await.ok(200)["state"], "in_flight", "until its consumer calls");
     let extend = json!({"lease_token": second["lease_token"]});
     server.post(&format!("{path}/extend"), &extend).await.problem(ErrorCode::ItemCancelled);
@@ -69,10 +69,10 @@ async fn a_watch_ends_with_a_lease_and_with_a_cancellation_by_query() {
     let (short, long) = (deliver(&server, 1, 100_000).await, deliver(&server, 2, 600_000).await);
     let waiting = watch(&server, &[&short, &long]).await;
     server.clock.advance(100_001);
-    assert_eq!(ended(waiting).await, json!([short["item"]]));
+    assert_eq!(ended(waiting).await, json!({"ended": [short["item"]], "cancelled": []}));
     let waiting = watch(&server, &[&long]).await;
     server.post("/v1/queues/q/cancel", &json!({"query": {"matching": {"job": 2}}})).await.ok(200);
-    assert_eq!(ended(waiting).await, json!([long["item"]]));
+    assert_eq!(ended(waiting).await["cancelled"], json!([long["item"]]));
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn a_watch_has_bounds_and_ends_with_the_server() {
     let item = deliver(&server, 1, 600_000).await;
     let mut most = vec![item.clone(); 1000];
     most[999]["lease_token"] = json!("1-00000000");
-    assert_eq!(server.post(WATCH, &json!({"items": most})).await.ok(200), json!({"ended": [item["item"]]}));
+    assert_eq!(server.post(WATCH, &json!({"items": most})).await.ok(200)["ended"], json!([item["item"]]));
     most.push(item.clone());
     for wrong in [json!({"items": []}), json!({"items": most}), json!({"items": [item], "wait_ms": 60_001})] {
         server.post(WATCH, &wrong).await.problem(ErrorCode::OutOfBounds);
@@ -104,6 +104,30 @@ async fn a_hidden_item_looks_as_if_it_were_gone() {
         items.push(delivered(&guarded.post(admin, "/v1/queues/q/dequeue", json!({})).await));
     }
     let token = guarded.add("a", json!({"allow": ["items.take"], "where": "team = \"a\""})).await;
+    guarded.post(admin, "/v1/queues/q/cancel", json!({"query": {"matching": {"team": "b"}}})).await.ok(200);
     let reply = guarded.post(&token, WATCH, json!({"items": items})).await;
-    assert_eq!(reply.ok(200), json!({"ended": [items[1]["item"]]}));
+    assert_eq!(reply.ok(200), json!({"ended": [items[1]["item"]], "cancelled": []}));
+}
+
+#[tokio::test]
+async fn a_watch_leaves_the_quota_to_heartbeats_but_has_the_same_bound() {
+    let guarded = Guarded::start().await;
+    let admin = &guarded.admin;
+    guarded.post(admin, "/v1/queues", json!({"name": "q"})).await.ok(201);
+    guarded.post(admin, "/v1/queues/q/items", json!({"key_values": {"job": 1}})).await.ok(201);
+    let item = delivered(&guarded.post(admin, "/v1/queues/q/dequeue", json!({})).await);
+    let identity = json!({"name": "worker", "grants": [{"allow": ["items.take"]}], "quotas": {"calls_at_once": 1}});
+    let created = guarded.post(admin, "/v1/access/identities", identity).await.ok(201);
+    let token = created["token"].as_str().unwrap();
+    let path = format!("/v1/queues/q/items/{}", item["item"].as_str().unwrap());
+    let meanwhile = async {
+        guarded.server.metric_is("willow_http_long_polls", 1).await;
+        guarded.post(token, WATCH, json!({"items": [item]})).await.problem(ErrorCode::QuotaReached);
+        for action in ["extend", "ack"] {
+            guarded.post(token, &format!("{path}/{action}"), json!({"lease_token": item["lease_token"]})).await.ok(200);
+        }
+    };
+    let (watched, ()) =
+        tokio::join!(guarded.post(token, WATCH, json!({"items": [item], "wait_ms": 60_000})), meanwhile);
+    assert_eq!(watched.ok(200)["ended"], json!([item["item"]]));
 }

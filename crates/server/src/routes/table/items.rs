@@ -183,7 +183,7 @@ endpoints! { "queue"
     /// Waits until one of up to 1000 deliveries is cancelled, or no longer valid. So a worker can stop its work at once, instead of at
     /// its next heartbeat. The call changes nothing: a cancelled item counts under the limits until its consumer extends or settles it.
     post "/v1/queues/{queue}/deliveries/watch" watch::watch_deliveries {
-        allowed: ItemsTake, effect: Reads, time: Short, reply: Small,
+        allowed: ItemsTake, effect: Watches, time: Short, reply: Small,
         parameters: [], body: [WatchRequest],
         answers: [200 "The deliveries that have ended" WatchReply],
         errors: [OutOfBounds, QueueNotFound],
