@@ -2942,6 +2942,9 @@ type WaitingConsumer struct {
 type WatchReply struct {
 	// The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within wait_ms.
 	Ended []ID `json:"ended"`
+	// Those of them that are cancelled, and still count under the limits. Stop their work, and only then settle them. Do
+	// not extend them meanwhile, because this ends them, too.
+	Cancelled []ID `json:"cancelled"`
 }
 
 // WatchRequest waits until one of some deliveries is cancelled, or no longer valid.

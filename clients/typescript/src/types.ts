@@ -3394,6 +3394,11 @@ export interface WaitingConsumer {
 /** The deliveries that have ended. */
 export interface WatchReply {
   /**
+   * Those of them that are cancelled, and still count under the limits. Stop their work, and only then settle them.
+   * Do not extend them meanwhile, because this ends them, too.
+   */
+  cancelled: Id[];
+  /**
    * The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`.
    */
   ended: Id[];

@@ -155,7 +155,7 @@ export const UpdateRuleRequest: t.UpdateRuleRequest = {"limit": 2, "mode": "enfo
 export const ValidateReply: t.ValidateReply = {"expires_in_ms": 28000, "newest_token": 17, "valid": true};
 export const ValidateRequest: t.ValidateRequest = {"token": 17};
 export const WaitingConsumer: t.WaitingConsumer = {"consumer": "worker-7", "ends_in_ms": 18000, "max_items": 1, "query": "os = \"linux\"", "waits_ms": 12000};
-export const WatchReply: t.WatchReply = {"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"]};
+export const WatchReply: t.WatchReply = {"cancelled": ["0190163d-8694-739b-aea5-966c26f8ad97"], "ended": ["0190163d-8694-739b-aea5-966c26f8ad97"]};
 export const WatchRequest: t.WatchRequest = {"items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "lease_token": "23-9f3a1c07"}], "wait_ms": 20000};
 export const WhatIfReply: t.WhatIfReply = {"gaps": [{"detail": "locks, holds, pauses and earlier settings are in no history", "reason": "not_in_history"}], "group_by": [], "groups": [], "queues": [{"changed_places": 6, "name": "builds", "places": 4}], "since_ms": 86400000, "total": {"changed": {"max_ms": 130000, "mean_ms": 12000, "median_ms": 0, "p90_ms": 45000, "still_waiting": 0}, "count": 310, "real": {"max_ms": 610000, "mean_ms": 95000, "median_ms": 41000, "p90_ms": 280000, "still_waiting": 0}, "unchanged": {"max_ms": 608000, "mean_ms": 94000, "median_ms": 41000, "p90_ms": 278000, "still_waiting": 0}, "values": {}}};
 export const WhatIfRequest: t.WhatIfRequest = {"group_by": ["repo"], "queue": "builds", "since_ms": 86400000, "workers": [{"add": 2}]};

@@ -4178,6 +4178,11 @@ class WaitingConsumer(TypedDict):
 class WatchReply(TypedDict):
     """The deliveries that have ended."""
 
+    cancelled: list[Id]
+    """Those of them that are cancelled, and still count under the limits. Stop their work, and only then settle them. Do
+    not extend them meanwhile, because this ends them, too.
+    """
+
     ended: list[Id]
     """The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`."""
 
