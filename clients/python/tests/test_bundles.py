@@ -15,7 +15,9 @@ from fakes import QUICK, Clock
 from relay import Forward, Relay, Seen, unknown_route
 
 from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RefusedError, ReplyError, _bundles, testing
+from willow_client._clock import now
 from willow_client._heartbeats import Heartbeats
+from willow_client._worker import Item
 
 
 @pytest_asyncio.fixture
@@ -57,9 +59,10 @@ async def test_each_call_has_its_own_error(client: AsyncClient, relay: Relay, di
             client.lock({"n": 0}),
             client.lock({"n": 1}),
             client.queue("no/ne").enqueue(key_values={"n": 1}),
+            client.queue("no/ne").enqueue(key_values={"n": 2}),
         ]
-        held, lock, missing = await asyncio.gather(*calls, return_exceptions=True)
-    assert kinds(relay) == ["calls"]
+        held, lock, missing, _ = await asyncio.gather(*calls, return_exceptions=True)
+    assert kinds(relay) == ["calls", "calls"]
     assert isinstance(held, LockHeldError) and "n=0 is held by ann" in str(held)
     assert not isinstance(lock, BaseException) and lock.token > 0
     with pytest.raises(RefusedError) as alone:
@@ -168,13 +171,14 @@ def test_threads_share_a_request_while_others_are_on_their_way(
     relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch, is_patient: bool
 ) -> None:
     go_on = threading.Event()
-    relay.rules["locks"] = lambda _, forward: forward() if go_on.wait(60) else None
+    relay.rules["items"] = lambda seen, forward: forward() if "data" not in seen.body or go_on.wait(60) else None
     if is_patient:
         monkeypatch.setattr(_bundles, "MAX_DELAY", 60)
     with Client(relay.url) as connected, ThreadPoolExecutor(20) as threads:
         client = connected.space(direct._core.space)
+        slow = []
         for n in range(_bundles.OVERLAP):
-            threads.submit(client.lock, {"n": n})
+            slow.append(threads.submit(client.queue("jobs").enqueue, key_values={"n": "slow"}, data="slow"))
             testing.wait_until(lambda n=n: len(relay.seen) > n, "a slow call")  # type: ignore[misc]
         added = [threads.submit(client.queue("jobs").enqueue, key_values={"n": n}) for n in range(10)]
         if is_patient:
@@ -182,8 +186,9 @@ def test_threads_share_a_request_while_others_are_on_their_way(
             testing.wait_until(lambda: [len(batch.members) for batch in list(waiting.values())] == [10], "all calls")
             go_on.set()
         # Otherwise, they do not wait until the slow calls have ended.
-        assert {one.result(30)["item"]: n for n, one in enumerate(added)} == stored(direct)
+        expected: dict[str, Any] = {one.result(30)["item"]: n for n, one in enumerate(added)}
         go_on.set()
+        assert expected | {one.result(30)["item"]: "slow" for one in slow} == stored(direct)
         assert not is_patient or kinds(relay)[_bundles.OVERLAP :] == ["calls"]
 
 
@@ -236,3 +241,73 @@ def test_leases_outlive_a_round_that_fails(relay: Relay, direct: Client, clock: 
             clock.slept += 20
         testing.wait_until(lambda: are_decided(before), "the heartbeats")
         assert "calls" in kinds(relay) and not any(lock.is_lost for lock in locks)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+async def test_a_queue_that_never_answers_holds_up_nothing_else(
+    relay: Relay, direct: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch, is_async: bool
+) -> None:
+    hung: list[str] = []
+    is_over = threading.Event()
+
+    def hang(seen: Seen, forward: Forward) -> httpx.Response:
+        paths = [call["path"] for call in seen.body.get("calls", [{"path": seen.path}])]
+        if any("/queues/down/" in path for path in paths):
+            hung.extend(paths)
+            is_over.wait(120)
+        return forward()
+
+    def begin(call: Any, *arguments: Any, **options: Any) -> asyncio.Future[Any]:
+        if is_async:
+            return asyncio.create_task(call(*arguments, **options))
+        return asyncio.wrap_future(threads.submit(call, *arguments, **options))
+
+    async def until_true(condition: Any, what: str) -> None:
+        await asyncio.to_thread(testing.wait_until, condition, what)
+
+    # So a call that waits for those of the queue does not get away with a delay.
+    monkeypatch.setattr(_bundles, "MAX_DELAY", 600)
+    monkeypatch.setattr("willow_client._leases.LOOK_PAUSE", 600)
+    direct.queues.create(name="down")
+    relay.rules = dict.fromkeys(["calls", "items", "extend"], hang)
+    options: Any = {"timeout": 600, "attempt_timeout": 600}
+    async with AsyncClient(relay.url, **options) as tasks:
+        with Client(relay.url, **options) as blocking, ThreadPoolExecutor(12) as threads:
+            client: Any = (tasks if is_async else blocking).space(direct._core.space)
+            try:
+                stuck = [begin(client.queue("down").enqueue, key_values={"n": 0})]
+                await until_true(lambda: len(hung) == 1, "the first call")
+                stuck.append(begin(client.queue("down").enqueue, key_values={"n": 1}))
+                others = [begin(client.lock, {"n": n}, lease=600) for n in range(2)]
+                added = begin(client.queue("jobs").enqueue, key_values={"n": 1})
+                await until_true(lambda: len(hung) == 2, "the second call")
+                others.append(begin(client.lock, {"n": 2}, lease=600))
+                _, *healthy = await asyncio.wait_for(asyncio.gather(added, *others), 60)
+                healthy += kept_items(client, direct, "jobs")
+                leases = [*kept_items(client, direct, "down"), *healthy]
+                kept = client._core.runtime.local(Heartbeats).leases
+                await until_true(lambda: len(kept) == len(leases), "all leases")
+                for _ in range(2):
+                    before = {lease: lease._until for lease in healthy}
+                    clock.slept += 60
+                    for lease in leases:
+                        lease._wake()
+                    await until_true(functools.partial(are_decided, before), "the heartbeats")
+                    await until_true(lambda: len(hung) >= 4, "the heartbeats of the queue")
+                assert not any(lease.is_lost for lease in healthy)
+                assert all("/queues/down/" in path for path in hung)
+            finally:
+                is_over.set()
+            await asyncio.gather(*stuck)
+
+
+def kept_items(client: Any, direct: Client, queue: str) -> list[Item[Any]]:
+    """Returns two items that a client renews."""
+    direct.queue(queue).enqueue_batch(items=[{"key_values": {"kept": n}} for n in range(2)])
+    deliveries = direct.queue(queue).dequeue(max_items=2, lease_ms=600_000)["items"]
+    items: list[Item[Any]] = [Item(client._core, queue, delivery) for delivery in deliveries]
+    for item in items:
+        item._note_lease(now(), 600)
+        item._keep_in_background()
+    return items

@@ -1,6 +1,7 @@
 """Workers share their calls, take items ahead, and hear at once of items that are cancelled."""
 
 import asyncio
+import contextlib
 import functools
 import threading
 import time
@@ -13,7 +14,18 @@ import pytest
 from fakes import QUICK, Clock
 from relay import Forward, Relay, Seen, unknown_route
 
-from willow_client import AsyncClient, AsyncItem, Client, Item, _settling, _watch, testing
+from willow_client import (
+    ANY,
+    AsyncClient,
+    AsyncItem,
+    Client,
+    Item,
+    LeaseLostError,
+    RefusedError,
+    _settling,
+    _watch,
+    testing,
+)
 from willow_client._batches import Batches
 from willow_client._heartbeats import Heartbeats
 
@@ -243,19 +255,98 @@ def test_cancelled_work_stops_long_before_its_heartbeat(
         finally:
             worker.stop()
         running.result(60)
-    assert stopped == ids[::-1] and len(relay.bodies("extend")) == 3
+    assert stopped == ids[::-1] and not relay.bodies("extend")
     assert not caplog.records
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+@pytest.mark.parametrize("end", ["returns", "fails", "outlasts its delivery"])
+def test_cancelled_work_counts_under_limits_until_it_has_ended(
+    client: Client, relay: Relay, direct: Client, caplog: pytest.LogCaptureFixture, is_async: bool, end: str
+) -> None:
+    begun: list[Any] = []
+    cleans_up, go_on = threading.Event(), threading.Event()
+
+    def clean_up(item: Any) -> None:
+        item.report("this would end the delivery, too")
+        cleans_up.set()
+        go_on.wait(60)
+        if end == "fails":
+            raise OSError("could not clean up")
+
+    def work(item: Item) -> None:
+        begun.append(item)
+        if item.data == 0 and item.wait_until_lost(60):
+            clean_up(item)
+
+    async def work_async(item: AsyncItem) -> None:
+        begun.append(item)
+        try:
+            await asyncio.sleep(60 if item.data == 0 else 0)
+        except asyncio.CancelledError:
+            await asyncio.to_thread(clean_up, item)
+            raise
+
+    direct.rules.create(name="one", key_values={"a": ANY}, limit=1)
+    queue, (first, _) = direct.queue("jobs"), fill(direct, 2)
+    chosen: Any = AsyncClient(relay.url).space(direct._core.space) if is_async else client
+    worker = chosen.worker("jobs", concurrency=2, lease=600, grace=0)(work_async if is_async else work)
+    with ThreadPoolExecutor() as threads:
+        running = threads.submit(lambda: asyncio.run(worker.run()) if is_async else worker.run())
+        try:
+            testing.wait_until(lambda: bool(begun), "the work")
+            queue.cancel_item(first)
+            assert cleans_up.wait(60)
+            with pytest.raises(LeaseLostError, match="somebody has cancelled it"):
+                begun[0].check()
+            testing.wait_until(lambda: not begun[0]._stopped._wakers, "the end of its heartbeats")
+            assert (queue.get_item(first)["state"], len(begun)) == ("in_flight", 1)
+            if end == "outlasts its delivery":
+                with contextlib.suppress(RefusedError):
+                    queue.release(first, lease_token=begun[0].delivery["lease_token"])
+                testing.wait_until(lambda: len(begun) == 2, "the next item")
+            go_on.set()
+            testing.wait_until(lambda: len(begun) == 2 and counts(direct) == (0, 0), "the next item")
+        finally:
+            go_on.set()
+            worker.stop()
+        running.result(60)
+    told = [one["action"] for body in relay.bodies("settle") for one in body["items"] if one["item"] == first]
+    assert told == ["ack" if end != "fails" and not is_async else "release"]
+    assert not caplog.records
+
+
+def test_a_watch_beyond_the_quota_is_repeated(
+    client: Client, relay: Relay, direct: Client, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> httpx.Response:
+        del relay.rules["watch"]
+        return httpx.Response(429, json={"code": "QUOTA_REACHED", "status": 429, "detail": "", "retryable": True})
+
+    @client.worker("jobs", lease=600)
+    def work(item: Item) -> None:
+        direct.queue("jobs").cancel_item(item.id)
+        item.wait_until_lost(50)
+
+    monkeypatch.setattr(_watch, "FAILURE_PAUSE", 0.05)
+    relay.rules["watch"] = refuse
+    fill(direct, 1)
+    work.run(until_empty=True)
+    assert len(relay.bodies("watch")) == 2 and not caplog.records
 
 
 @pytest.mark.parametrize("end", ["cancelled", "cancelled with progress", "done by somebody else"])
 def test_a_result_is_late_only_if_its_item_was_not_cancelled(
     client: Client, relay: Relay, direct: Client, clock: Clock, caplog: pytest.LogCaptureFixture, end: str
 ) -> None:
-    """Without a watch, the item hears of its end by a report, or in a round with the heartbeat of a lock."""
+    """Without a watch, the item hears of its end by a report, or in a round with the heartbeat of another item."""
     relay.rules["watch"] = unknown_route
 
-    @client.worker("jobs", lease=600)
+    @client.worker("jobs", concurrency=2, lease=600)
     def work(item: Item) -> None:
+        if item.data == 1:
+            testing.wait_until(lambda: bool(reasons), "the end of the other item")
+            return
         kept = client._core.runtime.local(Heartbeats).leases
         testing.wait_until(lambda: len(kept) == 2, "both leases")
         if end == "done by somebody else":
@@ -267,12 +358,17 @@ def test_a_result_is_late_only_if_its_item_was_not_cancelled(
         else:
             clock.slept += 60
         item.wait_until_lost(60)
+        try:
+            item.check()
+        except LeaseLostError as error:
+            reasons.append(str(error).split(",")[0])
 
-    (id,) = fill(direct, 1)
-    with client.lock({"n": 1}, lease=600):
-        work.run(until_empty=True)
+    reasons: list[str] = []
+    id, _ = fill(direct, 2)
+    work.run(until_empty=True)
     late = [f"the result of the item {id} came too late"] if end == "done by somebody else" else []
     assert [message.split(":")[0] for message in caplog.messages] == late
+    assert reasons == ["somebody else may have begun" if late else "somebody has cancelled it"]
 
 
 @pytest.mark.parametrize("fault", ["older server", "wrong hint"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
+from collections import Counter
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
@@ -25,7 +26,7 @@ class Bounds:
     size: int
     """The most bytes of a batch."""
     overlap: float
-    """If so many requests are on their way, the next one waits for one of them, and collects more in the meantime."""
+    """If so many requests with its key are on their way, a batch waits for one of them, and collects more meanwhile."""
     delay: float
     """How long it waits at most, in seconds."""
 
@@ -49,7 +50,7 @@ class Batches(Generic[M]):
         # A signal handler may make a call while its thread has the lock.
         self._lock = threading.RLock()
         self._open: dict[Hashable, Batch[M]] = {}
-        self._on_their_way = 0
+        self._on_their_way: Counter[Hashable] = Counter()
         self._answered = Event()
 
     async def add(self, member: M, size: int, key: Hashable = None, *, in_background: bool = False) -> None:
@@ -83,11 +84,11 @@ class Batches(Generic[M]):
     def _close(self, batch: Batch[M], *, is_late: bool = False) -> bool:
         """Returns whether a batch may leave now. Then it takes no more members."""
         with self._lock:
-            if self._on_their_way >= self._bounds.overlap and not is_late:
+            if self._on_their_way[batch.key] >= self._bounds.overlap and not is_late:
                 return False
             if self._open.get(batch.key) is batch:
                 del self._open[batch.key]
-            self._on_their_way += 1
+            self._on_their_way[batch.key] += 1
             return True
 
     async def _hand_over(self, batch: Batch[M]) -> None:
@@ -114,6 +115,8 @@ class Batches(Generic[M]):
                 await self._send(batch.members)
         finally:
             with self._lock:
-                self._on_their_way -= 1
+                self._on_their_way[batch.key] -= 1
+                if not self._on_their_way[batch.key]:
+                    del self._on_their_way[batch.key]
                 answered, self._answered = self._answered, Event()
             answered.set()

@@ -1,6 +1,9 @@
 """Sends small calls that are ready at the same moment in one `POST /v1/calls`.
 
 This is below the retries: a bundle carries one attempt of each call, and each call gets what it would have got alone.
+
+Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue
+can have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
 """
 
 from __future__ import annotations
@@ -80,6 +83,8 @@ class Attempt:
     server: str
     address: str
     """Where bundles of its space go."""
+    queue: str
+    """It is empty if the call is about none."""
     end: float
     """When its caller gives up."""
     outcome: Reply | Exception | None = None
@@ -98,7 +103,7 @@ class Bundles:
     async def send(self, attempt: Attempt) -> Reply:
         """Like `Runtime.send`."""
         try:
-            key = attempt.address, attempt.request.headers.get("Willow-Client")
+            key = attempt.address, attempt.queue, attempt.request.headers.get("Willow-Client")
             await self._batches.add(attempt, len(attempt.part) + 1, key)
             if not (attempt.ended.is_set() or await self._runtime.wait(attempt.ended, attempt.end - now())):
                 raise TimeoutError
@@ -138,6 +143,11 @@ class Bundles:
         if reply.status in (405, 413) or code(reply) in (None, "ROUTE_NOT_FOUND"):
             self._lacks.note(newest.server, BUNDLE)
         return [None] * len(attempts)
+
+
+def queue_of(path: str) -> str:
+    """Returns the queue that a call is about, or nothing. The path is without the space."""
+    return path.split("/")[3] if path.startswith("/v1/queues/") else ""
 
 
 def part(path: str, body: bytes, request_id: str) -> bytes:

@@ -20,7 +20,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import httpx
 
 from . import _within
-from ._bundles import BUNDLE, BUNDLE_PATH, BUNDLED, MAX_BODY, Attempt, Bundles, Lacks, part
+from ._bundles import BUNDLE, BUNDLE_PATH, BUNDLED, MAX_BODY, Attempt, Bundles, Lacks, part, queue_of
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
@@ -387,8 +387,8 @@ class Core:
         request = self.request(url, call, body)
         if not (call.fits_bundle(body) and self.can_bundle()):
             return await self.runtime.send(request, limit)
-        address = url + self.in_space(BUNDLE_PATH)
-        attempt = Attempt(request, part(call.path(), body, call.key), url, address, now() + limit)
+        address, path = url + self.in_space(BUNDLE_PATH), call.path()
+        attempt = Attempt(request, part(path, body, call.key), url, address, queue_of(path), now() + limit)
         return await self.runtime.local(Bundles, self.runtime, self.lacks).send(attempt)
 
     def in_space(self, path: str) -> str:

@@ -1,4 +1,4 @@
-"""Renews the leases of a client together, in one call."""
+"""Renews the leases of a client together, in one call for each queue, and one for all other leases."""
 
 from __future__ import annotations
 
@@ -25,6 +25,9 @@ class Heartbeats:
 
     When one of them is due, it takes along all that have used half of their interval. So they fall into step. Each
     lease still watches its own time, and sends its own heartbeat if the round brings it anything but a renewal.
+
+    A round has only items of one queue, or no items at all, and the lease that is due sends it. So if the nodes of a
+    queue are down, no other round waits for them.
     """
 
     def __init__(self) -> None:
@@ -53,7 +56,8 @@ class Heartbeats:
         count = size = 0
         for lease in [due, *(self.leases - {due})]:
             is_ripe = lease._due - lease._interval / 2 <= sent < lease._until
-            if is_ripe and lease._core.space == due._core.space and lease._can_join_round():
+            fits = lease._queue == due._queue and lease._core.space == due._core.space
+            if is_ripe and fits and lease._can_join_round():
                 calls = lease._heartbeats()
                 count, size = count + len(calls), size + sum(len(call.path()) + CALL_BYTES for call in calls)
                 if count > MAX_CALLS or size > MAX_BYTES:
@@ -83,10 +87,9 @@ async def send(due: Lease[Any], round: Round, sent: float) -> None:
         own = [next(found) for _ in heartbeats]
         if all(status == 200 and isinstance(body, dict) and "expires_in_ms" in body for status, body in own):
             lease._prolong(sent, min(lease._note_renewal(body) for _, body in own))
+        elif any(isinstance(body, dict) and body.get("code") == "ITEM_CANCELLED" for _, body in own):
+            lease._note_cancelled()
         else:
-            lease._is_cancelled |= any(
-                isinstance(body, dict) and body.get("code") == "ITEM_CANCELLED" for _, body in own
-            )
             lease._renew_now()
 
 

@@ -40,6 +40,7 @@ LOOK_PAUSE = 1.0
 
 STOOD_STILL = "this program did not renew it in time, because it stood still. Perhaps its computer slept"
 CLOSED = "the client was closed"
+CANCELLED = "somebody has cancelled it, so stop"
 
 
 class Lease(Part[R]):
@@ -58,6 +59,8 @@ class Lease(Part[R]):
     def __init__(self, core: Core) -> None:
         super().__init__(core)
         self._process = os.getpid()
+        self._queue = ""
+        """Only an item has one."""
         self._until = 0.0
         """Until when it is certainly valid."""
         self._due = 0.0
@@ -79,7 +82,7 @@ class Lease(Part[R]):
         """Whether the next heartbeat has something to say. Then it is sent within `LOOK_PAUSE`."""
         self._is_wanted_back = False
         self._is_cancelled = False
-        """Whether a heartbeat has heard that somebody has cancelled the work. The server says this only once."""
+        """Whether somebody has cancelled the work."""
 
     @abstractmethod
     def _heartbeats(self) -> list[Call]:
@@ -91,7 +94,10 @@ class Lease(Part[R]):
 
     def _can_join_round(self) -> bool:
         """Returns whether it can be renewed together with other leases."""
-        return not (self._is_urgent or self._has_news or self._stopped.is_set())
+        return not (self._is_urgent or self._has_news or self._has_no_heartbeats())
+
+    def _has_no_heartbeats(self) -> bool:
+        return self._is_cancelled or self._stopped.is_set()
 
     @abstractmethod
     def _holdings(self) -> list[str]:
@@ -143,16 +149,16 @@ class Lease(Part[R]):
                 why = await self._renew_until_lost(heartbeats)
         finally:
             heartbeats.leases.discard(self)
-            if not self._stopped.is_set():
+            if not self._has_no_heartbeats():
                 self._interrupt(lost(why))
 
     async def _renew_until_lost(self, heartbeats: Heartbeats) -> str:
-        """Returns why it is lost, or nothing if it was stopped."""
+        """Returns why it is lost, or nothing if it was stopped or cancelled."""
         while True:
             woken = self._woken = Event()
-            if not (self._is_urgent or self._stopped.is_set()):
+            if not (self._is_urgent or self._has_no_heartbeats()):
                 await self._core.runtime.wait(woken, min(min(self._due, self._until) - now(), LOOK_PAUSE))
-            if self._stopped.is_set():
+            if self._has_no_heartbeats():
                 return ""
             sent = now()
             if sent >= self._until:
@@ -164,8 +170,9 @@ class Lease(Part[R]):
             try:
                 self._prolong(sent, await self._renew(self._hurried(sent, self._interval)))
             except Exception as error:
+                if isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED":
+                    self._note_cancelled()
                 if not may_renew_later(error):
-                    self._is_cancelled |= isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED"
                     return str(error)
                 self._note_failure(error)
 
@@ -185,6 +192,14 @@ class Lease(Part[R]):
         # This allows several tries in the rest of the lease, but does not overload a server in trouble.
         self._why, self._due = str(error), now() + max(0.3 * self._interval, 0.01)
         self._wake()
+
+    def _note_cancelled(self) -> None:
+        """Tells the work to stop. No heartbeat follows, because it would let the next item begin beside this work."""
+        # A second interrupt would end an async function while it cleans up.
+        if not self._is_cancelled:
+            self._is_cancelled = True
+            self._interrupt(LeaseLostError(CANCELLED))
+            self._wake()
 
     def _renew_now(self) -> None:
         self._is_urgent = True
@@ -216,7 +231,7 @@ class Lease(Part[R]):
 
     @property
     def is_lost(self) -> bool:
-        """Whether you must stop, because somebody else may have it now."""
+        """Whether you must stop, because somebody else may have it now, or has cancelled the item."""
         return self._loss() is not None
 
     @property

@@ -188,7 +188,7 @@ class Settling:
             # The cause may be one of the settlements, which must not fail the others.
             is_refused = len(endings) > 1 and not error.is_retryable
             for ending in [] if is_refused else endings:
-                if ending.item:
+                if ending.item and not ending.item._is_cancelled:
                     log.warning("the item %s is lost, so it will be done again: %s", ending.item.id, error)
         except Exception as error:
             self._owner.fail(error)
@@ -236,7 +236,7 @@ class Settling:
                         self._core.give_back(body["request_id"], has_own_id=True)
                     raise
         for ending, result in zip(endings, reply["results"], strict=False):
-            # The delivery of a cancelled item has ended with the heartbeat that heard of it.
+            # Nobody waits for the result of a cancelled item, and its delivery may have ended already.
             if ending.item and "error" in result and not ending.item._is_cancelled:
                 log.warning("the result of the item %s came too late: %s", ending.item.id, refusal(result["error"]))
         return [(delivery, sent) for delivery in reply.get("next", [])]

@@ -149,8 +149,9 @@ class Watch:
 
     async def _watch(self, url: str, items: list[Item[Any]], wait: float) -> None:
         ended: list[Item[Any]] = []
+        cancelled: set[str] = set()
         try:
-            ids = await self._ask(url, items, wait)
+            ids, cancelled = await self._ask(url, items, wait)
             ended = [item for item in items if item.id in ids]
         except Exception as failure:
             error = failure.error if isinstance(failure, Failure) else failure
@@ -163,12 +164,17 @@ class Watch:
             self._running.difference_update(ended)
             self._unwatched |= self._running.intersection(items)
         for item in ended:
-            # The answer is only a hint. That to the heartbeat says what has happened.
-            item._renew_now()
+            if item.id in cancelled:
+                item._note_cancelled()
+            else:
+                # The answer to the heartbeat says what has happened.
+                item._renew_now()
         self._changed.set()
 
-    async def _ask(self, url: str, items: list[Item[Any]], wait: float) -> set[str]:
+    async def _ask(self, url: str, items: list[Item[Any]], wait: float) -> tuple[set[str], set[str]]:
+        """Returns the items whose deliveries have ended, and those of them that are cancelled."""
         deliveries = [{"item": item.id, "lease_token": item.delivery["lease_token"]} for item in items]
         body = json.dumps({"items": deliveries, "wait_ms": milliseconds(wait)}).encode()
         reply = await self._core.attempt(url, Call(WATCH, (self._queue,)), body, wait + self._core.attempt_timeout)
-        return set(json.loads(reply.body)["ended"])
+        answer = json.loads(reply.body)
+        return set(answer["ended"]), set(answer.get("cancelled", ()))

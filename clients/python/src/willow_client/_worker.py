@@ -16,7 +16,7 @@ from ._calls import Part, R, both, milliseconds
 from ._clock import now
 from ._core import Call, Core, log
 from ._event import Event
-from ._leases import Lease
+from ._leases import CANCELLED, Lease
 from ._settling import SETTLE_PAUSE, Settling, Taken
 from ._signals import WORKERS
 from ._tasks import Tasks
@@ -154,8 +154,8 @@ class Item(Lease[R]):
             if self._progress is progress:
                 self._progress = None
             if result.get("status") == "cancelled":
-                self._is_cancelled = True
-                raise LeaseLostError("somebody has cancelled the item")
+                self._note_cancelled()
+                raise LeaseLostError(CANCELLED)
             if "expires_in_ms" in result:
                 return self._note_renewal(result)
         return await super()._renew(core)
@@ -409,13 +409,14 @@ class Run(Part[R]):
     async def _begin(self, items: list[Delivery], sent: float) -> Taken | None:
         """Returns the next item. If the worker was stopped in the meantime, the item goes back."""
         if items and self._stopping.is_set():
-            body = {"lease_token": items[0]["lease_token"]}
             with contextlib.suppress(WillowError):
-                await self._core.change(
-                    "POST /v1/queues/{queue}/items/{item}/release", self._queue, items[0]["item"], body=body
-                )
+                await self._release(items[0])
             return None
         return (items[0], sent) if items else None
+
+    async def _release(self, delivery: Delivery) -> None:
+        operation, body = "POST /v1/queues/{queue}/items/{item}/release", {"lease_token": delivery["lease_token"]}
+        await self._core.change(operation, self._queue, delivery["item"], body=body)
 
     async def _handle(self, delivery: Delivery, sent: float) -> Taken | None:
         """Works on an item. Returns the next one, if there is one already."""
@@ -437,6 +438,9 @@ class Run(Part[R]):
             # In a forked process, threads that no longer exist may have the locks.
             if not item._is_of_parent:
                 self.forget(item)
+                if item._is_cancelled:
+                    # It counts under the limits until the server hears that its work has ended.
+                    self._core.in_background(self._release(delivery))
             if not isinstance(error, WillowError):
                 raise
             log.warning("the item %s is lost, so it will be done again: %s", item.id, error)

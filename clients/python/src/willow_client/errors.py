@@ -99,7 +99,7 @@ class QueryError(WillowError):
 
 
 class LeaseLostError(WillowError):
-    """Somebody else may have the lock, the hold or the item now. Stop at once."""
+    """Somebody else may have the lock, the hold or the item now, or has cancelled the item. Stop at once."""
 
 
 class StoppingError(WillowError):
