@@ -2,6 +2,9 @@
 //
 // This is below the repeats: it gets one attempt of a call, and gives back what the server has answered to this call. So each
 // call keeps its request id, its time limit and its error.
+//
+// Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
+// have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
 
 import { ReplyError } from "./errors.js";
 import { byteLength, parse } from "./json.js";
@@ -68,7 +71,7 @@ interface Member {
   reject: (error: unknown) => void;
 }
 
-/** Calls for the same space of the same server, from the same caller. */
+/** Calls for the same space of the same server, from the same caller, and about the same queue or none. */
 interface Bundle {
   first: Outgoing;
   members: Member[];
@@ -107,7 +110,8 @@ export class Bundles {
     const id = headers["Idempotency-Key"];
     const json = `{"path":${JSON.stringify(path)},"body":${body}${id ? `,"request_id":${JSON.stringify(id)}` : ""}}`;
     const bytes = byteLength(json) + 1;
-    const key = `${server}\n${space}\n${headers["Willow-Client"] ?? ""}\n${headers.Authorization ?? ""}`;
+    const queue = path.startsWith("/v1/queues/") ? path.split("/")[3] : "";
+    const key = `${server}\n${space}\n${queue}\n${headers["Willow-Client"] ?? ""}\n${headers.Authorization ?? ""}`;
     let bundle = this.open.get(key);
     if (!bundle || bundle.members.length === maxCalls || bundle.bytes + bytes > this.maxBytes) {
       const begun = (bundle = { first: request, members: [], bytes: '{"calls":[]}'.length });

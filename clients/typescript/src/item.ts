@@ -1,8 +1,8 @@
 // An item on which a worker works.
 
 import type { Core } from "./core.js";
-import { LeaseLostError, RefusedError } from "./errors.js";
-import { Lease } from "./lease.js";
+import { RefusedError } from "./errors.js";
+import { cancellation, Lease } from "./lease.js";
 import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "./types.js";
 import type { Possession } from "./within.js";
 
@@ -71,7 +71,7 @@ export class Item<T = any> extends Lease {
     if (progress !== undefined) {
       const result = await this.renewWith(core, { ...body, item: this.id, action: "extend", progress });
       if (this.progress === progress) this.progress = undefined;
-      if (result?.status === "cancelled") throw new LeaseLostError("somebody has cancelled the item");
+      if (result?.status === "cancelled") throw cancellation();
       if (result?.expires_in_ms !== undefined) {
         return this.noteRenewal({ expires_in_ms: result.expires_in_ms, wanted_back: result.wanted_back });
       }

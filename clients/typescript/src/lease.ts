@@ -39,11 +39,12 @@ const doubtTimeout = 1000;
  * does. Time in which the program stood still or the machine slept counts, too.
  *
  * When a heartbeat is due, all leases of the client that are at least halfway to their next one are renewed, too. So they
- * fall into step, and their heartbeats leave in one request.
+ * fall into step, and their heartbeats leave in one request for each queue, and one for all other leases.
  */
 export abstract class Lease {
   /**
-   * Is aborted when you must stop, because somebody else may have it now. Its reason is a `LeaseLostError`.
+   * Is aborted when you must stop, because somebody else may have it now, or has cancelled the item. Its reason is a
+   * `LeaseLostError`.
    *
    * `signal.aborted` compares the clock whenever you ask. The event comes within a second after the machine has slept.
    */
@@ -96,7 +97,7 @@ export abstract class Lease {
     return expires_in_ms;
   }
 
-  /** Whether you must stop, because somebody else may have it now. */
+  /** Whether you must stop, because somebody else may have it now, or has cancelled the item. */
   get isLost(): boolean {
     return this.lossReason() !== undefined;
   }
@@ -163,6 +164,17 @@ export abstract class Lease {
     lease.wake?.();
   }
 
+  /** Only for the client: tells cancelled work to stop. No heartbeat follows, because it would let the next item begin. */
+  static noteCancelled(lease: Lease): void {
+    lease.trouble = cancellation();
+    lease.lose();
+  }
+
+  /** Only for the client: returns whether somebody has cancelled the work. */
+  static isCancelled({ trouble }: Lease): boolean {
+    return trouble instanceof RefusedError && trouble.code === "ITEM_CANCELLED";
+  }
+
   /** Tells the work to stop. The lease goes on until it has done so. */
   interrupt(reason: WillowError): void {
     this.reason ??= reason;
@@ -181,8 +193,7 @@ export abstract class Lease {
 
   private lossError(): LeaseLostError {
     const { trouble } = this;
-    const isCancelled = trouble instanceof RefusedError && trouble.code === "ITEM_CANCELLED";
-    const message = isCancelled
+    const message = Lease.isCancelled(this)
       ? "somebody has cancelled it, so stop"
       : "somebody else may have begun, so stop at once";
     const why = trouble instanceof Error ? trouble.message : "this program or its machine stood still for too long";
@@ -238,8 +249,10 @@ export abstract class Lease {
     const timeout = left > 0 ? Math.min(this.left / 3, left) : doubtTimeout;
     const attemptTimeout = Math.min(this.left / triesPerLease, this.core.attemptTimeout);
     try {
-      this.extend(sent, await this.renew(this.core.with({ timeout, attemptTimeout })), roundBegan);
+      const renewed = await this.renew(this.core.with({ timeout, attemptTimeout }));
+      if (!Lease.isCancelled(this)) this.extend(sent, renewed, roundBegan);
     } catch (error) {
+      if (Lease.isCancelled(this)) return;
       this.trouble = error;
       // This allows several tries in the rest of the lease, but does not overload a server in trouble.
       this.next = this.sent.age + Math.max(this.left / 10, 10);
@@ -254,6 +267,12 @@ export abstract class Lease {
     if (left <= 0 && this.sent.isCertainly(this.left)) return this.lose();
     this.cancelWatch = after(left > 0 ? Math.min(left, lookEvery) : lookEvery, () => this.watch(this.sent.age));
   }
+}
+
+/** Returns the error that a heartbeat gets for a cancelled item. */
+export function cancellation(): RefusedError {
+  const [code, title] = ["ITEM_CANCELLED", "The work on the item was cancelled"] as const;
+  return new RefusedError({ type: "", title, status: 409, code, detail: title, retryable: false });
 }
 
 /** Returns whether to repeat a heartbeat. This does no harm, even if the server has received it. */

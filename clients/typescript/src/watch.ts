@@ -30,8 +30,8 @@ interface Round {
 }
 
 /**
- * Watches the items of one worker. The answer is only a hint: it makes the item send its heartbeat, which finds out what has
- * happened. So the watch may fail quietly.
+ * Watches the items of one worker. If a delivery has ended, but is not cancelled, its heartbeat finds out what has happened. The
+ * watch may fail quietly, because heartbeats notice everything, only later.
  */
 export class Watch {
   /** When the work on each item began, the oldest first. */
@@ -96,8 +96,12 @@ export class Watch {
       const operation = "POST /v1/queues/{queue}/deliveries/watch";
       const body = { items: deliveries, wait_ms: watchTime };
       const reply = await this.core.once({ operation, path: [this.queue], body, signal });
-      const ended = new Set<Id>(reply?.ended);
-      for (const item of items) if (ended.has(item.id) && this.running.delete(item)) Lease.renewNow(item);
+      const [ended, cancelled] = [new Set<Id>(reply?.ended), new Set<Id>(reply?.cancelled)];
+      for (const item of items) {
+        if (!ended.has(item.id) || !this.running.delete(item)) continue;
+        if (cancelled.has(item.id)) Lease.noteCancelled(item);
+        else Lease.renewNow(item);
+      }
     } catch (error) {
       if (signal.aborted) return;
       if (isMissingCall(error)) this.core.watches.notBefore = performance.now() + askAgain;

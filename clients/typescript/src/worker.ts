@@ -4,6 +4,7 @@ import { type Core, withOwnOptions } from "./core.js";
 import { RefusedError, StoppingError, WillowError } from "./errors.js";
 import { Item, shortened } from "./item.js";
 import { byteLength, parse, stringify } from "./json.js";
+import { Lease } from "./lease.js";
 import { Moment } from "./moment.js";
 import { processName } from "./names.js";
 import { settlePause, Settler, type Taken } from "./settler.js";
@@ -56,7 +57,7 @@ export interface WorkerOptions extends Omit<DequeueRequest, "max_items" | "wait_
   /**
    * How many items it may hold beyond `concurrency`, so that quick work never waits for the server. The default is 0, because
    * these items count under limits, and each loses an attempt if the program dies. An item that has not begun within 100 ms
-   * returns to the queue.
+   * returns to the queue. Under a rule with a window, it counts even then.
    */
   prefetch?: number;
   /** How long an item stays with a program that ends without a word. The default is the lease of the item. */
@@ -204,7 +205,8 @@ export class Worker<T> {
     const onEnd = (item: Item, error?: unknown) => {
       items.delete(item);
       item.stop();
-      if (error) tell(() => core.warn(`the item ${item.id} is lost, so it will be done again`, error));
+      if (!error || Lease.isCancelled(item)) return;
+      tell(() => core.warn(`the item ${item.id} is lost, so it will be done again`, error));
     };
     const onLate = (item: Item, problem: unknown) =>
       tell(() => core.warn(`the result of the item ${item.id} came too late`, problem));

@@ -4,7 +4,15 @@ import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { after, afterEach, before, beforeEach, mock, test } from "node:test";
 
-import { LockHeldError, NoAnswerError, type Options, ReplyError, ServerError, Willow } from "../src/index.js";
+import {
+  type Item,
+  LockHeldError,
+  NoAnswerError,
+  type Options,
+  ReplyError,
+  ServerError,
+  Willow,
+} from "../src/index.js";
 import { Server, waitUntil } from "../src/testing.js";
 import { stopClock } from "./clock.js";
 import { gate, problem, Relay, type Reply, upTo } from "./relay.js";
@@ -46,8 +54,9 @@ test("calls of one turn share a request, and each has its own answer", async () 
     willow.lock({ queue, n: 0 }).catch((error) => error),
     willow.lock({ queue, n: big }),
     enqueue(willow, { text: 'ü"', big }),
+    enqueue(willow, 1),
   ]);
-  assert.deepEqual([sizes(), relay.seen.length], [[3], 1]);
+  assert.deepEqual([sizes(), relay.seen.length], [[2, 2], 2]);
   assert(refused instanceof LockHeldError);
   assert.match(refused.message, /n=0 is held by first/);
   assert.equal((await direct.locks.get(lock.grants[0]!.lock)).key_values.n, big);
@@ -260,4 +269,36 @@ test("a lease that is far from due is not renewed with others, and one that is l
   assert.deepEqual([sizes(), kept!.isLost], [[2, 2], false]);
   assert(!JSON.stringify(relay.seen).includes(long.session));
   await Promise.all([long.release(), kept!.release()]);
+});
+
+test("a queue that never answers holds up neither another queue nor locks", async (t) => {
+  const [willow, advance, down] = [client(), stopClock(t), `down-${queue}`];
+  const [items, over, enough] = [[] as Item[], gate(), new AbortController()];
+  t.after(() => (enough.abort(), over.open()));
+  await direct.queues.create({ name: down });
+  const workers = [down, queue].map(async (name) => {
+    await direct.queue(name).enqueueBatch({ items: upTo(2).map(() => ({ key_values: { a: 1 }, data: name })) });
+    const work = (item: Item) => (items.push(item), over.opened);
+    await willow.worker(name, work, { concurrency: 2, lease }).run(enough.signal);
+  });
+  await waitUntil(() => items.length === 4, "the work");
+  const hung: string[] = [];
+  relay.handle = ({ path, body }, pass) => {
+    const paths: string[] = (body.calls ?? [{ path }]).map(({ path }: any) => path);
+    if (!paths.some((path) => path.includes(down))) return pass();
+    hung.push(...paths);
+    return over.opened.then(pass);
+  };
+  const stuck = willow.queue(down).enqueue({ key_values: { a: 1 } });
+  const [lock] = await Promise.all([willow.lock({ queue }, { lease }), enqueue(willow, 1)]);
+  const healthy = [lock, ...items.filter(({ data }) => data === queue)];
+  for (const _ of upTo(2)) {
+    advance(20 * step);
+    await waitUntil(() => healthy.every((one) => one["sent"].steady === performance.now()), "the heartbeats");
+  }
+  await waitUntil(() => hung.filter((path) => path.endsWith("/extend")).length >= 2, "the heartbeats of the queue");
+  assert(healthy.every((one) => !one.isLost) && hung.every((path) => path.includes(down)));
+  enough.abort();
+  over.open();
+  await Promise.all([...workers, stuck, lock.release()]);
 });

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, afterEach, before, beforeEach, test } from "node:test";
 
-import { type Item, Willow } from "../src/index.js";
+import { any, type Item, Willow } from "../src/index.js";
 import { Server, waitUntil } from "../src/testing.js";
 import { sleep } from "../src/time.js";
 import { stopClock } from "./clock.js";
@@ -236,12 +236,45 @@ test("cancelled work stops long before its heartbeat, also if it began after the
   await waitUntil(() => running[2]!.signal.aborted, "the work to stop");
   assert.match(running[2]!.signal.reason.message, /cancelled/);
   await watches(2);
-  assert.deepEqual([running[0]!.isLost, running[1]!.isLost, relay.to("/extend").length], [false, false, 1]);
+  assert.deepEqual([running[0]!.isLost, running[1]!.isLost, relay.to("/extend").length], [false, false, 0]);
   enough.abort();
   await worker;
   await waitUntil(() => !open().length, "the end of the watch");
   assert.deepEqual(warnings, []);
 });
+
+for (const end of ["returns", "fails", "outlasts its delivery"]) {
+  test(`cancelled work counts under limits until it has ended, if it ${end}`, async (t) => {
+    await direct.rules.create({ name, key_values: { [name]: any }, limit: 1 });
+    await queue().enqueueBatch({ items: upTo(2).map((data) => ({ key_values: { [name]: 1 }, data })) });
+    const [begun, goOn, enough] = [[] as Item[], gate(), new AbortController()];
+    t.after(() => (enough.abort(), goOn.open()));
+    const work = async (item: Item) => {
+      if (begun.push(item) > 1) return;
+      await goOn.opened;
+      if (end === "fails") throw new Error("could not clean up");
+    };
+    const worker = willow.worker(name, work, { concurrency: 2 }).run(enough.signal);
+    await waitUntil(() => begun.length > 0, "the work");
+    const { id, signal, delivery } = begun[0]!;
+    await Promise.all([once(signal, "abort"), queue().cancelItem(id)]);
+    assert.match(signal.reason.message, /^somebody has cancelled it/);
+    assert.equal(signal.reason.cause.code, "ITEM_CANCELLED");
+    assert.deepEqual(
+      [(await queue().getItem(id)).state, begun.length, willow["core"].leases.size],
+      ["in_flight", 1, 0],
+    );
+    if (end === "outlasts its delivery") {
+      await assert.rejects(queue().extend(id, { lease_token: delivery.lease_token }), /ITEM_CANCELLED/);
+    }
+    goOn.open();
+    await waitUntil(() => begun.length === 2, "the next item");
+    enough.abort();
+    await worker;
+    const told = settles().flatMap(({ items }) => items.filter(({ item }: any) => item === id));
+    assert.deepEqual([told.length, relay.to(`${id}/extend`), warnings], [1, [], []]);
+  });
+}
 
 test("quick work costs no watch", async () => {
   await fill(20);
@@ -249,14 +282,17 @@ test("quick work costs no watch", async () => {
   assert.deepEqual(relay.to("/watch"), []);
 });
 
-test("a watch that fails is quiet, and is tried again", async () => {
-  await fill(1);
-  relay.handle = ({ path }, pass) => (path.endsWith("/watch") && relay.to("/watch").length === 1 ? "hang up" : pass());
-  const work = async ({ id, signal }: Item) => {
-    await Promise.all([once(signal, "abort"), queue().cancelItem(id)]);
-  };
-  await willow.worker(name, work).runUntilEmpty();
-  assert.deepEqual([relay.to("/watch").length, warnings], [2, []]);
+test("a watch that fails, or is beyond the quota, is quiet, and is tried again", async () => {
+  for (const failure of ["hang up" as const, problem(429, "QUOTA_REACHED", { retryable: true })]) {
+    relay.seen = [];
+    await fill(1);
+    relay.handle = ({ path }, pass) => (path.endsWith("/watch") && relay.to("/watch").length === 1 ? failure : pass());
+    const work = async ({ id, signal }: Item) => {
+      await Promise.all([once(signal, "abort"), queue().cancelItem(id)]);
+    };
+    await willow.worker(name, work).runUntilEmpty();
+    assert.deepEqual([relay.to("/watch").length, warnings], [2, []]);
+  }
 });
 
 test("a wrong hint costs one heartbeat, and an older server is asked only once", async () => {
