@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,9 @@ import (
 
 // Small calls that are ready at the same moment share one request: a bundle. This happens below the repeats, so a bundle holds
 // one try of each call. Each keeps its request id, its time limit and its error.
+//
+// Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
+// have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
 
 const (
 	// maxBundled is the largest body of a call in a bundle.
@@ -69,6 +73,8 @@ type bundler struct {
 type laneKey struct {
 	server int64
 	space  string
+	// It is empty for calls that are about none.
+	queue string
 	// It decides the name of the client.
 	hasOwnID bool
 }
@@ -132,7 +138,7 @@ func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
 	if round == noRound {
 		return outcome{}
 	}
-	lane := c.lane(laneKey{server, c.space, call.hasOwnID})
+	lane := c.lane(laneKey{server, c.space, queueOf(call.path), call.hasOwnID})
 	if round == nil {
 		if done := lane.tryAlone(); done != nil {
 			return outcome{done: done}
@@ -153,6 +159,16 @@ func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
 		call.mayBundle = false
 		return outcome{err: ctx.Err()}
 	}
+}
+
+// queueOf returns the queue that a call with this path is about, or nothing.
+func queueOf(path string) string {
+	rest, isQueue := strings.CutPrefix(path, "/v1/queues/")
+	if !isQueue {
+		return ""
+	}
+	queue, _, _ := strings.Cut(rest, "/")
+	return queue
 }
 
 // sendBundle sends the calls whose callers still wait, and gives each its outcome.

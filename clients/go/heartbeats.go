@@ -11,7 +11,7 @@ import (
 const longestGathering = 50 * time.Millisecond
 
 // heartbeats brings the leases of a client into step. When one is due, all others that have used half of their interval are
-// renewed with it, in one bundle. An early heartbeat is always safe.
+// renewed with it, in one bundle for each lane. An early heartbeat is always safe.
 type heartbeats struct {
 	// Reports whether the heartbeats would share a call.
 	canBundle func() bool

@@ -100,3 +100,48 @@ func TestLeasesSurviveIfBundlesDoNotWork(t *testing.T) {
 		})
 	}
 }
+
+func TestAQueueThatNeverAnswersHoldsUpNothingElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		servers := newFakes(map[string]answer{"a": after(roundTrip, unbundles(func(request *http.Request) (*http.Response, error) {
+			if queueOf(request.URL.Path) == "down" {
+				return hangs(request)
+			}
+			return answers(200, acquired)(request)
+		}))})
+		client := servers.bundlingClient(t, "a")
+		keep := func(queue string) *lease {
+			delivery := Delivery{Item: lockID, ExpiresIn: MillisOf(testLease)}
+			item, err := client.Worker(queue, nil).keep(t.Context(), taken{delivery, now()})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(item.lease.stop)
+			return item.lease
+		}
+		healthy := append(takeLeases(t, client, 4), keep("up"), keep("up"))
+		down := []*lease{keep("down"), keep("down")}
+		atOnce(30, func(i int) error {
+			began, queue := time.Now(), []string{"down", "up"}[i%2]
+			_, err := client.Queue(queue).Enqueue(t.Context(), EnqueueRequest{KeyValues: KV{"a": 1}})
+			if queue == "up" {
+				if err = errors.Join(err, acquire(client, 0)); err != nil || time.Since(began) > 4*roundTrip {
+					t.Error(err, time.Since(began))
+				}
+			}
+			return nil
+		})
+		time.Sleep(2 * testLease)
+		expectValid(t, healthy)
+		if down[0].check() == nil {
+			t.Error("the queue has answered")
+		}
+		for _, calls := range servers.bundles("a") {
+			for _, call := range calls {
+				if queueOf(call.Path) != queueOf(calls[0].Path) {
+					t.Fatal(calls)
+				}
+			}
+		}
+	})
+}

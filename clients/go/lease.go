@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"time"
 )
@@ -13,9 +14,16 @@ import (
 // after a third of the lease. So if two servers hang, there is still time to ask a third one.
 const triesPerLease = 6
 
-// ErrLeaseLost means that somebody else may have the lock, the hold or the item now. It is the cause of the context of
-// such work.
+// ErrLeaseLost means that somebody else may have the lock, the hold or the item now, or has cancelled the item. It is
+// the cause of the context of such work.
 var ErrLeaseLost = errors.New("the lease is lost: stop at once, because somebody else may have begun")
+
+// A cancellation is the cause of the context of cancelled work. It is also an [ErrLeaseLost], but nobody else has begun.
+type cancellation struct{ why error }
+
+func (c *cancellation) Error() string { return "somebody has cancelled it, so stop: " + c.why.Error() }
+
+func (c *cancellation) Unwrap() []error { return []error{ErrLeaseLost, c.why} }
 
 // errStoodStill is why a lease is lost if nobody could renew it.
 var errStoodStill = errors.New("this program could not renew it in time, because it stood still: " +
@@ -213,9 +221,22 @@ func (l *lease) check() error {
 
 // end says that the lease is lost.
 func (l *lease) end(why error) {
-	l.lose(fmt.Errorf("%w: %w", ErrLeaseLost, why))
+	if errors.Is(why, ErrItemCancelled) {
+		l.lose(&cancellation{why})
+	} else {
+		l.lose(fmt.Errorf("%w: %w", ErrLeaseLost, why))
+	}
 	l.stop()
 }
+
+// noteCancelled tells the work to stop. No heartbeat follows, because it would let the next item begin beside this work.
+func (l *lease) noteCancelled() {
+	const title = "The work on the item was cancelled"
+	l.end(&Error{Code: ErrItemCancelled, Status: http.StatusConflict, Title: title, Detail: title})
+}
+
+// isCancelled reports whether the lease was lost because somebody has cancelled the work.
+func (l *lease) isCancelled() bool { return errors.Is(context.Cause(l.lost), ErrItemCancelled) }
 
 // times returns the time since the last successful request, and how long the lease lasts from then on.
 func (l *lease) times() (age, left time.Duration) {

@@ -75,6 +75,10 @@ func (r *reporter) next() *string {
 
 // tell tells the server how far the work on an item is. If this fails, the work goes on.
 func (w *Worker) tell(ctx context.Context, item *Item, progress string) {
+	if item.lease.isCancelled() {
+		// A report would end the delivery, like a heartbeat.
+		return
+	}
 	news := Settlement{
 		Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionExtend, Progress: shortened(progress),
 	}
@@ -89,7 +93,7 @@ func (w *Worker) tell(ctx context.Context, item *Item, progress string) {
 	for _, result := range reply.Results {
 		if result.Status == SettleStatusCancelled {
 			// The server says this only once.
-			item.lease.end(ErrItemCancelled)
+			item.lease.noteCancelled()
 		}
 	}
 }

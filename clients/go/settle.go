@@ -1,9 +1,7 @@
 package willow
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
 	"slices"
 	"sync"
 )
@@ -60,8 +58,10 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 			w.settleEach(turns, batch)
 			return nil
 		}
-		for _, end := range request.Items {
-			w.log.Warn("willow: the result of an item is lost, so it will be done again", "item", end.Item, "error", err)
+		for _, end := range batch {
+			if !end.item.lease.isCancelled() {
+				w.log.Warn("willow: the result of an item is lost, so it will be done again", "item", end.settlement.Item, "error", err)
+			}
 		}
 		return nil
 	}
@@ -79,8 +79,8 @@ func (w *Worker) settleEach(turns turns, batch []*ending) {
 // settled reports the results that did not count, and returns the next items.
 func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []taken {
 	for i, result := range reply.Results {
-		// The delivery of a cancelled item has ended with the heartbeat that heard of it.
-		isCancelled := i < len(batch) && errors.Is(context.Cause(batch[i].item.lease.lost), ErrItemCancelled)
+		// Nobody waits for the result of a cancelled item, and its delivery may have ended already.
+		isCancelled := i < len(batch) && batch[i].item.lease.isCancelled()
 		if result.Error != nil && !isCancelled {
 			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
 		}
@@ -92,7 +92,7 @@ func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []tak
 	return next
 }
 
-// release returns an item on which no work has begun.
+// release returns an item that has no result.
 func (w *Worker) release(turns turns, delivery Delivery) {
 	if err := w.queue.Release(turns.settling, delivery.Item, LeaseRequest{LeaseToken: delivery.LeaseToken}); err != nil {
 		w.log.Debug("willow: could not release an item; its lease will end by itself", "error", err)

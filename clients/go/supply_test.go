@@ -119,16 +119,19 @@ func (q *modelQueue) answer(request *http.Request) (*http.Response, error) {
 			return refuses(ErrItemCancelled, 409, "")(request)
 		}
 	case "watch":
-		var ended []ID
+		var ended, cancelled []ID
 		q.waitUntil(request.Context(), body.Wait, func() bool {
 			for _, watched := range body.Items {
 				if item := numberOf(watched.Item); q.cancelled[item] || !q.held[item] {
 					ended = append(ended, watched.Item)
+					if q.held[item] {
+						cancelled = append(cancelled, watched.Item)
+					}
 				}
 			}
 			return len(ended) > 0
 		})
-		reply = map[string]any{"ended": ended}
+		reply = map[string]any{"ended": ended, "cancelled": cancelled}
 	}
 	text, _ := json.Marshal(reply)
 	return answers(200, string(text))(request)

@@ -180,6 +180,38 @@ func TestCancelledWorkStopsLongBeforeItsHeartbeat(t *testing.T) {
 	}
 }
 
+func TestCancelledWorkCountsUnderLimitsUntilItHasEnded(t *testing.T) {
+	client, queue := newQueue(t, willow.EnqueueRequest{}, willow.EnqueueRequest{})
+	rule := willow.CreateRuleRequest{Name: "one", KeyValues: willow.KV{"a": willow.Any}, Limit: 1}
+	if _, err := client.Rules().Create(t.Context(), rule); err != nil {
+		t.Fatal(err)
+	}
+	running, stop := context.WithTimeout(t.Context(), patience)
+	defer stop()
+	var begun atomic.Int32
+	err := client.Worker("q", func(ctx context.Context, item *willow.Item) error {
+		if begun.Add(1) > 1 {
+			stop()
+			return nil
+		}
+		if _, err := queue.CancelItem(t.Context(), item.Delivery.Item); err != nil {
+			t.Error(err)
+		}
+		<-ctx.Done()
+		cause := context.Cause(ctx)
+		if !errors.Is(cause, willow.ErrItemCancelled) || !strings.HasPrefix(cause.Error(), "somebody has cancelled it") {
+			t.Error(cause)
+		}
+		if found, err := queue.GetItem(t.Context(), item.Delivery.Item); err != nil || found.State != "in_flight" || begun.Load() != 1 {
+			t.Error(err, found, begun.Load())
+		}
+		return cause
+	}, willow.Lease(veryLong), willow.Concurrency(2)).Run(running)
+	if err != nil || begun.Load() != 2 {
+		t.Error(err, begun.Load())
+	}
+}
+
 func TestAResultIsLateOnlyIfItsItemWasNotCancelled(t *testing.T) {
 	var log bytes.Buffer
 	client := connect(t, willow.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))

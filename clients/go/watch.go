@@ -21,7 +21,8 @@ const (
 )
 
 // WatchDeliveries waits until one of the deliveries is cancelled or no longer valid, for at most request.Wait. It changes
-// nothing: [Queue.Extend] says what has happened. A [Worker] does this by itself.
+// nothing. Cancelled items count under the limits until you extend or settle them, so release them when their work has stopped. A
+// [Worker] does all this by itself.
 func (q *Queue) WatchDeliveries(ctx context.Context, request WatchRequest) (*WatchReply, error) {
 	for wait, began := request.Wait.Duration(), now(); ; {
 		left := max(wait-began.age(), 0)
@@ -40,8 +41,8 @@ func (q *Queue) watchCall(request WatchRequest) *call {
 	return q.call("POST /v1/queues/{queue}/deliveries/watch").json(request)
 }
 
-// A watcher learns at once if an item of a running worker is cancelled or lost. This is only a hint: the lease of the item then
-// sends its heartbeat, whose answer decides. So if a watch fails, the next heartbeat still finds out.
+// A watcher learns at once if an item of a running worker is cancelled or lost. If it is not cancelled, its lease sends a
+// heartbeat, whose answer decides. If a watch fails, the next heartbeat still finds out.
 type watcher struct {
 	worker *Worker
 	// Says that there are new items. It has room for one.
@@ -164,7 +165,7 @@ func (w *watcher) waitForNews(ctx context.Context, items []*Item) error {
 	}
 }
 
-// ask makes one try of one call, and lets the leases of the deliveries that have ended find out why.
+// ask makes one try of one call, and tells the leases of the deliveries that have ended.
 func (w *watcher) ask(ctx context.Context, items []*Item) error {
 	request := WatchRequest{Wait: MillisOf(watchWait)}
 	for _, item := range items {
@@ -182,7 +183,12 @@ func (w *watcher) ask(ctx context.Context, items []*Item) error {
 	w.mutex.Lock()
 	defer w.mutex.Unlock()
 	for _, item := range items {
-		if slices.Contains(reply.Ended, item.Delivery.Item) && w.forget(item) {
+		if !slices.Contains(reply.Ended, item.Delivery.Item) || !w.forget(item) {
+			continue
+		}
+		if slices.Contains(reply.Cancelled, item.Delivery.Item) {
+			item.lease.noteCancelled()
+		} else {
 			item.lease.hurry()
 		}
 	}

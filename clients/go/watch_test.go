@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -29,8 +30,39 @@ func TestCancelledWorkStopsAtOnce(t *testing.T) {
 				}
 				return err
 			}, Concurrency(3))
-			if watches, beats := len(servers.calls("/watch")), len(servers.calls("/extend")); watches > 12 || beats != 1 {
+			if watches, beats := len(servers.calls("/watch")), len(servers.calls("/extend")); watches > 12 || beats != 0 {
 				t.Error(watches, beats)
+			}
+		})
+	}
+}
+
+func TestCancelledWorkIsSettledOnceWhenItHasEnded(t *testing.T) {
+	for _, endsItsGoroutine := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			queue := newModelQueue(1)
+			servers := queue.servers()
+			told := func() int {
+				return len(servers.calls("/extend")) + len(servers.calls("/settle")) + len(servers.calls("/release"))
+			}
+			ctx, stop := context.WithCancel(t.Context())
+			_ = servers.client(t, "a").Worker("q", func(ctx context.Context, item *Item) error {
+				defer stop()
+				queue.cancel(0)
+				<-ctx.Done()
+				item.Report("cleaning up")
+				// This is longer than the lease.
+				time.Sleep(2 * time.Hour)
+				if told() != 0 {
+					t.Error(servers.requests("a"))
+				}
+				if endsItsGoroutine {
+					runtime.Goexit()
+				}
+				return nil
+			}).Run(ctx)
+			if told() != 1 || len(queue.held) > 0 {
+				t.Error(servers.requests("a"))
 			}
 		})
 	}
@@ -77,6 +109,7 @@ func TestAWatchIsOnlyAHint(t *testing.T) {
 		"an older server": {refuses(ErrRouteNotFound, 404, ""), 2},
 		"a proxy":         {answers(403, "<html>"), 2},
 		"trouble":         {hangsUp, 21},
+		"a quota":         {refuses(ErrQuotaReached, 429, ""), 21},
 		"no answer":       {hangs, 3},
 		"a wrong hint":    {answers(200, `{"ended": ["0"]}`), 1},
 	} {
@@ -102,7 +135,10 @@ func TestWorkHearsThatItWasCancelledIfAReportIsQuickerThanTheHeartbeat(t *testin
 		newFakes(map[string]answer{"a": func(request *http.Request) (*http.Response, error) {
 			switch {
 			case strings.Contains(bodyOf(request), `"progress"`):
-				queue.cancel(0)
+				// The report ends the delivery, so the watch does not hear why.
+				queue.mutex.Lock()
+				queue.end(0, SettleActionAck)
+				queue.mutex.Unlock()
 				return after(5*roundTrip, answers(200, `{"results": [{"item": "0", "status": "cancelled"}]}`))(request)
 			case strings.HasSuffix(request.URL.Path, "/extend"):
 				return refuses(ErrStaleLease, 409, "")(request)

@@ -117,7 +117,7 @@ func Concurrency(items int) WorkerOption {
 // server between two items. The default is 0, because such items count under limits, and cost an attempt if the program dies.
 //
 // The worker only asks ahead while its items end quickly. An item that has not begun within 100 ms goes back to the queue, and
-// this does not count as an attempt.
+// this does not count as an attempt. But under a rule with a window, an item counts even if it goes back.
 func Prefetch(items int) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.prefetch = min(max(items, 0), math.MaxInt32) })
 }
@@ -288,6 +288,10 @@ func (w *Worker) finish(turns turns, supply *supply, item *Item) *taken {
 			return
 		}
 		item.lease.stop()
+		if item.lease.isCancelled() {
+			// It counts under the limits until the server hears that its work has ended.
+			w.release(turns, item.Delivery)
+		}
 		if turns.crew != nil {
 			turns.crew.rest()
 		}
