@@ -110,6 +110,8 @@ func TestAQueueThatNeverAnswersHoldsUpNothingElse(t *testing.T) {
 			return answers(200, acquired)(request)
 		}))})
 		client := servers.bundlingClient(t, "a")
+		// A round may just have begun when the leases are stopped.
+		t.Cleanup(func() { time.Sleep(longestGathering) })
 		keep := func(queue string) *lease {
 			delivery := Delivery{Item: lockID, ExpiresIn: MillisOf(testLease)}
 			item, err := client.Worker(queue, nil).keep(t.Context(), taken{delivery, now()})
