@@ -4,6 +4,7 @@
 //! most are refused.
 
 use std::collections::VecDeque;
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -24,12 +25,16 @@ const RETRY_AFTER_MIN: Duration = Duration::from_millis(20);
 /// The longest time after which a refused caller is told to retry.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
 
+/// The most work that joins a claimed batch. While it is written and applied, its thread serves no connection.
+const CLAIMED_WORK: usize = 64;
+
 /// See the fields of the same names in [`Config`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchLimits {
     batch_commands: usize,
     batch_work: usize,
     batches_in_flight: usize,
+    early_batch_work: usize,
     queue_commands: usize,
     queue_bytes: usize,
 }
@@ -40,6 +45,7 @@ impl From<&Config> for BatchLimits {
             batch_commands: config.batch_commands,
             batch_work: config.batch_work,
             batches_in_flight: config.batches_in_flight,
+            early_batch_work: config.early_batch_work,
             queue_commands: config.queue_commands,
             queue_bytes: config.queue_bytes,
         }
@@ -120,8 +126,8 @@ struct BatchInFlight {
     id: BatchId,
     started: Instant,
     is_long_write: bool,
-    /// A caller proposes it, and not the proposing task.
-    is_claimed: bool,
+    /// No other batch starts before this one has ended. See [`Batcher::start_only_batch`].
+    is_only_one: bool,
     /// `None` until the batch has its time.
     proposal: Option<Proposal>,
     /// The callers that the batch reports as gone.
@@ -161,8 +167,8 @@ pub(crate) struct Batcher {
     unconfirmed_gone_callers: Vec<GoneCaller>,
     /// A deadline has passed. So an empty batch is needed, unless there is another one.
     is_tick_requested: bool,
-    /// A caller will propose the next batch itself, unless another command comes first.
-    is_claimed: bool,
+    /// The thread of callers that will propose the next batch. See [`Batcher::claim`].
+    claimed_by: Option<ThreadId>,
     in_flight: VecDeque<BatchInFlight>,
     next_batch_id: u64,
     /// The time from the start of the last batch until it was applied.
@@ -178,11 +184,11 @@ impl Batcher {
             cluster_room: Room::Enough,
             no_room: ProposeError::Unavailable(Unavailable::DiskFull),
             is_leading: true,
-            commands: FairQueue::default(),
+            commands: FairQueue::new(limits.batch_commands.min(limits.batch_work)),
             gone_callers: VecDeque::new(),
             unconfirmed_gone_callers: Vec::new(),
             is_tick_requested: false,
-            is_claimed: false,
+            claimed_by: None,
             in_flight: VecDeque::new(),
             next_batch_id: 0,
             last_batch_took: Duration::from_millis(1),
@@ -262,23 +268,32 @@ impl Batcher {
             || !self.gone_callers.is_empty() && room >= Room::Freeing
             || self.commands.has_next(may_start);
         is_needed
-            && !self.is_claimed
+            && self.claimed_by.is_none()
             && self.is_leading
             && !self.is_stalled()
             && self.in_flight.len() < self.limits.batches_in_flight
-            && self.in_flight.front().is_none_or(|batch| !batch.is_claimed)
+            && self.in_flight.front().is_none_or(|earlier| self.may_start_beside(earlier))
     }
 
-    /// Reserves the next batch for the caller that has just added a command. Every caller asks for this. If there is already
-    /// another command, this returns false, and ends the claim of its caller: the proposing task collects both.
-    pub(crate) fn claim(&mut self) -> bool {
-        self.is_claimed = self.waiting_commands() == 1 && self.in_flight.is_empty() && self.is_ready();
-        self.is_claimed
+    fn may_start_beside(&self, earlier: &BatchInFlight) -> bool {
+        !earlier.is_only_one && self.commands.work() >= self.limits.early_batch_work
+    }
+
+    /// Reserves the next batch for the thread that has just added a command, if nothing else is on its way. Every caller asks for this.
+    /// Further commands of this thread join the batch. If they are too much work, or if another thread adds one, the claim ends, and
+    /// the proposing task takes them all. So nobody waits for a thread that may be busy with long calls.
+    pub(crate) fn claim(&mut self, thread: ThreadId) -> bool {
+        if self.claimed_by == Some(thread) && self.commands.work() <= CLAIMED_WORK {
+            return false;
+        }
+        let is_alone = self.waiting_commands() == 1 && self.in_flight.is_empty() && self.is_ready();
+        self.claimed_by = is_alone.then_some(thread);
+        is_alone
     }
 
     /// Ends the effect of [`Batcher::claim`].
     pub(crate) fn end_claim(&mut self) {
-        self.is_claimed = false;
+        self.claimed_by = None;
     }
 
     fn has_long_write(&self) -> bool {
@@ -317,21 +332,21 @@ impl Batcher {
             id,
             started,
             is_long_write,
-            is_claimed: false,
+            is_only_one: false,
             proposal: None,
             gone_callers,
         });
         Some((id, builder))
     }
 
-    /// Like [`Batcher::start_batch`], for a caller. No other batch is in flight beside this one. Otherwise, two threads would
-    /// propose at the same time, and the later batch could reach the log first.
-    pub(crate) fn start_claimed_batch(&mut self, entropy: impl FnMut() -> u128) -> Option<(BatchId, BatchBuilder)> {
+    /// Like [`Batcher::start_batch`], but no other batch is in flight beside this one. A claimed batch of a lone node needs this. Otherwise,
+    /// two threads would propose at the same time, and the later batch could reach the log first.
+    pub(crate) fn start_only_batch(&mut self, entropy: impl FnMut() -> u128) -> Option<(BatchId, BatchBuilder)> {
         if !self.in_flight.is_empty() {
             return None;
         }
         let started = self.start_batch(entropy)?;
-        self.in_flight.front_mut()?.is_claimed = true;
+        self.in_flight.front_mut()?.is_only_one = true;
         Some(started)
     }
 

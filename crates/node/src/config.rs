@@ -37,6 +37,9 @@ pub struct Config {
     /// The most entries that are proposed but not yet applied. With two, the disk is busy while the last entry is
     /// applied. More would only spread the same commands over more entries.
     pub batches_in_flight: usize,
+    /// The least work for which an entry is proposed before the last one is applied. Each entry costs a sync on each node, and
+    /// messages between them, however little it has.
+    pub early_batch_work: usize,
     /// The most commands that wait to be proposed. If there are more, the callers that have sent the most get
     /// [`crate::ProposeError::Overloaded`].
     pub queue_commands: usize,
@@ -75,6 +78,7 @@ impl Config {
             batch_commands: 512,
             batch_work: 1000,
             batches_in_flight: 2,
+            early_batch_work: 8,
             queue_commands: 20_000,
             queue_bytes: 128 * 1024 * 1024,
             snapshot_log_bytes: 128 * 1024 * 1024,

@@ -13,8 +13,10 @@
 //! connections. This is self-clocked fair queueing (Golestani 1994). Each command gets a turn number when it comes. It
 //! is higher than the turn that is being served, and higher than the last turn of the same connection. A command with more
 //! work gets a higher number. If there are too many commands, the last one of the user with the most is refused.
+//!
+//! Most of the time, there are only some small commands, which all fit into the next entry. They need no turns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::caller::Caller;
 use crate::command_answer::AnswerSender;
@@ -41,6 +43,10 @@ pub(crate) struct QueuedCommand {
 /// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
+    /// The commands in the order in which they came, as long as they need no turns. Then the classes are empty.
+    without_turns: VecDeque<QueuedCommand>,
+    /// So many commands, or so much work, surely fit into one entry.
+    fits: usize,
     classes: [SizeClass; CLASS_LIMITS.len() + 1],
     /// The served work of the class that was served last, before that command.
     served_work: u64,
@@ -182,6 +188,11 @@ impl SizeClass {
 }
 
 impl FairQueue {
+    /// An entry of the log has room for at least `fits` commands, and as much work.
+    pub(crate) fn new(fits: usize) -> Self {
+        Self { fits, ..Self::default() }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -197,15 +208,29 @@ impl FairQueue {
     }
 
     pub(crate) fn push(&mut self, caller: Caller, command: EncodedCommand, answer: AnswerSender) {
+        let (has_turns, work) = (self.len > self.without_turns.len(), command.work());
         self.len += 1;
         self.bytes += command.bytes().len();
-        self.work += command.work();
-        let class = &mut self.classes[SizeClass::index_of(&command)];
+        self.work += work;
+        self.without_turns.push_back(QueuedCommand { command, answer, caller });
+        if has_turns || !is_small(work) || self.len.max(self.work) > self.fits {
+            self.give_turns();
+        }
+    }
+
+    fn give_turns(&mut self) {
+        while let Some(queued) = self.without_turns.pop_front() {
+            self.give_turn(queued);
+        }
+    }
+
+    fn give_turn(&mut self, queued: QueuedCommand) {
+        let class = &mut self.classes[SizeClass::index_of(&queued.command)];
         if class.users.is_empty() {
             // A class cannot save up turns while it has no commands.
             class.served_work = class.served_work.max(self.served_work.saturating_sub(CREDIT_WORK));
         }
-        class.push(self.next_number, QueuedCommand { command, answer, caller });
+        class.push(self.next_number, queued);
         self.next_number += 1;
     }
 
@@ -217,11 +242,18 @@ impl FairQueue {
 
     /// Whether [`FairQueue::next_if`] would return a command.
     pub(crate) fn has_next(&self, is_wanted: impl Fn(&EncodedCommand) -> bool) -> bool {
-        self.classes_with_next(is_wanted).next().is_some()
+        match self.without_turns.front() {
+            Some(first) => is_wanted(&first.command),
+            None => self.classes_with_next(is_wanted).next().is_some(),
+        }
     }
 
     /// Removes the next command that `is_wanted`. Only the first command of each class is considered.
     pub(crate) fn next_if(&mut self, is_wanted: impl Fn(&EncodedCommand) -> bool) -> Option<QueuedCommand> {
+        if let Some(first) = self.without_turns.pop_front_if(|first| is_wanted(&first.command)) {
+            self.removed(&first);
+            return Some(first);
+        }
         let index = self.classes_with_next(is_wanted).min_by_key(|class| self.classes[*class].served_work)?;
         let class = &mut self.classes[index];
         let next = class.pop_first()?;
@@ -233,6 +265,7 @@ impl FairQueue {
 
     /// Removes the last command of the user who has the most.
     pub(crate) fn pop_last(&mut self) -> Option<AnswerSender> {
+        self.give_turns();
         let last = self.classes.iter_mut().max_by_key(|class| class.most_commands())?.pop_last()?;
         self.removed(&last);
         Some(last.answer)
@@ -245,7 +278,8 @@ impl FairQueue {
 
     /// Removes all commands that are `not_wanted`. Returns their callers, in the order of their turns.
     pub(crate) fn remove_all(&mut self, not_wanted: impl Fn(&EncodedCommand) -> bool) -> Vec<AnswerSender> {
-        let all = std::mem::take(self);
+        self.give_turns();
+        let all = std::mem::replace(self, Self::new(self.fits));
         let mut answers = Vec::with_capacity(all.len);
         for mut class in all.classes {
             while let Some(QueuedCommand { command, answer, caller }) = class.pop_first() {

@@ -29,6 +29,7 @@ use crate::group::background::propose_batch;
 use crate::leader::Leader;
 use crate::peers::CallError;
 use crate::proposed::{PendingOutcome, Proposed};
+use crate::proposer::ClaimedBatch;
 use crate::receipt::{CallerGoneReporter, GoneCaller};
 use crate::tasks::{Tasks, timeout};
 use crate::transport::Lane;
@@ -234,11 +235,8 @@ impl Group {
     async fn propose_here(&self, encoded: EncodedCommand, caller: Caller) -> Result<CommandAnswer, ProposeError> {
         let (sender, answer) = oneshot::channel();
         let receipt = self.receipt(&encoded, |call| call, false);
-        if let Some(claimed) = self.proposer.push(caller, encoded, AnswerSender::new(sender, receipt))
-            && let Some(batch) = claimed.take(|bytes| self.log.room(bytes)).await
-        {
-            // If consensus has stopped, the callers of the batch get an error, as this one does below.
-            let _stopped = propose_batch(&self.proposer, self.consensus.as_ref(), batch).await;
+        if let Some(claimed) = self.proposer.push(caller, encoded, AnswerSender::new(sender, receipt)) {
+            self.propose_on_this_thread(claimed);
         }
         let answer = if self.peers.is_single_node() {
             answer.await
@@ -254,6 +252,19 @@ impl Group {
             self.replica.stats.overloaded.fetch_add(1, Ordering::Relaxed);
         }
         answer
+    }
+
+    /// This has a task of its own, because others wait for the batch. The caller's future may not be polled for long, for example if
+    /// its client does not read earlier answers.
+    fn propose_on_this_thread(&self, claimed: ClaimedBatch) {
+        let (proposer, consensus, log) =
+            (Arc::clone(&self.proposer), Arc::clone(&self.consensus), Arc::clone(&self.log));
+        drop(self.tasks.spawn(Box::pin(async move {
+            if let Some(batch) = claimed.take(|bytes| log.room(bytes)).await {
+                // If consensus has stopped, the callers of the batch get an error.
+                let _stopped = propose_batch(&proposer, consensus.as_ref(), batch).await;
+            }
+        })));
     }
 
     /// Like [`Group::propose_here`], but also waits until a waiting command has its final outcome.

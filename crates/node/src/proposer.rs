@@ -97,7 +97,7 @@ impl Proposer {
     }
 
     /// Adds a command. Its caller gets an error if it is refused. If nothing else is on its way, this returns the next
-    /// batch, and the caller should propose it. To wake the proposing task would take longer.
+    /// batch, which should be proposed on this thread. To wake the proposing task would take longer.
     pub(crate) fn push(
         self: &Arc<Self>,
         caller: Caller,
@@ -106,7 +106,7 @@ impl Proposer {
     ) -> Option<ClaimedBatch> {
         let (failed, is_claimed) = self.update(|batcher| {
             let failed = batcher.push(caller, command, answer);
-            (failed, batcher.claim())
+            (failed, batcher.claim(std::thread::current().id()))
         });
         failed.notify();
         is_claimed.then(|| ClaimedBatch(Arc::clone(self)))
@@ -143,14 +143,14 @@ impl Proposer {
         }
     }
 
-    fn try_next(&self, room: &mut impl FnMut(usize) -> Room, is_claimed: bool) -> Option<(BatchId, Proposal)> {
+    fn try_next(&self, room: &mut impl FnMut(usize) -> Room, is_only_one: bool) -> Option<(BatchId, Proposal)> {
         loop {
             if !self.batcher.lock().is_ready() || room(0) == Room::Nothing {
                 return None;
             }
             let entropy = || self.entropy.draw();
-            let (batch_id, builder) = match is_claimed {
-                true => self.batcher.lock().start_claimed_batch(entropy)?,
+            let (batch_id, builder) = match is_only_one {
+                true => self.batcher.lock().start_only_batch(entropy)?,
                 false => self.batcher.lock().start_batch(entropy)?,
             };
             let needs = builder.needs();
@@ -254,7 +254,7 @@ impl Proposer {
     }
 }
 
-/// The next batch, which a caller proposes itself. If this is dropped, the proposing task does it.
+/// The next batch, which is proposed on the thread of a caller. If this is dropped, the proposing task does it.
 #[derive(Debug)]
 #[must_use = "nobody else proposes the batch meanwhile"]
 pub(crate) struct ClaimedBatch(Arc<Proposer>);
@@ -264,7 +264,7 @@ impl ClaimedBatch {
     pub(crate) async fn take(self, mut room: impl FnMut(usize) -> Room) -> Option<(BatchId, Proposal)> {
         let_callers_add_commands().await;
         self.0.batcher.lock().end_claim();
-        // Only a lone node promises an order. In a cluster, a batch may stay in flight for long, and must not hold up the next.
+        // Only a lone node promises an order.
         self.0.try_next(&mut room, self.0.clock.is_alone())
     }
 }
@@ -379,7 +379,8 @@ mod tests {
     #[test]
     fn a_caller_never_proposes_beside_the_proposing_task() {
         for is_claimed in [false, true] {
-            let proposer = proposer();
+            let config = Config { early_batch_work: 0, ..Config::new("unused") };
+            let proposer = Proposer::new(&config, Arc::new(LogClock::new(Arc::clone(&config.clock))));
             proposer.request_tick();
             let (first, _) = proposer.try_next(&mut |_| Room::Enough, is_claimed).unwrap();
             proposer.request_tick();

@@ -1,6 +1,7 @@
 //! The limits and the order of batches, and what callers are told when the log stops.
 
 use std::sync::Arc;
+use std::thread;
 
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
@@ -18,7 +19,7 @@ use crate::receipt::Receipt;
 type AnswerReceiver = oneshot::Receiver<Result<CommandAnswer, ProposeError>>;
 
 fn batcher(change: impl FnOnce(&mut Config)) -> Batcher {
-    let mut config = Config::new("unused");
+    let mut config = Config { early_batch_work: 0, ..Config::new("unused") };
     change(&mut config);
     Batcher::new(BatchLimits::from(&config))
 }
@@ -398,26 +399,28 @@ fn gone_callers_of_a_failed_batch_are_only_repeated_with_another_batch() {
     assert_eq!(names(&next_batch(&mut batcher).unwrap().1), ["-"]);
 }
 
-/// A caller that is alone proposes its batch itself. If others are on their way, the proposing task collects them.
+/// A thread that is alone proposes its batch itself. If others are on their way, the proposing task collects them.
 #[test]
-fn only_a_lone_command_is_claimed_by_its_caller() {
+fn only_a_lone_thread_claims_a_batch() {
+    let (here, other) = (thread::current().id(), thread::spawn(|| {}).thread().id());
     let mut batcher = batcher(|config| config.batches_in_flight = 2);
     let _first = push(&mut batcher, "first").unwrap();
-    assert!(batcher.claim());
+    assert!(batcher.claim(here));
+    let _joins = push(&mut batcher, "joins").unwrap();
+    assert!(!batcher.claim(here) && !batcher.is_ready(), "both commands are claimed");
     let _second = push(&mut batcher, "second").unwrap();
-    assert!(!batcher.is_ready(), "the first command is still claimed");
-    assert!(!batcher.claim(), "there are two commands now");
-    assert!(batcher.is_ready(), "the proposing task can take both");
+    assert!(!batcher.claim(other));
+    assert!(batcher.is_ready(), "the proposing task can take them all");
     batcher.end_claim();
     let (id, _builder) = batcher.start_batch(|| 0).unwrap();
     assert_eq!(batcher.waiting_commands(), 0);
 
     let _third = push(&mut batcher, "third").unwrap();
-    assert!(!batcher.claim(), "a batch is in flight");
+    assert!(!batcher.claim(here), "a batch is in flight");
     assert!(batcher.is_ready());
     batcher.finish(id);
     let _fourth = push(&mut batcher, "fourth").unwrap();
-    assert!(!batcher.claim(), "another command waits");
+    assert!(!batcher.claim(here), "another command waits");
     assert!(batcher.is_ready());
 }
 
@@ -432,4 +435,40 @@ async fn a_caller_that_goes_away_leaves_its_batch_to_the_proposing_task() {
     drop(claimed.expect("nothing else is on its way"));
     let (_id, proposal) = proposer.next(|_| Room::Enough).await;
     assert_eq!(record::decode_batch(proposal.encoded()).unwrap().envelopes.len(), 1);
+}
+
+#[test]
+fn a_claim_ends_with_too_much_work() {
+    let mut batcher = batcher(|_| {});
+    for work in 1..=CLAIMED_WORK + 1 {
+        assert!(!batcher.is_ready());
+        let _caller = push(&mut batcher, "a").unwrap();
+        assert_eq!(batcher.claim(thread::current().id()), work == 1);
+    }
+    assert!(batcher.is_ready());
+}
+
+#[test]
+fn a_second_batch_starts_early_only_for_enough_work() {
+    let mut batcher = batcher(|config| config.early_batch_work = 2);
+    let add = |batcher: &mut Batcher| {
+        let _caller = push(batcher, "a").unwrap();
+        batcher.start_batch(|| 0).map(|(id, _)| id)
+    };
+    let first = add(&mut batcher).expect("nothing is in flight");
+    assert_eq!(add(&mut batcher), None);
+    let second = add(&mut batcher).expect("now there are two");
+    batcher.finish(first);
+    assert_eq!(add(&mut batcher), None);
+    batcher.finish(second);
+    assert!(batcher.is_ready(), "little work waits only for the batches in flight");
+}
+
+#[test]
+fn callers_take_turns_only_if_their_commands_do_not_fit_into_one_batch() {
+    for (batch_commands, first_batch) in [(3, vec!["a1", "a2", "b1"]), (2, vec!["a1", "b1"])] {
+        let mut batcher = batcher(|config| config.batch_commands = batch_commands);
+        let _callers = [(1, "a1"), (1, "a2"), (2, "b1")].map(|(caller, name)| push_from(&mut batcher, caller, name));
+        assert_eq!(names(&next_batch(&mut batcher).unwrap().1), first_batch);
+    }
 }
