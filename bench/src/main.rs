@@ -34,6 +34,9 @@ enum Task {
         /// Duration of each measurement in seconds
         #[arg(long, default_value_t = 5)]
         seconds: u64,
+        /// Number of rounds. Each server is measured once in each round, and the table has its median
+        #[arg(long, default_value = "1")]
+        rounds: std::num::NonZero<usize>,
         /// Numbers of concurrent clients, one after the other
         #[arg(long, value_delimiter = ',', default_values_t = [1, 32])]
         clients: Vec<usize>,
@@ -87,12 +90,12 @@ async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     match args.task {
         #[cfg(feature = "peers")]
-        Task::Peers { seconds, clients, only } => {
+        Task::Peers { seconds, rounds, clients, only } => {
             let span = willow_load::Span {
                 warm_up: std::time::Duration::from_secs(1),
                 measured: std::time::Duration::from_secs(seconds),
             };
-            peers::run(&args.willow, &clients, span, only.as_deref()).await
+            peers::run(&args.willow, &clients, span, rounds.get(), only.as_deref()).await
         }
         #[cfg(feature = "peers")]
         Task::Cluster(arguments) => peers::cluster::run(&args.willow, &arguments).await,

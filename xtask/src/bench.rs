@@ -14,7 +14,7 @@ const OTHERS: &str = "Of a whole server: access, bad-neighbour, history, idle, m
 pub(crate) enum Bench {
     /// Compare with etcd, Redis and beanstalkd. Installs them from Debian's packages
     Peers {
-        /// Passed on: --seconds, --clients, --only
+        /// Passed on: --seconds, --rounds, --clients, --only
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },

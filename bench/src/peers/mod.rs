@@ -28,7 +28,28 @@ struct Row {
 }
 
 /// Runs all measurements. With `only`, runs the jobs whose name contains this text.
-pub(crate) async fn run(program: &str, clients: &[usize], span: Span, only: Option<&str>) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    program: &str,
+    clients: &[usize],
+    span: Span,
+    rounds: usize,
+    only: Option<&str>,
+) -> anyhow::Result<()> {
+    let mut of_each_row: Vec<Vec<Row>> = Vec::new();
+    for _ in 0..rounds {
+        let rows = round(program, clients, span, only).await?;
+        of_each_row.resize_with(rows.len(), Vec::new);
+        of_each_row.iter_mut().zip(rows).for_each(|(so_far, row)| so_far.push(row));
+    }
+    let median = |mut rows: Vec<Row>| {
+        rows.sort_by(|one, other| one.report.per_second.total_cmp(&other.report.per_second));
+        rows.swap_remove(rounds / 2)
+    };
+    crate::print(&table(&of_each_row.into_iter().map(median).collect::<Vec<_>>()));
+    Ok(())
+}
+
+async fn round(program: &str, clients: &[usize], span: Span, only: Option<&str>) -> anyhow::Result<Vec<Row>> {
     let wanted = |job: &str| only.is_none_or(|only| job.contains(only));
     let mut rows = Vec::new();
     for &count in clients {
@@ -57,8 +78,7 @@ pub(crate) async fn run(program: &str, clients: &[usize], span: Span, only: Opti
             rows.push(batches(program, count, span).await?);
         }
     }
-    crate::print(&table(&rows));
-    Ok(())
+    Ok(rows)
 }
 
 async fn locks(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<Row>> {
