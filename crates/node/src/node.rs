@@ -318,6 +318,12 @@ impl Node {
         self.inner.data.clock.now_ms()
     }
 
+    /// The same for the group of a space, if this node has it. Each group has its own time, which stands still while it has no leader.
+    #[must_use]
+    pub fn now_ms_in(&self, space: SpaceNumber) -> Option<u64> {
+        Some(self.inner.group(self.inner.group_of(space))?.clock.now_ms())
+    }
+
     /// What the node can do now.
     #[must_use]
     pub fn health(&self) -> Health {

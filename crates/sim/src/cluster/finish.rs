@@ -141,13 +141,14 @@ async fn take_census(world: &World, prober: &mut Caller, recorder: &Recorder) {
     let _looked = prober.look(Action::ReadCounter { counter: "t0.j0".to_owned(), stale: false }, None).await;
     for host in world.members() {
         let Some((node, life)) = host.node() else { continue };
-        let now_ms = node.now_ms();
         let space = world.space;
-        let census = move |space: &Space| workload::census(space, now_ms);
         let queues = QUEUES.map(|queue| QueueOfSpace { space, queue: queue.into() });
         let isolated = queues.iter().map(|queue| node.space_of_queue(queue)).find(|isolated| *isolated != space);
         let read = life.run(async move {
-            let census_of = async |space| node.read_space(space, false, census).await.ok()?;
+            let census_of = async |space| {
+                let now_ms = node.now_ms_in(space)?;
+                node.read_space(space, false, |space: &Space| workload::census(space, now_ms)).await.ok()?
+            };
             let isolated = match isolated {
                 Some(space) => Some(census_of(space).await?),
                 None => None,
