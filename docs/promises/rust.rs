@@ -492,5 +492,5 @@ fn _what_if(it: &Queues, request: &api::forecast::WhatIfRequest) { let _ = it.wh
 fn _of_item(it: &Items, item: api::Id, items: &api::forecast::ItemStartsRequest) { let _ = (it.chain(item), it.when(item), it.when_batch(items)); }
 fn _of_lock(it: &Locks, lock: api::Id, query: api::page::Query) { let _ = it.chain(lock); let _ = it.history().query(&query); let _ = it.history().query_all(query); }
 fn _within(lock: &LockGuard, hold: &HoldGuard, item: &DeliveryGuard) { let _ = within([holdings(), lock.holdings(), hold.holdings(), item.holdings()].concat(), async {}); }
-fn _watch(it: &Items, request: &api::item::WatchRequest, reply: &api::item::WatchReply) { let _ = (it.watch(request), &request.items, &request.wait_ms, &reply.ended); }
+fn _watch(it: &Items, request: &api::item::WatchRequest, reply: &api::item::WatchReply) { let _ = (it.watch(request), &request.items, &request.wait_ms, &reply.ended, &reply.cancelled); }
 fn _prefetch(worker: Worker) { let _: Worker = worker.prefetch(32_usize); }

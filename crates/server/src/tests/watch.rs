@@ -121,12 +121,16 @@ async fn a_watch_leaves_the_quota_to_heartbeats_but_has_the_same_bound() {
     let token = created["token"].as_str().unwrap();
     let path = format!("/v1/queues/q/items/{}", item["item"].as_str().unwrap());
     let meanwhile = async {
-        guarded.server.metric_is("willow_http_long_polls", 1).await;
+        let metrics = async || guarded.server.call_as(admin, Method::GET, "/metrics", &Value::Null).await.bytes;
+        while !String::from_utf8_lossy(&metrics().await).contains("willow_http_long_polls 1") {
+            tokio::task::yield_now().await;
+        }
         guarded.post(token, WATCH, json!({"items": [item]})).await.problem(ErrorCode::QuotaReached);
         for action in ["extend", "ack"] {
             guarded.post(token, &format!("{path}/{action}"), json!({"lease_token": item["lease_token"]})).await.ok(200);
         }
     };
+    let meanwhile = async { timeout(PATIENCE, meanwhile).await.expect("the watch waits") };
     let (watched, ()) =
         tokio::join!(guarded.post(token, WATCH, json!({"items": [item], "wait_ms": 60_000})), meanwhile);
     assert_eq!(watched.ok(200)["ended"], json!([item["item"]]));
