@@ -122,6 +122,23 @@ async fn the_client_uses_tls_with_both_versions_of_http() {
     }
 }
 
+/// The refusal may come before the request is sent, or after it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_is_always_told_that_its_certificate_is_refused() {
+    let server = Secured::start();
+    let elsewhere = tempfile::tempdir().expect("a folder");
+    certificate(elsewhere.path(), &["client", "ann"]);
+    for http2 in [false, true] {
+        let certificate = Some(named(&elsewhere.path().join("ann")));
+        let retry = RetryPolicy { attempts: 1, ..RetryPolicy::default() };
+        let client = server.client(Options { http2, certificate, retry, ..Options::default() });
+        for _ in 0..20 {
+            let error = client.spaces().await.expect_err("a refusal");
+            assert!(error.to_string().contains("--client-ca"), "HTTP/2: {http2}: {error}");
+        }
+    }
+}
+
 /// Every call needs a new connection, and none fails while the server changes to a certificate from another CA.
 #[tokio::test]
 async fn certificates_are_replaced_without_a_failed_call() {

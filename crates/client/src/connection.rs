@@ -56,8 +56,8 @@ pub(crate) struct Pool {
 /// Result of sending a request on one connection.
 enum Sent {
     Replied(Reply),
-    /// The server had already closed the connection, so nothing was sent.
-    NotSent(Box<Request<Full<Bytes>>>),
+    /// The connection had already ended, for this reason, so nothing was sent.
+    NotSent(Box<Request<Full<Bytes>>>, Error),
 }
 
 impl Pool {
@@ -78,10 +78,8 @@ impl Pool {
                     self.put_back(connection);
                     return Ok(reply);
                 }
-                Sent::NotSent(_) if is_new => {
-                    return Err(unsent(Error::Connection("closed by the server before the first request".to_owned())));
-                }
-                Sent::NotSent(unsent) => request = *unsent,
+                Sent::NotSent(_, error) if is_new => return Err(unsent(error)),
+                Sent::NotSent(unsent, _) => request = *unsent,
             }
         }
     }
@@ -107,12 +105,14 @@ impl Pool {
     /// error reply with its body.
     pub(crate) async fn open(&self, request: Request<Full<Bytes>>) -> Result<Result<Download, Reply>, Error> {
         let Connection { mut sender, driver, .. } = self.connect().await?;
+        // Before the driver runs, so that the request is told why the connection ends.
+        let response = sender.send_request(request);
         let driver = AbortOnDropHandle::new(tokio::spawn(async move {
             if let Some(driver) = driver {
                 drop(driver.await);
             }
         }));
-        let response = sender.send_request(request).await.map_err(|error| broken(&error))?;
+        let response = response.await.map_err(|error| broken(&error))?;
         if !response.status().is_success() {
             return Ok(Err(read(response).await?));
         }
@@ -142,10 +142,7 @@ impl Pool {
     }
 
     async fn connect(&self) -> Result<Connection, Error> {
-        let stream = self.connector.connect().await.map_err(Error::Connection)?;
-        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| broken(&error))?;
-        let wakes = Arc::default();
-        Ok(Connection { sender, driver: Some(Box::pin(driver)), wakes, idle_since: Instant::now() })
+        Connection::start(self.connector.connect().await.map_err(Error::Connection)?).await
     }
 }
 
@@ -175,6 +172,11 @@ impl std::fmt::Debug for Pool {
 }
 
 impl Connection {
+    async fn start(stream: Stream) -> Result<Self, Error> {
+        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| broken(&error))?;
+        Ok(Self { sender, driver: Some(Box::pin(driver)), wakes: Arc::default(), idle_since: Instant::now() })
+    }
+
     /// Whether the connection can take another request. First lets hyper process pending events.
     fn is_usable(&mut self) -> bool {
         drive(&mut self.driver, &mut Context::from_waker(Waker::noop()));
@@ -187,7 +189,7 @@ impl Connection {
             match sender.try_send_request(request).await {
                 Ok(response) => read(response).await.map(Sent::Replied),
                 Err(mut error) => match error.take_message() {
-                    Some(unsent) => Ok(Sent::NotSent(Box::new(unsent))),
+                    Some(unsent) => Ok(Sent::NotSent(Box::new(unsent), ended_early(error.error()))),
                     None => Err(broken(error.error())),
                 },
             }
@@ -226,6 +228,15 @@ async fn read(response: Response<Incoming>) -> Result<Reply, Error> {
 
 fn broken(error: &hyper::Error) -> Error {
     Error::Connection(tls::cause(error))
+}
+
+/// Why a request could not be sent. With TLS 1.3, a server refuses the certificate of a client only after the client has
+/// finished its handshake. So the reason may come before the request is sent, or after it.
+fn ended_early(error: &hyper::Error) -> Error {
+    if std::error::Error::source(error).is_some_and(<dyn std::error::Error>::is::<hyper::Error>) {
+        return broken(error);
+    }
+    Error::Connection("closed by the server before the first request".to_owned())
 }
 
 /// Handles wake-ups between the two halves of a call: the request and the connection. They are polled in turn until

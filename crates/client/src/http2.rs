@@ -242,11 +242,14 @@ async fn silence(pings: Option<PingPong>) {
 
 /// A socket that does not offer vectored writes. Then `h2` copies small bodies next to their headers. Otherwise, it
 /// makes a write for each body of 256 bytes and more.
+///
+/// It also describes the errors of TLS, because `h2` keeps only their text.
 struct Socket<T>(T);
 
 impl<T: AsyncRead + Unpin> AsyncRead for Socket<T> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buf)
+        let read = Pin::new(&mut self.0).poll_read(cx, buf);
+        read.map_err(|error| io::Error::new(error.kind(), tls::io_advice(&error)))
     }
 }
 

@@ -199,3 +199,17 @@ async fn a_call_may_move_between_tasks() {
     stream.write_all(OK.as_bytes()).await.unwrap();
     assert_eq!(moved.await.unwrap().unwrap().1, "ok");
 }
+
+#[tokio::test]
+async fn a_request_that_was_not_sent_is_told_why() {
+    let (listener, pool) = listen().await;
+    let stream = pool.connector.connect().await.unwrap();
+    let (server, _) = accept(&listener).await;
+    server.set_zero_linger().unwrap();
+    drop(server);
+    let Stream::Left(socket) = &stream else { panic!("no TLS") };
+    socket.readable().await.unwrap();
+    let mut connection = Connection::start(stream).await.unwrap();
+    let Ok(Sent::NotSent(_, error)) = connection.send(request("a")).await else { panic!("the reset came first") };
+    assert!(error.to_string().contains("reset"), "{error}");
+}

@@ -1,4 +1,4 @@
-//! The only answer on a connection that speaks no HTTP with us: there is no room for it, or its client does not use TLS.
+//! The only answer on a connection that speaks no HTTP with us: there is no room for it, or TLS is missing or has failed.
 
 use std::io;
 
@@ -13,8 +13,14 @@ const REQUEST_BYTES: u64 = 1024 * 1024;
 pub(super) async fn refuse(stream: impl AsyncRead + AsyncWrite, problem: &Problem) -> io::Result<()> {
     let mut stream = std::pin::pin!(stream);
     stream.write_all(answer(problem).as_bytes()).await?;
+    close_after_read(stream).await
+}
+
+/// Closes a connection once its client has. If we closed the socket before we have read the request, the client would get
+/// a reset instead of our last words.
+pub(super) async fn close_after_read(stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
+    let mut stream = std::pin::pin!(stream);
     stream.shutdown().await?;
-    // If we closed the socket before we have read the request, the client would get a reset instead of the answer.
     tokio::io::copy(&mut stream.take(REQUEST_BYTES), &mut tokio::io::sink()).await?;
     Ok(())
 }

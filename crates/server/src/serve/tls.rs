@@ -7,7 +7,12 @@
 //! A client may show a certificate, too. It comes from a CA of its own, never from that of the nodes: a node may do
 //! everything.
 
-use std::{io, path::PathBuf, sync::Arc, time::SystemTime};
+use std::{
+    io,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use parking_lot::{Mutex, RwLock};
 use rustls::{
@@ -27,13 +32,15 @@ use willow_peer::{
 use x509_parser::extensions::GeneralName;
 
 use super::{
-    refuse::refuse,
+    refuse::{close_after_read, refuse},
     stream::{Socket, Stream},
 };
 use crate::{Config, app::App};
 
 /// The first byte of every TLS connection: the type of a handshake record (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 22;
+/// How long a client may take to read why TLS has failed. With TLS 1.3, it sends its first request before that.
+const LINGER: Duration = Duration::from_secs(2);
 
 /// The alternative names in the certificate of a client: host names, URIs and email addresses.
 #[derive(Clone, Debug)]
@@ -147,7 +154,13 @@ impl Tls {
             let in_use = self.in_use.read();
             (Arc::clone(&in_use.config), in_use.end.clone())
         };
-        let stream = TlsAcceptor::from(config).accept(socket).await?;
+        let stream = match TlsAcceptor::from(config).accept(socket).into_fallible().await {
+            Ok(stream) => stream,
+            Err((error, socket)) => {
+                let _given_up = tokio::time::timeout(LINGER, close_after_read(socket)).await;
+                return Err(error);
+            }
+        };
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let certificate = shown.map(ClientCertificate::read).transpose()?;
         if let Some(ClientCertificate { names, .. }) = &certificate {
