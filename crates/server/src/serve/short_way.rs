@@ -153,6 +153,9 @@ impl ShortWay<'_> {
         if has_head {
             // The time for the head has ended.
             activity.request_begins();
+        } else {
+            // These bytes may have come with the request before.
+            activity.bytes_came();
         }
         let rest = async {
             while poll_fn(|cx| self.poll_read(cx)).await? {

@@ -70,6 +70,19 @@ async fn a_second_head_that_does_not_come_in_time() {
 }
 
 #[tokio::test]
+async fn a_second_head_on_the_short_way_has_the_time_of_a_head() {
+    let short = |config: &mut crate::Config| (config.header_timeout_ms, config.idle_timeout_ms) = (2000, 3_600_000);
+    let server = Harness::with(short).await;
+    let mut stream = TcpStream::connect(server.addr).await.unwrap();
+    let body = json!({"key_values": {"a": 1}, "ttl_ms": 60_000}).to_string();
+    let head = "POST /v1/locks HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n";
+    stream.write_all(format!("{head}content-length: {}\r\n\r\n{body}{head}", body.len()).as_bytes()).await.unwrap();
+    let text = rest(&mut stream).await;
+    assert_eq!(text.matches("HTTP/1.1 2").count(), 1, "{text}");
+    server.metric_is("willow_http_connections_timed_out_total", 1).await;
+}
+
+#[tokio::test]
 async fn a_body_that_does_not_come_in_time() {
     let server = Harness::with(|config| config.body_timeout_ms = SHORT_MS).await;
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
