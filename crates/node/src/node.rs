@@ -312,13 +312,8 @@ impl Node {
         Ok(group.read_stale(|machine| machine.space(space).map(read)).await)
     }
 
-    /// The current time of the log. The time of the machine is that of the last entry.
-    #[must_use]
-    pub fn now_ms(&self) -> u64 {
-        self.inner.data.clock.now_ms()
-    }
-
-    /// The same for the group of a space, if this node has it. Each group has its own time, which stands still while it has no leader.
+    /// The current time of the log of a space, if this node has it. The time of the machine is that of the last entry. Each
+    /// group has its own time, which stands still while it has no leader.
     #[must_use]
     pub fn now_ms_in(&self, space: SpaceNumber) -> Option<u64> {
         Some(self.inner.group(self.inner.group_of(space))?.clock.now_ms())
