@@ -123,3 +123,10 @@ async fn main() -> anyhow::Result<()> {
 fn print(table: &comfy_table::Table) {
     println!("{table}");
 }
+
+/// The round in the middle, by this figure. There is always at least one.
+fn median<T>(rounds: impl IntoIterator<Item = T>, figure: impl Fn(&T) -> f64) -> T {
+    let mut rounds: Vec<T> = rounds.into_iter().collect();
+    rounds.sort_by(|one, other| figure(one).total_cmp(&figure(other)));
+    rounds.swap_remove(rounds.len() / 2)
+}

@@ -55,7 +55,7 @@ pub(crate) async fn run(new: &str, arguments: &Arguments) -> anyhow::Result<()> 
                 }
                 rounds.push((costs[0], costs[1]));
             }
-            let middle = |of: &dyn Fn(&(Cost, Cost)) -> f64| median(rounds.iter().map(of).collect());
+            let middle = |of: &dyn Fn(&(Cost, Cost)) -> f64| crate::median(rounds.iter().map(of), |value| *value);
             table.add_row([
                 job.to_owned(),
                 clients.to_string(),
@@ -113,9 +113,4 @@ async fn measure_on(program: &str, job: &str, count: usize, seconds: u64) -> any
     };
     let used = processor_seconds(server.id())? - before;
     Ok(Cost { per_second: report.per_second, processor_seconds: used / (report.per_second * seconds as f64) })
-}
-
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
 }

@@ -115,19 +115,20 @@ fn table(rows: &[Row]) -> anyhow::Result<Table> {
     table.set_header(["clients", "at", "server", "per second", "least–most", "p50 ms", "p99 ms", "willow is"]);
     for pair in rows.chunks(2) {
         let rate = |row: &Row| median(row, |report| report.per_second);
-        let willow = rate(pair.last().context("a pair")?)?;
+        let willow = rate(pair.last().context("a pair")?);
         for row in pair {
             let clients = row.reports.first().context("a round")?.clients;
-            let (least, most) = (sorted(row, |report| report.per_second), rate(row)?);
+            let rates = row.reports.iter().map(|report| report.per_second);
+            let (least, most) = (rates.clone().fold(f64::INFINITY, f64::min), rates.fold(0.0, f64::max));
             table.add_row([
                 clients.to_string(),
                 if row.at == At::All { "all nodes" } else { "the leader" }.to_owned(),
                 row.server.to_owned(),
-                format!("{most:.0}"),
-                format!("{:.0}–{:.0}", least.first().context("a round")?, least.last().context("a round")?),
-                format!("{:.2}", median(row, |report| report.p50_us as f64)? / 1000.0),
-                format!("{:.2}", median(row, |report| report.p99_us as f64)? / 1000.0),
-                format!("{:.2}x", willow / most),
+                format!("{:.0}", rate(row)),
+                format!("{least:.0}–{most:.0}"),
+                format!("{:.2}", median(row, |report| report.p50_us as f64) / 1000.0),
+                format!("{:.2}", median(row, |report| report.p99_us as f64) / 1000.0),
+                format!("{:.2}x", willow / rate(row)),
             ]);
         }
     }
@@ -139,13 +140,6 @@ fn table(rows: &[Row]) -> anyhow::Result<Table> {
     Ok(table)
 }
 
-fn sorted(row: &Row, of: impl Fn(&Report) -> f64) -> Vec<f64> {
-    let mut values: Vec<f64> = row.reports.iter().map(of).collect();
-    values.sort_by(f64::total_cmp);
-    values
-}
-
-fn median(row: &Row, of: impl Fn(&Report) -> f64) -> anyhow::Result<f64> {
-    let values = sorted(row, of);
-    values.get(values.len() / 2).copied().context("at least one round")
+fn median(row: &Row, of: impl Fn(&Report) -> f64) -> f64 {
+    crate::median(row.reports.iter().map(of), |value| *value)
 }

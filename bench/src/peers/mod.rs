@@ -41,10 +41,7 @@ pub(crate) async fn run(
         of_each_row.resize_with(rows.len(), Vec::new);
         of_each_row.iter_mut().zip(rows).for_each(|(so_far, row)| so_far.push(row));
     }
-    let median = |mut rows: Vec<Row>| {
-        rows.sort_by(|one, other| one.report.per_second.total_cmp(&other.report.per_second));
-        rows.swap_remove(rounds / 2)
-    };
+    let median = |rows: Vec<Row>| crate::median(rows, |row| row.report.per_second);
     crate::print(&table(&of_each_row.into_iter().map(median).collect::<Vec<_>>()));
     Ok(())
 }
