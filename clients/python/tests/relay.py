@@ -32,7 +32,7 @@ class Relay(ThreadingHTTPServer):
     def __init__(self, server: str) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
-        self.http = httpx.Client(base_url=server, timeout=60, limits=httpx.Limits(max_keepalive_connections=8))
+        self.http = httpx.Client(base_url=server, timeout=60, limits=httpx.Limits(max_connections=None))
         self.seen: list[Seen] = []
         self.rules: dict[str, Callable[[Seen, Forward], httpx.Response | None]] = {}
         """How to answer each kind of request. Without an answer, the connection breaks."""
@@ -54,7 +54,9 @@ class Handler(BaseHTTPRequestHandler):
         self.server.seen.append(seen)
 
         def forward() -> httpx.Response:
-            return self.server.http.request(self.command, self.path, headers=headers, content=content)
+            # httpx may close an idle connection just when another thread begins to use it. So none must become idle.
+            sent = headers | {"Connection": "close"}
+            return self.server.http.request(self.command, self.path, headers=sent, content=content)
 
         self.close_connection = True
         with contextlib.suppress(OSError, httpx.TransportError):
