@@ -19,14 +19,28 @@ import (
 func newQueue(t *testing.T, items ...willow.EnqueueRequest) (*willow.Client, *willow.Queue) {
 	t.Helper()
 	client := connect(t)
-	queue := client.Queue("q")
-	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
-		t.Fatal(err)
-	}
+	queue := createQueue(t, client)
 	for _, item := range items {
 		add(t, queue, item)
 	}
 	return client, queue
+}
+
+// newLoggedQueue returns an empty queue, and the log of its client, as lines of JSON.
+func newLoggedQueue(t *testing.T) (*willow.Client, *willow.Queue, *bytes.Buffer) {
+	t.Helper()
+	log := new(bytes.Buffer)
+	client := connect(t, willow.WithLogger(slog.New(slog.NewJSONHandler(log, nil))))
+	return client, createQueue(t, client), log
+}
+
+func createQueue(t *testing.T, client *willow.Client) *willow.Queue {
+	t.Helper()
+	queue := client.Queue("q")
+	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	return queue
 }
 
 func add(t *testing.T, queue *willow.Queue, item willow.EnqueueRequest) {
@@ -62,12 +76,7 @@ func TestAWorkerEndsWhenItsQueueIsEmpty(t *testing.T) {
 }
 
 func TestTheLogSaysOnceWhyAQueryFindsNothing(t *testing.T) {
-	var log bytes.Buffer
-	client := connect(t, willow.WithLogger(slog.New(slog.NewJSONHandler(&log, nil))))
-	queue := client.Queue("q")
-	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
-		t.Fatal(err)
-	}
+	client, queue, log := newLoggedQueue(t)
 	if _, err := queue.Enqueue(t.Context(), willow.EnqueueRequest{KeyValues: willow.KV{"pr": "123", "run": 7}}); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +90,7 @@ func TestTheLogSaysOnceWhyAQueryFindsNothing(t *testing.T) {
 		}
 	}
 	var said []string
-	for decoder := json.NewDecoder(&log); decoder.More(); {
+	for decoder := json.NewDecoder(log); decoder.More(); {
 		var line struct{ Msg string }
 		if err := decoder.Decode(&line); err != nil {
 			t.Fatal(err)

@@ -1,11 +1,9 @@
 package willow_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -230,12 +228,7 @@ type panics struct{}
 func (panics) MarshalJSON() ([]byte, error) { panic("no JSON") }
 
 func TestDoneWorkDoesNotFailBecauseOfItsOutput(t *testing.T) {
-	var log bytes.Buffer
-	client := connect(t, willow.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	queue := client.Queue("q")
-	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
-		t.Fatal(err)
-	}
+	client, queue, log := newLoggedQueue(t)
 	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)
 	outputs := []any{
 		make(chan int), strings.Repeat("x", 16<<10), panics{}, json.RawMessage(deep), json.RawMessage(`"\ud800"`),

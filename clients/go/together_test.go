@@ -1,11 +1,9 @@
 package willow_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -104,10 +102,7 @@ func useItems(ctx context.Context, queue *willow.Queue, own willow.KV) error {
 func TestAServerAnswersAllCallsInBundles(t *testing.T) {
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	client, count := throughProxy(t, willow.WithTrace(func(context.Context) string { return trace }))
-	queue := client.Queue("q")
-	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
-		t.Fatal(err)
-	}
+	queue := createQueue(t, client)
 	// What comes together depends on the machine. One round is nearly always enough.
 	for round := 0; round < 20 && count("calls") < 8; round++ {
 		var callers sync.WaitGroup
@@ -213,12 +208,7 @@ func TestCancelledWorkCountsUnderLimitsUntilItHasEnded(t *testing.T) {
 }
 
 func TestAResultIsLateOnlyIfItsItemWasNotCancelled(t *testing.T) {
-	var log bytes.Buffer
-	client := connect(t, willow.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-	queue := client.Queue("q")
-	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
-		t.Fatal(err)
-	}
+	client, queue, log := newLoggedQueue(t)
 	for _, isCancelled := range []bool{true, false} {
 		if _, err := queue.Enqueue(t.Context(), willow.EnqueueRequest{KeyValues: willow.KV{"a": 1}}); err != nil {
 			t.Fatal(err)
