@@ -2,6 +2,7 @@ package willow
 
 import (
 	"encoding/json"
+	"errors"
 	"slices"
 	"sync"
 )
@@ -54,7 +55,8 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 		if request.Next != nil && !isAnswered(err) {
 			w.giveBack(request.RequestID)
 		}
-		if isRefused && len(batch) > 1 {
+		// A proxy refuses a large call in its own words.
+		if _, isStrange := errors.AsType[*ReplyError](err); (isRefused || isStrange) && len(batch) > 1 {
 			w.settleEach(turns, batch)
 			return nil
 		}

@@ -239,6 +239,23 @@ func TestOneRefusedResultDoesNotFailTheOthers(t *testing.T) {
 	})
 }
 
+func TestResultsGoAloneIfAProxyRefusesTheirSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queue := newModelQueue(64)
+		servers := newFakes(map[string]answer{"a": after(roundTrip, func(request *http.Request) (*http.Response, error) {
+			if strings.Count(bodyOf(request), `"action"`) > 1 {
+				return answers(413, "<html>")(request)
+			}
+			return queue.answer(request)
+		})})
+		servers.empty(t, takes(time.Millisecond), Concurrency(32))
+		queue.expectDone(t, 64)
+		if settles := len(servers.calls("/settle")); settles <= 64 {
+			t.Error("no call was refused:", settles)
+		}
+	})
+}
+
 func TestLostAnswersOfSharedCallsLoseNoItem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue, seen := newModelQueue(200), new(sync.Map)
