@@ -39,6 +39,9 @@ DATA_GROUP = 1
 PORTS = range(10_000, 32_768)
 """Where servers listen. Systems choose higher ports for clients, so none takes that of a server that comes back."""
 
+_LOG_END = 4000
+"""How many characters of a log an error shows."""
+
 
 class Server:
     """A running server with data of its own."""
@@ -115,7 +118,14 @@ class Cluster:
                 node.restart()
         for node in self.nodes:
             node.wait()
-        wait_until(lambda: [*self._roles().values()].count("follower") == len(self.nodes) - 1, "all nodes to vote")
+        try:
+            wait_until(lambda: [*self._roles().values()].count("follower") == len(self.nodes) - 1, "all nodes to vote")
+        except TimeoutError as error:
+            # The logs are deleted together with the cluster.
+            for node in self.nodes:
+                state = "runs" if node._process.poll() is None else "has ended"
+                error.add_note(f"{node.url} {state}, and its log ends with:\n{node.log[-_LOG_END:]}")
+            raise
 
     def _roles(self) -> dict[str, str]:
         """Returns the role of each node that works."""
