@@ -151,9 +151,11 @@ func TestAReportLearnsThatTheItemWasCancelled(t *testing.T) {
 
 func TestAnEndedContextSaysHowFarTheWorkIs(t *testing.T) {
 	client, queue := newQueue(t)
-	expect := func(item willow.ID, time time.Duration, want string) {
+	// So the first answer comes long before the deadline, even on a busy machine.
+	willow.SetWaitPart(client, 100*time.Millisecond)
+	expect := func(item willow.ID, want string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), time)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		err := queue.Result(ctx, item, nil)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), " is not done: "+want+": ") {
@@ -161,7 +163,7 @@ func TestAnEndedContextSaysHowFarTheWorkIs(t *testing.T) {
 		}
 	}
 	item := addOne(t, queue, nil)
-	expect(item, 100*time.Millisecond, "nobody has begun the work yet")
+	expect(item, "nobody has begun the work yet")
 	work(t, queue, client, func(ctx context.Context, item *willow.Item) error {
 		item.Report("40%")
 		for {
@@ -173,7 +175,7 @@ func TestAnEndedContextSaysHowFarTheWorkIs(t *testing.T) {
 				break
 			}
 		}
-		expect(item.Delivery.Item, 300*time.Millisecond, "40%")
+		expect(item.Delivery.Item, "40%")
 		return nil
 	})
 }
