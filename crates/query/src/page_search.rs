@@ -351,10 +351,12 @@ impl Index {
                 Vec::new()
             }
             Stage::Pick(sampling) => {
+                let is_new = sampling.is_new();
                 searched.examined += self.sample_on(bound, sampling, rows);
                 let Some(picked) = sampling.picked() else { return Vec::new() };
-                // Some documents may come from an earlier step, so test them again.
-                let still = picked.iter().copied().filter(|&doc| self.contains(doc) && self.holds(bound, doc));
+                // Documents from an earlier step may have changed, so test them again.
+                let still =
+                    picked.iter().copied().filter(|&doc| is_new || self.contains(doc) && self.holds(bound, doc));
                 let picked = still.collect();
                 *stage = Stage::Found;
                 picked

@@ -11,6 +11,8 @@ use crate::scan::Candidates;
 const DRAWS_PER_PICK: usize = in_tests(2, 64);
 /// Minimum number of draws. This is less work than enumerating.
 const DRAWS_MIN: usize = in_tests(4, 256);
+/// So many numbers are compared faster than a bitmap is filled.
+const FEW: usize = in_tests(3, 128);
 
 /// SplitMix64 (Steele, Lea, Flood 2014): every seed gives a good sequence.
 #[derive(Debug, Clone)]
@@ -68,15 +70,16 @@ impl Pool<'_> {
 /// It first draws from the smallest set of known size that contains all matches, and rejects documents that do not
 /// match. If matches turn out to be rare, it enumerates all of them and keeps each with the same chance (reservoir
 /// sampling; Vitter 1985, algorithm R). The result depends only on exact counts, never on estimates.
-/// algorithm R). What is picked depends on exact counts only, never on estimates.
 #[derive(Debug, Clone)]
 pub(crate) struct Sampling {
     rng: Rng,
     want: usize,
     draws: usize,
     picked: Vec<u32>,
-    /// Picked by drawing. These are final.
-    drawn: RoaringBitmap,
+    /// How many of the first picks were drawn. These are final.
+    drawn: usize,
+    /// The drawn ones again, if they are more than a [`FEW`].
+    many_drawn: RoaringBitmap,
     rest: Option<Rest>,
     is_done: bool,
 }
@@ -90,8 +93,28 @@ struct Rest {
 
 impl Sampling {
     pub(crate) fn new(want: usize, seed: u64) -> Self {
-        let (picked, drawn) = (Vec::new(), RoaringBitmap::new());
-        Self { rng: Rng::new(seed), want, draws: 0, picked, drawn, rest: None, is_done: false }
+        let (picked, many_drawn) = (Vec::new(), RoaringBitmap::new());
+        Self { rng: Rng::new(seed), want, draws: 0, picked, drawn: 0, many_drawn, rest: None, is_done: false }
+    }
+
+    /// Whether no step has looked at a document yet.
+    pub(crate) const fn is_new(&self) -> bool {
+        self.draws == 0 && self.rest.is_none()
+    }
+
+    fn is_drawn(&self, doc: u32) -> bool {
+        if self.drawn > FEW { self.many_drawn.contains(doc) } else { self.picked[..self.drawn].contains(&doc) }
+    }
+
+    /// Adds a match that was drawn. All draws come before the first offer.
+    fn add_drawn(&mut self, doc: u32) {
+        self.picked.push(doc);
+        self.drawn += 1;
+        if self.drawn == FEW + 1 {
+            self.many_drawn.extend(&self.picked);
+        } else if self.drawn > FEW {
+            self.many_drawn.insert(doc);
+        }
     }
 
     /// The picked documents in random order, if the pick is complete.
@@ -101,20 +124,19 @@ impl Sampling {
 
     /// Adds a match that was not drawn.
     fn offer(&mut self, doc: u32, matches: u64) {
-        let drawn = self.drawn.len() as usize;
         if self.picked.len() < self.want {
             self.picked.push(doc);
             return;
         }
         let place = self.rng.below(matches) as usize;
-        if let Some(kept) = self.picked[drawn..].get_mut(place) {
+        if let Some(kept) = self.picked[self.drawn..].get_mut(place) {
             *kept = doc;
         }
     }
 
     /// Shuffles the result, because enumerated documents are still roughly in the order of their slots.
     fn shuffle(&mut self) {
-        let rest = &mut self.picked[self.drawn.len() as usize..];
+        let rest = &mut self.picked[self.drawn..];
         for at in (1..rest.len()).rev() {
             rest.swap(at, self.rng.below(at as u64 + 1) as usize);
         }
@@ -128,7 +150,7 @@ impl Index {
             let (matches, looked_at) = self.next_matches(bound, &mut rest.candidates, rows);
             let (mut count, is_done) = (rest.matches, rest.candidates.is_done());
             for doc in matches {
-                if !sampling.drawn.contains(doc) {
+                if !sampling.is_drawn(doc) {
                     count += 1;
                     sampling.offer(doc, count);
                 }
@@ -152,11 +174,10 @@ impl Index {
             looked_at += 1;
             let doc = self.draw(&pool, sampling.rng.below(size as u64) as usize);
             if let Some(doc) = doc
-                && !sampling.drawn.contains(doc)
+                && !sampling.is_drawn(doc)
                 && (whole || (self.contains(doc) && self.holds(bound, doc)))
             {
-                sampling.picked.push(doc);
-                sampling.drawn.insert(doc);
+                sampling.add_drawn(doc);
             }
         }
         if sampling.picked.len() == want || size == 0 {
