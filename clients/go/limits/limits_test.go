@@ -465,7 +465,15 @@ func TestOneReplicaWorks(t *testing.T) {
 			}
 		})
 	}
-	for began := time.Now(); ruleOf(t, w.servers, "jobs") == nil; time.Sleep(10 * time.Millisecond) {
+	// Others can see the rule before the replica has its answer. The status comes after that.
+	isReady := func() bool {
+		if err := w.objects.Get(t.Context(), client.ObjectKeyFromObject(object), object); err != nil {
+			t.Fatal(err)
+		}
+		conditions, _, _ := unstructured.NestedSlice(object.Object, "status", "conditions")
+		return len(conditions) == 1 && conditions[0].(map[string]any)["status"] == "True"
+	}
+	for began := time.Now(); !isReady(); time.Sleep(10 * time.Millisecond) {
 		if time.Since(began) > time.Minute {
 			t.Fatal("nobody creates the rule")
 		}
@@ -473,7 +481,22 @@ func TestOneReplicaWorks(t *testing.T) {
 	stop()
 	replicas.Wait()
 	w.restart()
-	if entry := w.record.entries["jobs"]; entry.Revision == 0 || entry.WasThere {
+	if rule, entry := ruleOf(t, w.servers, "jobs"), w.record.entries["jobs"]; rule == nil || entry.Revision != rule.Revision || entry.WasThere {
+		t.Errorf("the next replica does not know whose rule this is: %+v", entry)
+	}
+}
+
+func TestARuleIsOursEvenIfItsReplicaNeverGotTheAnswer(t *testing.T) {
+	w := newCluster(t, willowtest.Start(t).Client(t))
+	w.apply("jobs", "{keys: host=*, limit: 1}")
+	// Only the claim was noted.
+	w.record.entries["jobs"] = entry{}
+	if err := w.record.save(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.restart()
+	w.look(true)
+	if entry := w.record.entries["jobs"]; entry.Revision != ruleOf(t, w.servers, "jobs").Revision || entry.WasThere {
 		t.Errorf("the next replica does not know whose rule this is: %+v", entry)
 	}
 }
