@@ -108,14 +108,21 @@ func (w *world) after(duration time.Duration) {
 	w.look(false)
 }
 
-// expect checks the condition Ready of an object.
-func (w *world) expect(name, status, message string) {
+// read returns an object, and the conditions in its status.
+func (w *world) read(name string) (*unstructured.Unstructured, []any) {
 	w.t.Helper()
 	object := newObject()
 	if err := w.objects.Get(w.t.Context(), client.ObjectKey{Name: name}, object); err != nil {
 		w.t.Fatal(err)
 	}
 	conditions, _, _ := unstructured.NestedSlice(object.Object, "status", "conditions")
+	return object, conditions
+}
+
+// expect checks the condition Ready of an object.
+func (w *world) expect(name, status, message string) {
+	w.t.Helper()
+	object, conditions := w.read(name)
 	if len(conditions) != 1 {
 		w.t.Fatal(name, conditions)
 	}
@@ -467,10 +474,7 @@ func TestOneReplicaWorks(t *testing.T) {
 	}
 	// Others can see the rule before the replica has its answer. The status comes after that.
 	isReady := func() bool {
-		if err := w.objects.Get(t.Context(), client.ObjectKeyFromObject(object), object); err != nil {
-			t.Fatal(err)
-		}
-		conditions, _, _ := unstructured.NestedSlice(object.Object, "status", "conditions")
+		_, conditions := w.read("jobs")
 		return len(conditions) == 1 && conditions[0].(map[string]any)["status"] == "True"
 	}
 	for began := time.Now(); !isReady(); time.Sleep(10 * time.Millisecond) {
