@@ -55,8 +55,8 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 		if request.Next != nil && !isAnswered(err) {
 			w.giveBack(request.RequestID)
 		}
-		// A proxy refuses a large call in its own words.
-		if _, isStrange := errors.AsType[*ReplyError](err); (isRefused || isStrange) && len(batch) > 1 {
+		// A proxy may refuse a large call, and its reply has no error code of Willow.
+		if _, isFromProxy := errors.AsType[*ReplyError](err); (isRefused || isFromProxy) && len(batch) > 1 {
 			w.settleEach(turns, batch)
 			return nil
 		}
