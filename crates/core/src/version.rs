@@ -41,7 +41,9 @@ impl LogVersion {
     ///
     /// In version 7, the history of a queue keeps the last progress of each attempt, and locks keep their last holders. A call can
     /// say within which work it waits, and is refused if it would wait for itself. People can log in at a provider.
-    pub const NEWEST: Self = Self(7);
+    ///
+    /// Version 8 is not released yet. Each change that it brings has a line here:
+    pub const NEWEST: Self = Self(8);
 
     /// How commands, rows and answers are written in this version.
     #[must_use]
