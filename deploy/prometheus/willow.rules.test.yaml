@@ -11,6 +11,9 @@ tests:
   - {series: 'process_start_time_seconds{job="willow", instance="n0"}', values: 1000x20 _ _ 2320x100}
   - {series: 'willow_node_ready{job="willow", instance="n0"}', values: 1x20 _ _ 0 1x99}
   - {series: 'willow_node_ready{job="willow", instance="n1"}', values: 1x122}
+  - {series: 'willow_node_groups_in_repair{job="willow", instance="n0"}', values: 0x20 _ _ 2 0x99}
+  - {series: 'willow_node_diverged{job="willow", instance="n1"}', values: 0x122}
+  - {series: 'willow_node_digest_mismatches_total{job="willow", instance="n1"}', values: 0x122}
   - {series: 'willow_node_time_seconds{job="willow", instance="n0"}', values: 0+60x122}
   - {series: 'willow_node_memory_full{job="willow", instance="n0"}', values: 0x122}
   - {series: 'willow_node_disk_free_bytes{job="willow", instance="n0"}', values: 8000000000x122}
@@ -44,6 +47,9 @@ tests:
   - {series: 'process_start_time_seconds{job="willow", instance="n2"}', values: 0+600x122}
   - {series: 'willow_node_ready{job="willow", instance="n1"}', values: 1x122}
   - {series: 'willow_node_ready{job="willow", instance="n2"}', values: 0x122}
+  - {series: 'willow_node_groups_in_repair{job="willow", instance="n2"}', values: 2x122}
+  - {series: 'willow_node_diverged{job="willow", instance="n2"}', values: 1x122}
+  - {series: 'willow_node_digest_mismatches_total{job="willow", instance="n1"}', values: 0x115 1x6}
   - {series: 'willow_node_time_seconds{job="willow", instance="n2"}', values: 90+60x122}
   - {series: 'willow_node_memory_full{job="willow", instance="n2"}', values: 1x122}
   - {series: 'willow_node_disk_free_bytes{job="willow", instance="n2"}', values: 1000000000x122}
@@ -77,6 +83,8 @@ tests:
     exp_samples:
     - {labels: '{alertname="WillowNodeDown"}', value: 1}
     - {labels: '{alertname="WillowNodeReadOnly"}', value: 1}
+    - {labels: '{alertname="WillowNodeInRepair"}', value: 1}
+    - {labels: '{alertname="WillowReplicaDiverged"}', value: 2}
     - {labels: '{alertname="WillowMemberGone"}', value: 1}
     - {labels: '{alertname="WillowFollowerBehind"}', value: 1}
     - {labels: '{alertname="WillowLeaderChanges"}', value: 1}

@@ -34,6 +34,21 @@ groups:
       summary: >-
         The node {{ $labels.instance }} runs, but accepts no writes.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowNodeReadOnly.md
+  - alert: WillowNodeInRepair
+    expr: willow_node_groups_in_repair > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The node {{ $labels.instance }} has lost data on its disk, and has not recovered it from the others.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowNodeInRepair.md
+  - alert: WillowReplicaDiverged
+    expr: willow_node_diverged == 1 or increase(willow_node_digest_mismatches_total[15m]) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: >-
+        The node {{ $labels.instance }} has found that the replicas of a Raft group differ.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowReplicaDiverged.md
   - alert: WillowMemberGone
     expr: max by (job, namespace) (willow_group_voters) > count by (job, namespace) (up{job="willow"})
     for: 30m

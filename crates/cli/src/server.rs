@@ -50,6 +50,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME", value_delimiter = ',', env = "WILLOW_SERVER_RESTORE_SPACE")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     restore_space: Vec<String>,
+    /// If this is a single node that has lost acknowledged data: go on with what is left, and move all fencing tokens ahead
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    accept_data_loss: bool,
     #[command(flatten)]
     #[serde(flatten)]
     peers: Peers,

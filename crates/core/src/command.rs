@@ -127,6 +127,7 @@ impl Command {
         match self {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(LogVersion(2)),
             Self::Access(command) => command.since(),
+            Self::Machine(machine::Command::Digest) => LogVersion(8),
             Self::AddEntry(_)
             | Self::Machine(machine::Command::Fence(_))
             | Self::Queue(

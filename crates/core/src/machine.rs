@@ -69,6 +69,8 @@ pub enum Command {
         /// The old space continues after this revision. So no token of the queue returns.
         after: Revision,
     },
+    /// Changes nothing. Each replica computes a digest of its state after this entry, so that they can be compared.
+    Digest,
 }
 
 /// Adds an empty space.
@@ -114,6 +116,8 @@ pub struct Machine {
     pub(crate) removed: Vec<Box<OtherSpace>>,
     /// Spaces whose groups have to begin.
     pub(crate) detached: Vec<Detached>,
+    /// The last entry had a [`Command::Digest`].
+    pub(crate) is_digest_due: bool,
 }
 
 /// A space other than `default`.
@@ -135,6 +139,7 @@ impl OtherSpace {
 impl Machine {
     /// Applies a log entry. First handles deadlines, then continues jobs, then executes the commands in order.
     pub fn apply(&mut self, batch: Batch) -> Applied {
+        self.is_digest_due = false;
         if let [Envelope { command: crate::Command::NewLeader, .. }] = &*batch.envelopes {
             self.new_leader();
             self.changes.is_partial = self.is_changing_leader();
@@ -269,7 +274,7 @@ impl Machine {
     fn change(&mut self, command: &Command, time_ms: u64) -> Reply {
         match command {
             Command::RaiseVersion { to } => {
-                if self.catalogue().nodes().any(|node| !node.can_follow(*to)) {
+                if self.catalogue().nodes().any(|node| !node.can_follow(*to)) && !bugs::is_on(Bug::VersionRaisedEarly) {
                     return Err(Refusal::NodeTooOld { version: *to });
                 }
                 self.shared.version = self.shared.version.max(*to);
@@ -289,6 +294,10 @@ impl Machine {
             Command::DetachSpace { space, group } => self.detach_space(*space, *group),
             Command::DetachQueue(detach) => self.detach_queue(detach),
             Command::Fence(right) => self.fence(*right),
+            Command::Digest => {
+                self.is_digest_due = true;
+                Ok(Outcome::Done)
+            }
             Command::FreeQueueName { space, queue, moved_to, after } => {
                 let free = |space: &mut Space| space.free_queue_name(*queue, *moved_to, *after);
                 self.in_space(*space, free).ok_or_else(|| self.missing(*space))?;

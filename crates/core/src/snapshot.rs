@@ -9,6 +9,7 @@
 //! Snapshots do not contain indexes, timers, the usage of buckets and lines of waiters. A restore rebuilds them.
 
 pub mod backup;
+pub mod digest;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -193,15 +194,19 @@ impl Machine {
 
     /// The next chunk, with about `bytes` bytes. `None` at the end, or if the snapshot was cancelled.
     pub fn snapshot_next(&mut self, reader: &mut Reader, bytes: usize) -> Option<Vec<u8>> {
+        self.next_chunk(reader, bytes).map(|chunk| encode(reader.layout, &chunk))
+    }
+
+    fn next_chunk(&mut self, reader: &mut Reader, bytes: usize) -> Option<Chunk> {
         if self.is_snapshot_cancelled(reader) {
             return None;
         }
         if let Some((machine, space)) = reader.first.take() {
-            return Some(encode(reader.layout, &Chunk::Machine(machine, space)));
+            return Some(Chunk::Machine(machine, space));
         }
         loop {
             if let Some(chunk) = self.chunk_of_space(reader, bytes) {
-                return Some(encode(reader.layout, &chunk));
+                return Some(chunk);
             }
             self.removed.extend(self.snapshots.removed.remove(&reader.space));
             let after = (Excluded(reader.space), Unbounded);
@@ -261,22 +266,6 @@ impl Machine {
         self.snapshots.before_change(&mut self.default);
     }
 
-    /// BLAKE3 hash of all replicated state. It is the same on every replica that applied the same batches. It stays the same
-    /// if a later build has more tables, or another version of the chunks.
-    #[must_use]
-    pub fn digest(&mut self) -> [u8; 32] {
-        let mut hasher = blake3::Hasher::new();
-        let layout = self.shared.version.layout();
-        let without_version = |chunk: &Chunk| encode(layout, chunk).split_off(1);
-        hasher.update(&without_version(&Chunk::Machine(self.header(), self.default.header())));
-        self.default.hash(layout, &mut hasher);
-        for (number, other) in &mut self.others {
-            hasher.update(&without_version(&Chunk::Space(*number, other.space.name.clone(), other.space.header())));
-            other.space.hash(layout, &mut hasher);
-        }
-        *hasher.finalize().as_bytes()
-    }
-
     fn header(&self) -> MachineHeader {
         MachineHeader {
             version: self.shared.version,
@@ -303,15 +292,6 @@ impl Space {
                 Some(layout) => table.begin(layout),
                 None => table.abort(),
             }
-        }
-    }
-
-    fn hash(&mut self, layout: Layout, hasher: &mut blake3::Hasher) {
-        for (tag, table) in self.tables() {
-            table.visit(layout, &mut |slot, row| {
-                hasher.update(&[tag]).update(&slot.to_le_bytes());
-                hasher.update(row);
-            });
         }
     }
 

@@ -43,6 +43,7 @@ impl LogVersion {
     /// say within which work it waits, and is refused if it would wait for itself. People can log in at a provider.
     ///
     /// Version 8 is not released yet. Each change that it brings has a line here:
+    /// - An entry can ask all replicas for a digest of their state.
     pub const NEWEST: Self = Self(8);
 
     /// How commands, rows and answers are written in this version.

@@ -10,7 +10,7 @@ use willow_core::{
     limits,
     locker::{self, Acquire, CreateSession, HeartbeatSession, LockRequest, Mode, QueryLocks, SessionId},
     read::Step,
-    snapshot::Restore,
+    snapshot::{Restore, digest::Digest},
 };
 use willow_model::Id;
 use willow_query::{Pick, Query};
@@ -178,6 +178,25 @@ fn a_snapshot_given_up_leaves_nothing_and_a_new_one_is_whole() {
         restore.push(&chunk).unwrap();
     }
     assert_eq!(restore.finish().unwrap().digest(), logged.machine.digest());
+}
+
+#[test]
+fn a_digest_in_steps_is_that_of_the_state_at_its_beginning() {
+    let mut logged = Logged::default();
+    for number in 0..50 {
+        acquire(&mut logged, &format!("n={number}"));
+    }
+    let at_once = logged.machine.digest();
+    let (mut digest, mut steps) = (Digest::begin(&mut logged.machine), 0);
+    let in_steps = loop {
+        if let std::ops::ControlFlow::Break(result) = digest.step(&mut logged.machine, 200) {
+            break result;
+        }
+        steps += 1;
+        acquire(&mut logged, &format!("meanwhile={steps}"));
+    };
+    assert_eq!(in_steps, Some(at_once));
+    assert!(steps > 10 && logged.machine.digest() != at_once, "{steps} steps");
 }
 
 #[test]

@@ -102,10 +102,33 @@ pub enum Bug {
     MovedNodeSilent,
     /// Chains: a call that closes a circle waits like any other, and so do all others in the circle.
     CircleNotSeen,
+    /// Disk: a log that has lost its tail is opened as if it were complete.
+    LostTailIgnored,
+    /// Disk: a node rebuilds its damaged log from what is left, and votes at once.
+    DamagedNodeVotes,
+    /// Disk: a node follows a leader whose log contradicts what the node has applied.
+    AppliedEntryOverwritten,
+    /// Disk: replicas whose digests differ go on serving.
+    DigestMismatchIgnored,
+    /// Snapshots: the log is purged up to the newest snapshot, so the older one cannot replace it.
+    PurgedPastOlderSnapshot,
+    /// Membership: a member that is started without its peers believes the members in its snapshot, and leads alone.
+    MemberRunsAlone,
+    /// Membership: a leaving node is removed from the catalogue while another group still needs it.
+    LeavesCatalogueFirst,
+    /// Membership: a node that is joining a group checks commands against the log version of its empty replica.
+    EmptyReplicaRefuses,
+    /// Membership: a wiped first node serves a second cluster while the first one calls it.
+    SecondClusterServes,
+    /// Membership: a learner is promoted when it lacks few entries, however large they are.
+    LearnerPromotedEarly,
+    /// Upgrades: the version of the log rises as soon as the leader can follow it.
+    VersionRaisedEarly,
 }
 
 impl Bug {
-    /// Every known bug.
+    /// The known bugs that random simulations find. The others need a rare sequence of events: each has a scripted scenario
+    /// in the tests of `willow-node`.
     pub const ALL: &'static [Self] = &[
         Self::BargingNewcomer,
         Self::GrantToDeadSession,
@@ -155,6 +178,9 @@ impl Bug {
         Self::WaitOutlivesRights,
         Self::MovedNodeSilent,
         Self::CircleNotSeen,
+        Self::LostTailIgnored,
+        Self::DamagedNodeVotes,
+        Self::VersionRaisedEarly,
     ];
 
     /// The bug with this name, as [`Debug`](std::fmt::Debug) writes it.

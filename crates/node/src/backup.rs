@@ -31,9 +31,10 @@ use willow_core::{LogVersion, SpaceNumber};
 use crate::{GroupId, ReadError, SnapshotError};
 
 pub use offline::{OfflineBackupError, offline_backup};
+pub(crate) use offline::{check_snapshots, salvaged_backup, stored_nodes};
 pub(crate) use part::{Part, PartChunks, PartHead};
 pub(crate) use remote::{Member, OpenParts, RemotePart};
-pub(crate) use restore::{ChosenSpace, UNKNOWN_REVISIONS};
+pub(crate) use restore::{ChosenSpace, UNKNOWN_REVISIONS, restore_in_place};
 pub use restore::{RestoreError, restore};
 
 /// What a backup contains.

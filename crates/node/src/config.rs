@@ -53,6 +53,8 @@ pub struct Config {
     pub snapshot_commands: u64,
     /// The size of a snapshot chunk, in bytes. This much is read from the machine between two applies.
     pub snapshot_chunk_bytes: usize,
+    /// How often the leader of a group compares the digests of its replicas, in ms. With a large state, it waits longer.
+    pub digest_interval_ms: u64,
     /// The newest version of the log that this node admits to follow. Only tests of upgrades change it.
     pub log_version: LogVersion,
     /// The clock.
@@ -84,6 +86,7 @@ impl Config {
             snapshot_log_bytes: 128 * 1024 * 1024,
             snapshot_commands: 1_000_000,
             snapshot_chunk_bytes: 64 * 1024,
+            digest_interval_ms: 60_000,
             log_version: LogVersion::NEWEST,
             clock: Arc::new(SystemClock),
             entropy: Arc::new(SystemEntropy),
@@ -91,6 +94,11 @@ impl Config {
             snapshots: SnapshotOptions { min_free_bytes: SNAPSHOT_MIN_FREE_BYTES, ..SnapshotOptions::default() },
             vfs: Arc::new(StdVfs),
         }
+    }
+
+    /// The directory of the log.
+    pub(crate) fn log_dir(&self) -> PathBuf {
+        self.data_dir.join("log")
     }
 
     /// Refuses settings with which the node could not work.

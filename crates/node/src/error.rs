@@ -7,7 +7,7 @@ use willow_core::Refusal;
 
 use crate::NodeId;
 
-/// Why the node refuses writes. It still serves reads of what it has applied.
+/// Why the node refuses writes. It still serves reads of what it has applied, unless [`Unavailable::is_outage`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Unavailable {
     /// There is no space for the log. When there is, the node accepts writes again.
@@ -27,6 +27,36 @@ pub enum Unavailable {
     /// This node was removed from the cluster.
     #[error("this node was removed from the cluster; to let it join again, empty its data directory")]
     Removed,
+    /// This node has lost data, and gets it back from the others.
+    #[error(
+        "this node has lost data on its disk, and is recovering it from the other nodes; use one of them meanwhile"
+    )]
+    Repairing,
+    /// The state of this node contradicts that of other nodes. It has stopped, and keeps its data.
+    #[error("{}", diverged(.0))]
+    Diverged(String),
+    /// This node has created a cluster of its own, but another cluster has a member with its id and address.
+    #[error(
+        "this node has created a new cluster, but cluster {0:x} has a member with its id and address, so its data directory was \
+         probably lost. Stop it, empty its data directory, and start it with --join and the peer addresses of the other nodes"
+    )]
+    SecondCluster(u128),
+}
+
+impl Unavailable {
+    /// Whether the node refuses reads, too, because its state cannot be trusted.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Repairing | Self::Diverged(_) | Self::SecondCluster(_))
+    }
+}
+
+fn diverged(evidence: &str) -> String {
+    format!(
+        "this node has diverged from its cluster, and has stopped: {evidence}. Its data directory is unchanged, and may have \
+         the only good copy: stop the node, and save it with `willow cluster backup --data-dir`. Then start the node with an \
+         empty data directory, and remove its old id with `willow cluster remove`"
+    )
 }
 
 /// Why a command has no outcome.
@@ -116,6 +146,9 @@ pub enum ReadError {
     /// See [`Unavailable::Removed`].
     #[error("{}", Unavailable::Removed)]
     Removed,
+    /// See [`Unavailable::is_outage`].
+    #[error(transparent)]
+    Outage(Unavailable),
 }
 
 /// Why a node did not start.
@@ -127,24 +160,36 @@ pub enum StartError {
     /// A record in the log or in a snapshot cannot be decoded.
     #[error("the data directory contains a record that cannot be read")]
     Record(#[from] crate::RecordError),
-    /// The log begins later than the end of the newest snapshot.
+    /// Acknowledged data is damaged or missing, and no other node can repair it.
     #[error(
-        "the log begins at entry {first}, but the newest readable snapshot ends at {snapshot:?}. Restore the missing \
-         snapshot. In a cluster, you can also remove this node, and let it join again with an empty data directory"
+        "acknowledged data is damaged or missing: {0}. No other node can repair it. Check the disk, and put back the files or \
+         restore a backup. Or start once with --accept-data-loss: this keeps what can still be read, and moves all fencing \
+         tokens ahead"
     )]
-    Gap {
-        /// The first entry in the log.
-        first: u64,
-        /// The last entry in the snapshot.
-        snapshot: Option<u64>,
-    },
-    /// The log of a member is missing. It contained the acknowledged commands and the votes of this node.
+    DataLost(String),
+    /// A group that only this node has cannot be read, while the cluster has other nodes.
     #[error(
-        "the data directory belongs to a member of a cluster, but its log is missing, and with it what this node has \
-         acknowledged. Restore the log directory. Or remove the node from its cluster, and start it with an empty data \
-         directory. (If a restore was interrupted, repeat it with an empty data directory.)"
+        "acknowledged data is damaged or missing: {0}. This node is the only voter of that group, so no other node can repair \
+         it. Check the disk, and put back the files. Or start the node with an empty data directory, remove its old id, and \
+         restore the spaces of that group from a backup"
+    )]
+    OnlyCopyLost(String),
+    /// The data directory has snapshots, but neither an identity nor a log.
+    #[error(
+        "the data directory has snapshots, but its identity and its log are missing. Put them back, or start with an empty data \
+         directory"
     )]
     LogGone,
+    /// See [`Unavailable::Diverged`].
+    #[error("{}", diverged(.0))]
+    Diverged(String),
+    /// A member of a cluster was started without a transport.
+    #[error(
+        "this data directory belongs to node {0} of a cluster with other nodes, but the node was started without its peer \
+         settings. Start it with --peer-listen and the other options that it had. If the other nodes are lost for good, make \
+         a backup with `willow cluster backup --data-dir`, and restore it"
+    )]
+    PeersMissing(NodeId),
     /// The newest snapshot cannot be read.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),

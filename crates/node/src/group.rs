@@ -3,6 +3,7 @@
 mod answers;
 pub(crate) mod background;
 mod disk;
+mod repair;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -27,13 +28,14 @@ use crate::proposed::Proposed;
 use crate::proposer::Proposer;
 use crate::raft::{self, Consensus, MemberChange, MemberParts};
 use crate::read_index::ReadIndexRequests;
-use crate::record::SnapshotHead;
 use crate::replica::{Replica, SnapshotPolicy};
 use crate::snapshots::Snapshots;
 use crate::stats::{Counters, Stats, load};
 use crate::tasks::{OwnedTasks, Tasks, blocking, timeout};
 use crate::waiting_callers::WaitingCallers;
 use crate::{Config, GroupId, NodeId, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
+
+pub(crate) use self::repair::check_no_gap;
 
 /// How long the waiting commands may take during a shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,6 +63,8 @@ pub(crate) struct Group {
     pub(crate) open_parts: Arc<OpenParts>,
     /// The change of members that was tried last, until it is done.
     pub(crate) pending_change: Mutex<Option<MemberChange>>,
+    /// See [`Group::lagging_members`].
+    catch_up_target: Mutex<(u64, u64)>,
     /// The time of the last contact to a leader, in monotonic ms.
     last_leader_contact_ms: AtomicU64,
     is_stopping: AtomicBool,
@@ -177,9 +181,10 @@ impl Group {
         let replica =
             Replica::new(id, waiting_callers, Arc::clone(&clock), Arc::clone(&stats), policy, config.log_version);
         let replica = Arc::new(replica);
-        let opening = open_snapshots(id, config.clone(), Arc::clone(&replica), log.clone(), machine);
+        let opening = open_snapshots(id, config.clone(), Arc::clone(&replica), machine);
         let opened = blocking(tasks.as_ref(), opening).await;
         let snapshots = opened.ok_or_else(|| StartError::Storage("the snapshots could not be read".to_owned()))??;
+        repair::close_gap(id, &log, &snapshots, &peers, tasks.as_ref()).await?;
         let log = GroupLog::new(id, log, Arc::clone(&log_events) as _, stats);
         let parts = MemberParts {
             node,
@@ -190,6 +195,7 @@ impl Group {
             snapshots: Arc::clone(&snapshots),
             tasks: Arc::clone(&tasks),
             clock: Arc::clone(&config.clock),
+            entropy: Arc::clone(&config.entropy),
         };
         let consensus = raft::open(config.runtime, parts).await?;
         // There is no leader until one is elected.
@@ -213,6 +219,7 @@ impl Group {
             read_index_requests: Mutex::default(),
             open_parts: Arc::default(),
             pending_change: Mutex::default(),
+            catch_up_target: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             may_be_behind: AtomicBool::new(false),
             fenced_at: AtomicU64::new(0),
@@ -315,6 +322,9 @@ impl Group {
     /// Waits until the state of this node can be shown. If it may be old, this waits for nothing, unless this node has just got
     /// the group, and may have shown a newer state of another node before.
     pub(crate) async fn allow_read(self: &Arc<Self>, is_stale: bool) -> Result<(), ReadError> {
+        if self.is_in_repair() {
+            return Err(ReadError::NotLeader { leader: self.leader.get().other_node() });
+        }
         if !is_stale || self.may_be_behind.load(Ordering::Relaxed) {
             self.confirm_read().await?;
             self.may_be_behind.store(false, Ordering::Relaxed);
@@ -378,14 +388,17 @@ impl Group {
         let leadership = self.leader.newest(progress.leadership);
         let is_leader = self.leader.is_this_node();
         let members = self.consensus.membership();
+        // Consensus has stopped then, and keeps its last view.
+        let has_diverged = self.peers.outage.divergence().is_some();
         GroupReport {
             group: self.id,
             role: match leadership.role {
+                _ if has_diverged => Role::Follower,
                 Role::Leader if !is_leader => Role::Candidate,
                 role => role,
             },
             term: leadership.term,
-            leader: leadership.leader,
+            leader: leadership.leader.filter(|_| !has_diverged),
             last_index: progress.last_index,
             committed_index: progress.committed_index,
             applied_index: load(&self.replica.stats.applied_index),
@@ -482,7 +495,6 @@ fn open_snapshots(
     id: GroupId,
     config: Config,
     replica: Arc<Replica>,
-    log: Log,
     machine: Option<Box<Machine>>,
 ) -> impl FnOnce() -> Result<Arc<Snapshots>, StartError> {
     move || {
@@ -491,19 +503,6 @@ fn open_snapshots(
             Some(machine) => snapshots.begin_with(*machine, &replica)?,
             None => snapshots.restore_newest(&replica)?,
         }
-        check_no_gap(id, &log, snapshots.latest_head().as_ref())?;
         Ok(Arc::new(snapshots))
-    }
-}
-
-/// Fails if entries between the newest snapshot and the log are missing.
-pub(crate) fn check_no_gap(id: GroupId, log: &Log, snapshot: Option<&SnapshotHead>) -> Result<(), StartError> {
-    let bounds = log.bounds(id.0);
-    let snapshot = snapshot.and_then(|head| head.last).map(|id| id.index);
-    match bounds.purged {
-        Some(purged) if snapshot.is_none_or(|last| last < purged) => {
-            Err(StartError::Gap { first: bounds.first, snapshot })
-        }
-        _ => Ok(()),
     }
 }

@@ -17,11 +17,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use willow_storage::WriteError;
 use willow_storage::log::{Bounds, Entry, Log, Record, Room};
 
+use crate::record::{self, RecordError};
+use crate::repair::RepairRecord;
 use crate::stats::Counters;
 use crate::{GroupId, Unavailable};
 
@@ -41,6 +43,10 @@ pub(crate) mod key {
     pub(crate) const IS_OUT: u16 = 6;
     /// Always empty. It is written to see whether the disk works.
     pub(crate) const PROBE: u16 = 7;
+    /// [`crate::repair::RepairRecord`].
+    pub(crate) const REPAIR: u16 = 8;
+    /// Only in the catalogue: see [`crate::repair::last_suspect_group`].
+    pub(crate) const LAST_SUSPECT_GROUP: u16 = 9;
 }
 
 /// A log that has no room for so many bytes counts as full.
@@ -233,8 +239,18 @@ impl GroupLog {
         self.log.stats().segment_bytes
     }
 
-    pub(crate) fn state(&self, key: u16) -> Option<Bytes> {
-        self.log.load_state(self.group(), key)
+    /// Reads a small durable value.
+    pub(crate) fn state<T: DeserializeOwned>(&self, key: u16) -> Result<Option<T>, RecordError> {
+        record::load(&self.log, self.group, key)
+    }
+
+    pub(crate) fn repair_record(&self) -> Result<Option<RepairRecord>, RecordError> {
+        RepairRecord::read(&self.log, self.group)
+    }
+
+    /// The term of an entry that storage has, without reading the disk.
+    pub(crate) fn term(&self, index: u64) -> Option<u64> {
+        self.log.term(self.group(), index)
     }
 
     /// Reads entries of `range`: at most `max_bytes`, but at least one entry if there is any.

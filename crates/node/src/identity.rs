@@ -8,6 +8,10 @@ use willow_storage::vfs::{OpenMode, Vfs};
 use crate::{StartError, small_file};
 
 const NAME: &str = "node.json";
+/// The same content, for the case that the file of a member is damaged or lost.
+const COPY: &str = "node.json.copy";
+/// An empty file that says that the cluster has, or once had, another node. Only a restore removes it.
+const HAS_PEERS: &str = "has-peers";
 /// An empty file that is in the data directory until a backup is restored.
 pub(crate) const RESTORING: &str = "restoring";
 /// The version of the whole data directory. Before version 0.2 of Willow, it changes with each build that cannot read the
@@ -49,6 +53,17 @@ pub fn is_member(vfs: &dyn Vfs, dir: &Path) -> Result<bool, StartError> {
     Ok(Identity::read(vfs, dir)?.is_some_and(|identity| identity.is_member()))
 }
 
+/// Whether the cluster of this node has ever had another one. Such a node never bypasses consensus. Blocks the thread.
+pub(crate) fn has_peers(vfs: &dyn Vfs, dir: &Path) -> Result<bool, StartError> {
+    let found = small_file::read(vfs, dir, HAS_PEERS, 0);
+    Ok(found.map_err(|error| StartError::Storage(format!("{HAS_PEERS}: {error}")))?.is_some())
+}
+
+/// Makes [`has_peers`] true for good. Blocks the thread.
+pub(crate) fn note_peers(vfs: &dyn Vfs, dir: &Path) -> Result<(), StartError> {
+    small_file::replace(vfs, dir, HAS_PEERS, &[]).map_err(|error| StartError::Storage(format!("{HAS_PEERS}: {error}")))
+}
+
 /// Whether a restore into a directory with these files was interrupted. Only another restore can go on there.
 pub(crate) fn is_half_restored(names: &[String]) -> bool {
     let has = |wanted: &str| names.iter().any(|name| name == wanted);
@@ -64,13 +79,35 @@ impl Identity {
         self.node != 0
     }
 
-    /// Reads the file, if there is one. Blocks the thread.
+    /// Reads the file, or else its copy. Blocks the thread.
     pub(crate) fn read(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Self>, StartError> {
+        match Self::read_file(vfs, dir, NAME) {
+            Ok(Some(identity)) => Ok(Some(identity)),
+            missing => Self::read_file(vfs, dir, COPY).ok().flatten().map_or(missing, |copy| Ok(Some(copy))),
+        }
+    }
+
+    /// Writes the file and its copy again if one of them is damaged or missing. Blocks the thread.
+    pub(crate) fn mend(&self, vfs: &dyn Vfs, dir: &Path) {
+        let is_intact = |name| Self::read_file(vfs, dir, name).is_ok_and(|read| read == Some(*self));
+        if !(is_intact(NAME) && is_intact(COPY))
+            && let Err(error) = self.write(vfs, dir)
+        {
+            tracing::warn!(%error, "the identity of this node has only one intact copy");
+        }
+    }
+
+    /// Makes the directory that of no node. Blocks the thread.
+    pub(crate) fn remove(vfs: &dyn Vfs, dir: &Path) -> std::io::Result<()> {
+        [COPY, NAME, HAS_PEERS].into_iter().try_for_each(|name| small_file::remove(vfs, dir, name))
+    }
+
+    fn read_file(vfs: &dyn Vfs, dir: &Path, name: &str) -> Result<Option<Self>, StartError> {
         let failed =
-            |error: &dyn std::fmt::Display| StartError::Storage(format!("{}: {error}", dir.join(NAME).display()));
+            |error: &dyn std::fmt::Display| StartError::Storage(format!("{}: {error}", dir.join(name).display()));
         vfs.create_dir_all(dir).map_err(|error| failed(&error))?;
         let names = vfs.list(dir).map_err(|error| failed(&error))?;
-        if !names.iter().any(|name| name == NAME) {
+        if !names.iter().any(|found| found == name) {
             if is_half_restored(&names) {
                 let reason = "a backup was not restored completely. Start again with `--restore` and this backup";
                 return Err(failed(&reason));
@@ -84,7 +121,7 @@ impl Identity {
             }
             return Ok(None);
         }
-        let file = vfs.open(&dir.join(NAME), OpenMode::Read).map_err(|error| failed(&error))?;
+        let file = vfs.open(&dir.join(name), OpenMode::Read).map_err(|error| failed(&error))?;
         let len = usize::try_from(file.len().map_err(|error| failed(&error))?).unwrap_or(usize::MAX);
         if len > 4096 {
             return Err(failed(&"it is too large"));
@@ -125,7 +162,9 @@ impl Identity {
 
     /// Replaces the file. When this returns, it is durable. Blocks the thread.
     pub(crate) fn write(&self, vfs: &dyn Vfs, dir: &Path) -> Result<(), StartError> {
-        let written = self.encode().and_then(|bytes| small_file::replace(vfs, dir, NAME, &bytes));
+        let names = if self.is_member() { &[NAME, COPY][..] } else { &[NAME] };
+        let write = |bytes: Vec<u8>| names.iter().try_for_each(|name| small_file::replace(vfs, dir, name, &bytes));
+        let written = self.encode().and_then(write);
         written.map_err(|error| StartError::Storage(format!("{NAME}: {error}")))
     }
 }
@@ -181,9 +220,24 @@ mod tests {
     }
 
     #[test]
-    fn any_flipped_bit_is_refused() {
+    fn a_damaged_or_lost_file_is_mended_from_its_copy() {
+        let (vfs, dir) = (FaultVfs::new(1), Path::new("data"));
+        let member = Identity { cluster: 9, node: 3, ..Identity::new(7) };
+        member.write(&vfs, dir).unwrap();
+        for name in [NAME, COPY, NAME] {
+            vfs.flip_bit(&dir.join(name), 100);
+            assert_eq!(Identity::read(&vfs, dir).unwrap(), Some(member));
+            member.mend(&vfs, dir);
+        }
+        vfs.lose(&dir.join(NAME));
+        assert_eq!(Identity::read(&vfs, dir).unwrap(), Some(member));
+    }
+
+    #[test]
+    fn any_flipped_bit_is_refused_without_a_copy() {
         let (vfs, dir) = (FaultVfs::new(1), Path::new("data"));
         Identity { cluster: 9, node: 3, ..Identity::new(7) }.write(&vfs, dir).unwrap();
+        vfs.lose(&dir.join(COPY));
         let path = dir.join(NAME);
         let bits = vfs.contents(&path).unwrap().len() as u64 * 8;
         for bit in 0..bits {

@@ -15,12 +15,6 @@ use crate::record::{self, EntryId};
 use crate::tasks::{Tasks, blocking};
 use crate::{Config, GroupId, StartError, first_snapshot, snapshots};
 
-/// The last entry that this node had when it left the group. `None` if it never left it.
-fn last_entry_at_leave(log: &Log, group: GroupId) -> Result<Option<EntryId>, StartError> {
-    let left = log.load_state(group.0, key::LEFT).filter(|bytes| !bytes.is_empty());
-    Ok(left.map(|bytes| record::decode(&bytes)).transpose()?)
-}
-
 /// Deletes the data of a group that was stopped.
 pub(crate) async fn leave(config: &Config, log: &Log, group: GroupId, tasks: &dyn Tasks) -> Result<(), StartError> {
     let from = log.clone();
@@ -46,7 +40,7 @@ fn is_out(log: &Log, group: GroupId) -> bool {
 }
 
 /// Writes the records, and waits until they are durable.
-async fn write(log: &Log, records: Vec<Record>) -> Result<(), StartError> {
+pub(crate) async fn write(log: &Log, records: Vec<Record>) -> Result<(), StartError> {
     let (sender, written) = oneshot::channel();
     let on_written = move |result| {
         let _gone = sender.send(result);
@@ -65,23 +59,24 @@ fn what_stays(log: &Log, group: GroupId) -> Result<Vec<Record>, StartError> {
     let entries = log.read(group.0, bounds.next.saturating_sub(1)..bounds.next, u64::MAX);
     let last = match entries.map_err(failed)?.last() {
         Some(entry) => Some(record::decode_entry(&entry.payload)?.0),
-        None => {
-            let purged = log.load_state(group.0, key::PURGED).filter(|bytes| !bytes.is_empty());
-            purged.map(|bytes| record::decode(&bytes)).transpose()?
-        }
+        None => record::load(log, group, key::PURGED)?,
     };
-    let last = last.max(last_entry_at_leave(log, group)?).unwrap_or(first_snapshot::FIRST_ENTRY);
+    let last: Option<EntryId> = last.max(record::load(log, group, key::LEFT)?);
+    let last = last.unwrap_or(first_snapshot::FIRST_ENTRY);
+    let repair = log.load_state(group.0, key::REPAIR);
     let vote = log.load_state(group.0, key::VOTE).unwrap_or_default();
     let (last, vote) =
         if bugs::is_on(Bug::VoteForgottenAtLeave) { (first_snapshot::FIRST_ENTRY, Bytes::new()) } else { (last, vote) };
     let state = |key, value| Record::State { group: group.0, key, value };
     // These become durable together.
-    Ok(vec![
+    let mut records = vec![
         Record::Forget { group: group.0 },
         state(key::VOTE, vote),
         state(key::LEFT, record::encode(&last)?.into()),
         state(key::IS_OUT, Bytes::from_static(&[1])),
-    ])
+    ];
+    records.extend(repair.map(|repair| state(key::REPAIR, repair)));
+    Ok(records)
 }
 
 /// Deletes the snapshots of a group if a crash has interrupted [`leave`]. Blocks the thread.

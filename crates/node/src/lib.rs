@@ -55,6 +55,7 @@ mod join;
 mod leader;
 mod left_group;
 mod node;
+mod outage;
 mod peers;
 mod proposal;
 mod propose;
@@ -65,6 +66,7 @@ mod read_index;
 mod receipt;
 mod reconcile;
 mod record;
+mod repair;
 mod replica;
 mod shared_state;
 #[cfg(feature = "sim")]
@@ -98,6 +100,7 @@ pub use node::{AccessChanged, Node, RestoreSpaceError};
 pub use proposed::{PendingOutcome, Proposed};
 pub use receipt::Receipt;
 pub use record::RecordError;
+pub use repair::{AcceptLossError, accept_data_loss, find_data_loss};
 #[cfg(feature = "sim")]
 pub use sim::{Gate, GatedWork};
 pub use stats::{BATCH_BOUNDS, Histogram, LATENCY_BOUNDS_US, Stats};

@@ -5,13 +5,17 @@ mod addresses;
 mod background;
 mod backups;
 mod balancing;
+mod digests;
 mod disk;
 mod groups;
 mod inspect;
 mod isolate;
 mod log_version;
+#[cfg(all(test, feature = "sim"))]
+mod membership_tests;
 mod peer_calls;
 pub(crate) mod problems;
+mod repair;
 mod restore_space;
 mod schedules;
 mod sleeping;
@@ -47,14 +51,16 @@ use crate::stats::Stats;
 use crate::tasks::{OwnedTasks, Tasks, blocking};
 use crate::transport::Lane;
 use crate::wire::{Answer, Call, SpaceRead};
-use crate::{Config, GroupId, NodeId, ProposeError, ReadError, Receipt, StartError};
+use crate::{Config, GroupId, NodeId, ProposeError, ReadError, Receipt, StartError, Unavailable};
 
 pub use self::access::AccessChanged;
 use self::addresses::Announcement;
 use self::balancing::LoadSamples;
+use self::digests::DigestChecks;
 use self::disk::DiskWatch;
 use self::groups::ListedGroups;
 use self::problems::Seen;
+use self::repair::RepairWatch;
 pub use self::restore_space::RestoreSpaceError;
 use self::sleeping::IdleGroups;
 
@@ -98,6 +104,10 @@ struct Inner {
     groups_changed: Arc<Notify>,
     loads: LoadSamples,
     disk_watch: DiskWatch,
+    repair_watch: RepairWatch,
+    digest_checks: DigestChecks,
+    /// This process has created the cluster.
+    has_founded: bool,
     /// As they are on disk.
     clock_offsets: Mutex<Offsets>,
     /// The keys of the groups into which this node is just restoring a space.
@@ -200,6 +210,9 @@ impl Node {
         caller: Caller,
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
         let inner = &self.inner;
+        if let Some(outage) = inner.peers.outage.get() {
+            return Box::pin(std::future::ready(Err(ProposeError::Unavailable(outage))));
+        }
         let since = command.complete_since();
         if !inner.data.has_version(since) {
             return Box::pin(async move {
@@ -260,6 +273,7 @@ impl Node {
     pub fn read_in(&self, mut read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
         let inner = &self.inner;
         Box::pin(async move {
+            inner.check_in_service()?;
             read.space = inner.space_of_queue(read.space, || read.read.queue());
             let mut group = inner.group_of(read.space);
             loop {
@@ -289,6 +303,7 @@ impl Node {
     ///
     /// If this node cannot be sure that it has the newest state.
     pub async fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> Result<T, ReadError> {
+        self.inner.check_in_service()?;
         self.inner.data.read(read).await
     }
 
@@ -307,6 +322,7 @@ impl Node {
         is_stale: bool,
         read: impl FnOnce(&Space) -> T,
     ) -> Result<Option<T>, ReadError> {
+        self.inner.check_in_service()?;
         let Some(group) = self.inner.group(self.inner.group_of(space)) else { return Ok(None) };
         group.allow_read(is_stale).await?;
         Ok(group.read_stale(|machine| machine.space(space).map(read)).await)
@@ -322,19 +338,21 @@ impl Node {
     /// What the node can do now.
     #[must_use]
     pub fn health(&self) -> Health {
-        self.inner.data.health.get()
+        self.inner.health()
     }
 
-    /// Reports each change of [`Node::health`].
+    /// Why this node serves nobody, if it does not: see [`Unavailable::is_outage`].
     #[must_use]
-    pub fn watch_health(&self) -> tokio::sync::watch::Receiver<Health> {
-        self.inner.data.health.subscribe()
+    pub fn outage(&self) -> Option<Unavailable> {
+        self.inner.peers.outage.get()
     }
 
     /// The metrics of this node.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        self.inner.data.stats()
+        let (digest_checks, digest_mismatches) = self.inner.digest_checks.counts();
+        let groups_in_repair = self.inner.repair_watch.groups();
+        Stats { digest_checks, digest_mismatches, groups_in_repair, ..self.inner.data.stats() }
     }
 
     /// The report of this node.
@@ -554,7 +572,7 @@ impl Inner {
     fn report(&self) -> NodeReport {
         NodeReport {
             version: self.facts.version.to_string(),
-            health: self.data.health.get(),
+            health: self.health(),
             log_bytes: self.log.stats().segment_bytes,
             snapshot_bytes: self.data.stats().snapshot_bytes,
             free_bytes: self.config.vfs.free_bytes(&self.config.data_dir).ok(),

@@ -12,6 +12,7 @@ use willow_encoding::Layout;
 use crate::addresses::{AddressBook, AddressClaim};
 use crate::destination::FindGroup;
 use crate::disks::Disks;
+use crate::outage::Outage;
 use crate::tasks::{Tasks, timeout};
 use crate::transport::{Lane, Peer, Transport, TransportError};
 use crate::wire::{self, Answer, Call, Hello, Refused, Request};
@@ -86,8 +87,11 @@ pub(crate) struct Peers {
     transport: Option<Arc<dyn Transport>>,
     tasks: Arc<dyn Tasks>,
     addresses: RwLock<AddressBook>,
-    /// Why the last call of some nodes has not reached them.
-    unreached: RwLock<BTreeMap<NodeId, String>>,
+    /// Where the last call of some nodes went, and why it has not reached them.
+    unreached: RwLock<BTreeMap<NodeId, (String, CallError)>>,
+    /// See [`crate::identity::has_peers`].
+    has_peers: AtomicBool,
+    pub(crate) outage: Outage,
     /// Another node has said that this node was removed from the cluster.
     is_removed: AtomicBool,
     /// Whether all nodes can read messages in the growing layout.
@@ -112,6 +116,8 @@ impl Peers {
             tasks,
             addresses: RwLock::default(),
             unreached: RwLock::default(),
+            has_peers: AtomicBool::new(false),
+            outage: Outage::default(),
             is_removed: AtomicBool::new(false),
             is_growing: AtomicBool::new(false),
             disks: Disks::default(),
@@ -139,6 +145,16 @@ impl Peers {
     /// Whether there can be no other nodes.
     pub(crate) fn is_single_node(&self) -> bool {
         self.transport.is_none()
+    }
+
+    /// See [`crate::identity::has_peers`].
+    pub(crate) fn has_peers(&self) -> bool {
+        self.has_peers.load(Ordering::Relaxed)
+    }
+
+    /// [`Peers::has_peers`] is true from now on. It must be on disk.
+    pub(crate) fn note_peers(&self) {
+        self.has_peers.store(true, Ordering::Relaxed);
     }
 
     /// Whether another node has said that this node was removed from the cluster.
@@ -210,9 +226,7 @@ impl Peers {
                 | CallError::Refused(Refused::OtherNode(_) | Refused::OtherCluster(_))),
             ) => {
                 self.is_not_at(to, &peer.addr);
-                let (addr, why) = (&peer.addr, error.to_string());
-                let why = if why.contains(addr) { why } else { format!("{addr}: {why}") };
-                self.unreached.write().insert(to, why);
+                self.unreached.write().insert(to, (peer.addr, error.clone()));
             }
             Ok(_) if self.unreached.read().contains_key(&to) => drop(self.unreached.write().remove(&to)),
             _ => {}
@@ -222,7 +236,15 @@ impl Peers {
 
     /// Why the last call of this node has not reached the other one. `None` if it has.
     pub(crate) fn why_unreached(&self, node: NodeId) -> Option<String> {
-        self.unreached.read().get(&node).cloned()
+        let (addr, why) = self.unreached.read().get(&node).map(|(addr, error)| (addr.clone(), error.to_string()))?;
+        Some(if why.contains(&addr) { why } else { format!("{addr}: {why}") })
+    }
+
+    /// The address of a node, if a member of another cluster has answered the last call there.
+    pub(crate) fn taken_by_other_cluster(&self, node: NodeId) -> Option<String> {
+        let unreached = self.unreached.read();
+        let (addr, error) = unreached.get(&node)?;
+        matches!(error, CallError::Refused(Refused::OtherCluster(_))).then(|| addr.clone())
     }
 
     /// Calls the member at `addr`, whichever it is, and waits at most for `limit`.

@@ -35,7 +35,7 @@ use crate::tasks::{Tasks, timeout};
 use crate::transport::Lane;
 use crate::waiting_callers::WaitHandle;
 use crate::wire::{self, Call, Refused};
-use crate::{GroupId, ProposeError, Receipt, Unavailable};
+use crate::{GroupId, Health, ProposeError, Receipt, Unavailable};
 
 /// How long a call waits for a leader that can serve it, in ms. An election takes about a second.
 pub(crate) const LEADER_TIMEOUT_MS: u64 = 8_000;
@@ -205,6 +205,10 @@ impl Group {
     pub(crate) fn readable(&self, command: Command) -> Result<Command, ProposeError> {
         let since = command.since();
         if !self.has_version(since) {
+            // A node that has just joined does not know the version of the log yet.
+            if self.health.get() == Health::Starting && !bugs::is_on(Bug::EmptyReplicaRefuses) {
+                return Err(ProposeError::Unavailable(Unavailable::NoLeader));
+            }
             return Err(ProposeError::Refused(Refusal::NodeTooOld { version: since }));
         }
         // Clients may send traces with every call, without knowing it. So these are left out, not refused.

@@ -11,7 +11,7 @@ use willow_core::catalogue::{NodeRecord, NodeState};
 use crate::NodeId;
 use crate::raft::{MemberChange, Membership};
 
-/// A learner whose log lacks at most this many entries can become a voter. It gets the rest meanwhile.
+/// A learner that has caught up, and lacks at most this many newer entries, can become a voter.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// Most voters of a group that all nodes have. More would only make its writes slower. The others follow without a vote,
 /// and take the place of a voter that leaves.
@@ -33,8 +33,10 @@ pub(crate) struct LeaderView<'a> {
     /// The nodes that should have the group. `None` if all active nodes should.
     pub(crate) placed_on: Option<&'a [u64]>,
     pub(crate) last_index: u64,
-    /// The members that have not answered lately.
+    /// The members that have not answered lately, or have not caught up.
     pub(crate) silent: &'a BTreeSet<NodeId>,
+    /// Leaving nodes that follow this group without a vote. A node needs the catalogue until it has left all other groups.
+    pub(crate) still_following: &'a BTreeSet<NodeId>,
 }
 
 impl LeaderView<'_> {
@@ -50,16 +52,20 @@ impl LeaderView<'_> {
             return None;
         }
         // A failed node that is leaving still counts for the majority. So it is removed first.
-        let leaving = |node: &NodeId| self.state(*node).is_some_and(|state| state != NodeState::Active);
+        let stays = |node: &NodeId| learners.contains(node) && self.still_following.contains(node);
+        let leaving = |node: &NodeId| self.state(*node).is_some_and(|state| state != NodeState::Active) && !stays(node);
         let members = || voters.iter().chain(learners);
         if let Some(node) = members().find(|node| leaving(node) && **node != self.me && self.can_spare(**node)) {
             return Some(Step::Change(MemberChange::Remove(*node)));
         }
-        for record in self.nodes.iter().filter(|record| self.is_wanted(record)) {
+        for record in self.nodes {
             let node = NodeId(record.node);
+            if !self.is_wanted(record) && !self.still_following.contains(&node) {
+                continue;
+            }
             if learners.contains(&node) {
                 let is_close = |index: u64| index.saturating_add(CAUGHT_UP_ENTRIES) >= self.last_index;
-                let may_vote = self.placed_on.is_some() || voters.len() < VOTERS;
+                let may_vote = self.is_wanted(record) && (self.placed_on.is_some() || voters.len() < VOTERS);
                 if may_vote && matched(node).is_some_and(is_close) && !self.silent.contains(&node) {
                     return Some(Step::Change(MemberChange::Promote(node)));
                 }
@@ -127,7 +133,15 @@ mod tests {
     ) -> Option<Step> {
         let membership = Membership { voters: set(voters), learners: set(learners), ..Membership::default() };
         let silent = &BTreeSet::new();
-        let view = LeaderView { me: NodeId(1), membership: &membership, nodes, placed_on, last_index: 1000, silent };
+        let view = LeaderView {
+            me: NodeId(1),
+            membership: &membership,
+            nodes,
+            placed_on,
+            last_index: 1000,
+            silent,
+            still_following: silent,
+        };
         view.next(|node| (node.0 != 4).then_some(matched))
     }
 
@@ -164,8 +178,15 @@ mod tests {
         assert_eq!(next(&[1], &[2, 3], &nodes, 5), None, "nobody else could lead yet");
         let joint = Membership { voters: set(&[1, 2]), is_joint: true, ..Membership::default() };
         let silent = &BTreeSet::new();
-        let view =
-            LeaderView { me: NodeId(1), membership: &joint, nodes: &nodes, placed_on: None, last_index: 1, silent };
+        let view = LeaderView {
+            me: NodeId(1),
+            membership: &joint,
+            nodes: &nodes,
+            placed_on: None,
+            last_index: 1,
+            silent,
+            still_following: silent,
+        };
         assert_eq!(view.next(|_| None), Some(Step::Change(MemberChange::CompleteJoint)));
         assert_eq!(next(&[2], &[], &nodes, 1000), None, "it was removed, so only the next leader may add node 3");
     }
@@ -199,8 +220,16 @@ mod tests {
             let membership = Membership { voters: set(voters), learners: set(learners), ..Membership::default() };
             let (placed_on, silent) = (Some(placed_on), &set(silent));
             let me = NodeId(1);
-            LeaderView { me, membership: &membership, nodes: &nodes, placed_on, last_index: 9, silent }
-                .next(|_| Some(9))
+            LeaderView {
+                me,
+                membership: &membership,
+                nodes: &nodes,
+                placed_on,
+                last_index: 9,
+                silent,
+                still_following: &set(&[]),
+            }
+            .next(|_| Some(9))
         };
         let remove = |node| Some(Step::Change(MemberChange::Remove(NodeId(node))));
         assert_eq!(next(&[1, 2, 3], &[], &[1, 3], &[], &[3]), None, "1 and 3 could not write");

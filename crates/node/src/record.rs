@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 use willow_core::version::TooNew;
 use willow_core::{Batch, Envelope, LogVersion};
 use willow_encoding::Layout;
+use willow_storage::log::{Log, Record, StateKey};
+
+use crate::GroupId;
 
 /// The version that this build writes.
 const VERSION: u8 = 3;
@@ -64,6 +67,13 @@ pub(crate) struct EntryId {
     pub(crate) index: u64,
 }
 
+impl EntryId {
+    /// The vote of the leader that wrote this entry.
+    pub(crate) fn leader(self) -> VoteRecord {
+        VoteRecord { term: self.term, node: self.node, committed: true }
+    }
+}
+
 /// The members of a group: its sets of voters (two during a change), and the address of each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Members {
@@ -72,6 +82,10 @@ pub(crate) struct Members {
 }
 
 impl Members {
+    pub(crate) fn is_only_voter(&self, node: u64) -> bool {
+        matches!(self.configs.as_slice(), [voters] if voters.iter().eq([&node]))
+    }
+
     /// The first members of a group. They have no addresses, because the catalogue has them, and because all members must
     /// write the same first snapshot.
     pub(crate) fn founders(voters: BTreeSet<u64>) -> Self {
@@ -121,6 +135,16 @@ pub(crate) fn encode<T: Serialize>(body: &T) -> Result<Vec<u8>, RecordError> {
 /// Decodes a record.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RecordError> {
     decode_all(check_version(bytes)?)
+}
+
+/// The record that sets a small durable value of a group.
+pub(crate) fn state<T: Serialize>(group: GroupId, key: StateKey, value: &T) -> Result<Record, RecordError> {
+    Ok(Record::State { group: group.0, key, value: encode(value)?.into() })
+}
+
+/// Reads a small durable value of a group. `None` if it is missing or empty.
+pub(crate) fn load<T: DeserializeOwned>(log: &Log, group: GroupId, key: StateKey) -> Result<Option<T>, RecordError> {
+    log.load_state(group.0, key).filter(|bytes| !bytes.is_empty()).map(|bytes| decode(&bytes)).transpose()
 }
 
 /// Encodes a log entry.

@@ -260,8 +260,8 @@ impl Replica {
         }
     }
 
-    /// Applies a batch and answers its callers.
-    pub(crate) async fn apply_batch(&self, id: EntryId, proposal: &Proposal) -> Result<(), RecordError> {
+    /// Applies a batch and answers its callers. Returns whether a leader waits for a digest of the state after it.
+    pub(crate) async fn apply_batch(&self, id: EntryId, proposal: &Proposal) -> Result<bool, RecordError> {
         let started = Instant::now();
         let is_own = proposal.is_own();
         let (batch, callers) = proposal.take()?;
@@ -270,6 +270,7 @@ impl Replica {
             self.clock.observe(batch.time_ms);
         }
         let commands = stats::count(batch.envelopes.len());
+        let mut is_digest_due = false;
         let apply = |state: &mut State| {
             state.applied = Some(id);
             state.machine.begin_entry(self.group.0, id.index);
@@ -279,6 +280,7 @@ impl Replica {
                 self.followed.notify_waiters();
                 self.watched.wake(&mut state.machine);
             }
+            is_digest_due = state.machine.is_digest_due();
             let has_removed = state.machine.has_removed();
             let new_groups = state.detached_groups();
             (applied, state.machine.next_deadline_ms(), state.machine.take_rows_done(), has_removed, new_groups)
@@ -299,7 +301,7 @@ impl Replica {
             self.stats.batch_commands.observe(commands);
             self.stats.apply_us.observe_us(started.elapsed());
         }
-        Ok(())
+        Ok(is_digest_due && self.is_live())
     }
 
     /// Answers the callers of a batch, then handles its effects. A wait may begin and end in the same batch. So each

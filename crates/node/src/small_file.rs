@@ -30,3 +30,11 @@ pub(crate) fn replace(vfs: &dyn Vfs, dir: &Path, name: &str, bytes: &[u8]) -> io
     vfs.rename(&path, &dir.join(name))?;
     vfs.sync_dir(dir)
 }
+
+/// Removes the file `name` durably, if there is one. Blocks the thread.
+pub(crate) fn remove(vfs: &dyn Vfs, dir: &Path, name: &str) -> io::Result<()> {
+    match vfs.remove(&dir.join(name)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => vfs.sync_dir(dir),
+    }
+}

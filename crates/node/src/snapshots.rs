@@ -3,6 +3,7 @@
 //! The machine keeps the old version of a row that changes before it was read. So a snapshot shows one moment, and an
 //! apply waits for at most one chunk.
 
+mod digest;
 mod incoming;
 
 use std::collections::BTreeSet;
@@ -21,9 +22,10 @@ use willow_storage::snapshot::{SnapshotReader, SnapshotStore, SnapshotWriter};
 
 use bytes::Bytes;
 
+use self::digest::LastDigest;
 use self::incoming::Incoming;
 use crate::first_snapshot::FIRST_ENTRY;
-use crate::record::{self, SnapshotHead};
+use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::{Replica, State};
 use crate::stats::{Counters, load, micros};
 use crate::tasks::{Tasks, blocking, stepping};
@@ -34,6 +36,29 @@ pub(crate) use self::incoming::ReceivedSnapshot;
 /// The directory of a group's snapshots.
 pub(crate) fn dir(config: &Config, group: GroupId) -> PathBuf {
     config.data_dir.join("snapshots").join(group.to_string())
+}
+
+/// The groups that have a directory of snapshots. Blocks the thread.
+pub(crate) fn groups(config: &Config) -> Vec<GroupId> {
+    let names = config.vfs.list(&config.data_dir.join("snapshots")).unwrap_or_default();
+    names.iter().filter_map(|name| name.parse().ok()).map(GroupId).collect()
+}
+
+/// The newest intact snapshot of a group that is not open. Blocks the thread.
+pub(crate) fn newest_snapshot(config: &Config, group: GroupId) -> Result<Option<SnapshotReader>, StartError> {
+    newest_intact(&open_store(config, group)?)
+}
+
+fn open_store(config: &Config, group: GroupId) -> Result<SnapshotStore, StartError> {
+    let store = SnapshotStore::open(Arc::clone(&config.vfs), &dir(config, group), config.snapshots);
+    store.map_err(|error| StartError::Storage(error.to_string()))
+}
+
+/// Skips damaged snapshots, but not those that cannot be read for another reason, such as a missing permission.
+fn newest_intact(store: &SnapshotStore) -> Result<Option<SnapshotReader>, StartError> {
+    let latest = store.latest().map_err(failed)?;
+    let is_intact = |error: &_| matches!(error, willow_storage::SnapshotError::Io(cause) if !cause.is_unreadable());
+    latest.refused.into_iter().find(is_intact).map_or(Ok(latest.snapshot), |error| Err(failed(error).into()))
 }
 
 /// The snapshots of a group. The newest one is sent to other nodes, and read at the next start.
@@ -47,6 +72,12 @@ pub(crate) struct Snapshots {
     stats: Arc<Counters>,
     /// The newest one. The state of this node always includes it.
     latest: Mutex<Option<SnapshotInfo>>,
+    /// The last entry of the snapshot before the newest one. The log is kept from there on, so that this snapshot can replace a
+    /// damaged newest one.
+    fallback: Mutex<Option<EntryId>>,
+    /// The newest snapshot could not be read when it was to be sent. So another one is written, even of the same state.
+    is_damaged: Arc<AtomicBool>,
+    digest: Mutex<Option<LastDigest>>,
     /// Held while a snapshot is written or installed, because only one task at a time can read the machine like this.
     /// See [`Snapshots::lock`].
     busy: Arc<tokio::sync::Mutex<()>>,
@@ -67,6 +98,8 @@ pub(crate) struct SnapshotInfo {
 pub(crate) struct OutgoingSnapshot {
     reader: SnapshotReader,
     tasks: Arc<dyn Tasks>,
+    /// See [`Snapshots::is_damaged`].
+    is_damaged: Arc<AtomicBool>,
 }
 
 impl OutgoingSnapshot {
@@ -77,7 +110,7 @@ impl OutgoingSnapshot {
 
     /// Reads the next chunks, about `bytes` in total. At the end, there are none.
     pub(crate) async fn next(self, bytes: usize) -> Result<(Self, Vec<Bytes>), String> {
-        let Self { mut reader, tasks } = self;
+        let Self { mut reader, tasks, is_damaged } = self;
         let reading = move || {
             let (mut chunks, mut size) = (Vec::new(), 0);
             while size < bytes {
@@ -93,8 +126,9 @@ impl OutgoingSnapshot {
             Ok((reader, chunks))
         };
         let read = blocking(tasks.as_ref(), reading).await;
-        let (reader, chunks) = read.unwrap_or_else(|| Err("the reader failed".to_owned()))?;
-        Ok((Self { reader, tasks }, chunks))
+        let read = read.unwrap_or_else(|| Err("the reader failed".to_owned()));
+        let (reader, chunks) = read.inspect_err(|_| is_damaged.store(true, Ordering::Relaxed))?;
+        Ok((Self { reader, tasks, is_damaged }, chunks))
     }
 }
 
@@ -124,12 +158,11 @@ impl Snapshots {
         stats: Arc<Counters>,
         is_first: bool,
     ) -> Result<Self, StartError> {
-        let store = SnapshotStore::open(Arc::clone(&config.vfs), &dir(config, group), config.snapshots)
-            .map_err(|error| StartError::Storage(error.to_string()))?;
+        let store = open_store(config, group)?;
         let first = if is_first { store.ids().map_err(failed)?.pop() } else { None };
         let newest = match first {
             Some(id) => Some(store.read(id).map_err(failed)?),
-            None => store.latest().map_err(failed)?.snapshot,
+            None => newest_intact(&store)?,
         };
         let latest = match newest {
             None => None,
@@ -138,9 +171,15 @@ impl Snapshots {
                 Some(SnapshotInfo { id: reader.id(), head: record::decode(reader.meta())? })
             }
         };
+        let is_older = |id: &u64| latest.as_ref().is_some_and(|latest| *id < latest.id);
+        let older = store.ids().map_err(failed)?.into_iter().find(is_older).and_then(|id| store.read(id).ok());
+        let fallback = older.and_then(|reader| record::decode::<SnapshotHead>(reader.meta()).ok()?.last);
         Ok(Self {
             group,
             store,
+            fallback: Mutex::new(fallback),
+            is_damaged: Arc::default(),
+            digest: Mutex::default(),
             chunk_bytes: config.snapshot_chunk_bytes,
             log_version: config.log_version,
             stats,
@@ -149,6 +188,34 @@ impl Snapshots {
             incoming: Incoming::new(Arc::clone(&config.entropy)),
             is_stopped: AtomicBool::new(false),
         })
+    }
+
+    /// Removes the snapshots that [`Snapshots::open`] has skipped. Otherwise, the next snapshot would push the last intact one out
+    /// of the store. Blocks the thread.
+    pub(crate) fn remove_skipped(&self) {
+        let newest = self.latest().map(|newest| newest.id);
+        for id in self.store.ids().unwrap_or_default().into_iter().filter(|id| Some(*id) > newest) {
+            if let Err(error) = self.store.remove(id) {
+                tracing::warn!(group = %self.group, %error, "a damaged snapshot could not be removed");
+            }
+        }
+    }
+
+    /// Makes this snapshot the newest one.
+    fn set_latest(&self, info: SnapshotInfo) {
+        let before = self.latest.lock().replace(info);
+        *self.fallback.lock() = before.and_then(|before| before.head.last);
+        self.is_damaged.store(false, Ordering::Relaxed);
+    }
+
+    /// The log must be kept after this entry: see [`Snapshots::fallback`]. `None` if all of it must be kept.
+    pub(crate) fn fallback(&self) -> Option<EntryId> {
+        *self.fallback.lock()
+    }
+
+    /// Whether a snapshot has to replace the newest one, because that cannot be read.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
     }
 
     /// Gives up the current snapshot, and writes no others.
@@ -177,7 +244,9 @@ impl Snapshots {
 
     /// Opens snapshot `id` to send it. Blocks the thread.
     pub(crate) fn open_outgoing(&self, id: u64, tasks: Arc<dyn Tasks>) -> Result<OutgoingSnapshot, SnapshotError> {
-        Ok(OutgoingSnapshot { reader: self.store.read(id).map_err(failed)?, tasks })
+        let is_damaged = Arc::clone(&self.is_damaged);
+        let reader = self.store.read(id).inspect_err(|_| is_damaged.store(true, Ordering::Relaxed)).map_err(failed)?;
+        Ok(OutgoingSnapshot { reader, tasks, is_damaged })
     }
 
     /// Replaces the state of `replica` by the newest snapshot, if there is one. Only for a node that is starting. Blocks the
@@ -235,7 +304,7 @@ impl Snapshots {
     fn begin(&self, replica: &Replica) -> ControlFlow<Written, StartedSnapshot> {
         let newest = self.latest.lock().as_ref().map(|kept| kept.head.last);
         replica.blocking_write(|state| {
-            if newest == Some(state.applied) {
+            if newest == Some(state.applied) && !self.is_damaged() {
                 return ControlFlow::Break(Written::Done);
             }
             if !state.founding.is_empty() && !bugs::is_on(Bug::SpaceLeftOutTooEarly) {
@@ -335,7 +404,7 @@ impl SnapshotJob {
         let StartedSnapshot { head, log_bytes, log_commands, .. } = started_snapshot;
         let info = writer.finish()?;
         let (snapshots, stats) = (&*self.snapshots, &*self.snapshots.stats);
-        *snapshots.latest.lock() = Some(SnapshotInfo { id: info.id, head });
+        snapshots.set_latest(SnapshotInfo { id: info.id, head });
         stats.log_bytes.fetch_sub(log_bytes, Ordering::Relaxed);
         stats.log_commands.fetch_sub(log_commands, Ordering::Relaxed);
         stats.snapshots.fetch_add(1, Ordering::Relaxed);

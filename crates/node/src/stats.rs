@@ -64,6 +64,12 @@ pub struct Stats {
     pub log_bytes: u64,
     /// The size of the log's files, in bytes.
     pub log_disk_bytes: u64,
+    /// How often this node has compared the digests of replicas, as the leader of any group.
+    pub digest_checks: u64,
+    /// How often they differed.
+    pub digest_mismatches: u64,
+    /// The groups in which this node may have lost data, and that it has not recovered yet.
+    pub groups_in_repair: u64,
 }
 
 #[derive(Debug)]
@@ -153,6 +159,9 @@ impl Counters {
             snapshot_bytes: load(&self.snapshot_bytes),
             log_bytes: load(&self.log_bytes),
             log_disk_bytes: 0,
+            digest_checks: 0,
+            digest_mismatches: 0,
+            groups_in_repair: 0,
         }
     }
 }

@@ -16,13 +16,14 @@ use openraft::{AsyncRuntime, Instant as _};
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use willow_model::bugs::{self, Bug};
 use willow_storage::log;
 use willow_storage::snapshot::SnapshotOptions;
 use willow_storage::vfs::{CrashMode, FaultVfs};
 
 use crate::clock::Sleep;
 use crate::transport::{Lane, Peer, Service, Transport, TransportError};
-use crate::{Clock, Config, Entropy, GroupId, Node, Peering, RuntimeKind, ServiceHandle, Start};
+use crate::{Clock, Config, Entropy, GroupId, Node, Peering, Role, RuntimeKind, ServiceHandle, Start};
 
 /// The time of the wall clocks at the start, in ms since the Unix epoch.
 const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -34,14 +35,29 @@ pub(crate) async fn sleep_ms(ms: u64) {
 }
 
 /// Waits until `done`, for at most a simulated minute.
-pub(crate) async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..6_000 {
+pub(crate) async fn until(what: &str, done: impl FnMut() -> bool) {
+    assert!(within(60_000, done).await, "not in time: {what}");
+}
+
+/// Whether `done` becomes true within this time.
+pub(crate) async fn within(ms: u64, mut done: impl FnMut() -> bool) -> bool {
+    for _ in 0..ms / 10 {
         if done() {
-            return;
+            return true;
         }
         sleep_ms(10).await;
     }
-    panic!("not in time: {what}");
+    false
+}
+
+/// Runs a scenario that returns whether a promise was kept. It must be kept, and each known bug must break it.
+pub(crate) fn catches<F: Future<Output = bool> + Send>(known: &[Bug], scenario: impl Fn() -> F) {
+    for bug in [None].into_iter().chain(known.iter().copied().map(Some)) {
+        bugs::switch(bug);
+        let in_storage = (bug == Some(Bug::LostTailIgnored)).then_some(willow_storage::bugs::Bug::LostTailIgnored);
+        willow_storage::bugs::switch(in_storage);
+        assert_eq!(SimRuntime::with_seed(1).block_on(scenario()), bug.is_none(), "known bug: {bug:?}");
+    }
 }
 
 #[derive(Debug)]
@@ -84,12 +100,19 @@ struct Process {
 pub(crate) struct Network {
     processes: Arc<Mutex<BTreeMap<String, Process>>>,
     messages: Arc<AtomicU64>,
+    /// How long each KiB of a request takes, besides [`TRAVEL`].
+    ms_per_kib: Arc<AtomicU64>,
 }
 
 impl Network {
     /// The number of calls so far.
     pub(crate) fn messages(&self) -> u64 {
         self.messages.load(Ordering::Relaxed)
+    }
+
+    /// Limits the bandwidth of each call.
+    pub(crate) fn slow_down(&self, ms_per_kib: u64) {
+        self.ms_per_kib.store(ms_per_kib, Ordering::Relaxed);
     }
 }
 
@@ -105,7 +128,8 @@ impl Transport for Wire {
         let (network, mut here, addr) = (self.network.clone(), self.is_running.clone(), to.addr.clone());
         Box::pin(async move {
             network.messages.fetch_add(1, Ordering::Relaxed);
-            SimRuntime::sleep(TRAVEL).await;
+            let sending_ms = request.len() as u64 / 1024 * network.ms_per_kib.load(Ordering::Relaxed);
+            SimRuntime::sleep(TRAVEL + Duration::from_millis(sending_ms)).await;
             let process = network.processes.lock().get(&addr).cloned();
             let running = process.filter(|process| *process.is_running.borrow());
             let Some(Process { service, mut is_running }) = running else {
@@ -213,13 +237,19 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) computers: Vec<Computer>,
     nodes: Vec<Option<Node>>,
+    adjust: fn(&mut Config),
 }
 
 impl Cluster {
     pub(crate) async fn of(count: u64) -> Self {
+        Self::with(count, |_| ()).await
+    }
+
+    /// `adjust` changes the configuration of each start.
+    pub(crate) async fn with(count: u64, adjust: fn(&mut Config)) -> Self {
         let network = Network::default();
         let computers = (1..=count).map(|number| Computer::new(number, &network)).collect();
-        let mut cluster = Self { network, computers, nodes: vec![None; count as usize] };
+        let mut cluster = Self { network, computers, nodes: vec![None; count as usize], adjust };
         for at in 0..cluster.nodes.len() {
             cluster.start(at).await;
             cluster.nodes[at].as_ref().expect("it has started").ready().await.expect("it can serve");
@@ -238,7 +268,9 @@ impl Cluster {
     }
 
     pub(crate) async fn start_with(&mut self, at: usize, start: Start) {
-        self.nodes[at] = Some(Node::open(self.computers[at].config(start)).await.expect("it starts"));
+        let mut config = self.computers[at].config(start);
+        (self.adjust)(&mut config);
+        self.nodes[at] = Some(Node::open(config).await.expect("it starts"));
     }
 
     pub(crate) fn crash(&mut self, at: usize) {
@@ -256,6 +288,12 @@ impl Cluster {
 
     pub(crate) fn node(&self, id: u64) -> &Node {
         self.nodes[id as usize - 1].as_ref().expect("it runs")
+    }
+
+    /// The leader of a group.
+    pub(crate) fn leader(&self, group: GroupId) -> Option<u64> {
+        let leads = |node: &&Node| node.report().groups.iter().any(|it| it.group == group && it.role == Role::Leader);
+        self.running().find(leads).map(|node| node.id().0)
     }
 
     /// The nodes that have the group.

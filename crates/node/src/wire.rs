@@ -99,6 +99,23 @@ pub(crate) enum Call {
     Addresses(Vec<AddressClaim>),
     /// Asks for problems that a person has to solve.
     Problems,
+    /// Tells a member that it lacks entries which it has acknowledged. It becomes suspect: see [`crate::repair`].
+    LostEntries,
+    /// Gives a suspect member its barrier, which was committed after the caller got this nonce.
+    Barrier {
+        nonce: u64,
+        barrier: EntryId,
+    },
+    /// Wakes a sleeping group, so that its leader notices a suspect member.
+    Wake,
+    /// Asks for the digest of the state after this entry.
+    Digest {
+        index: u64,
+    },
+    /// Tells a member that its digest differs from that of a majority.
+    Diverged {
+        evidence: String,
+    },
 }
 
 /// A read in one space of a group.
@@ -205,6 +222,17 @@ pub(crate) enum Answer {
         claims: Vec<AddressClaim>,
     },
     Problems(Vec<Problem>),
+    Digest(DigestResult),
+}
+
+/// What a replica knows of a digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum DigestResult {
+    /// It has not reached the entry yet, or is still reading.
+    Pending,
+    /// It has passed the entry without a digest, for example because it was writing a snapshot.
+    Skipped,
+    Done([u8; 32]),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -267,6 +295,9 @@ pub(crate) enum Refused {
     /// It failed on this node.
     #[error("the other node failed: {0}")]
     Failed(String),
+    /// This node may have lost data of the group, and waits for a [`Call::Barrier`] with this nonce.
+    #[error("the other node has lost data, and waits for its repair")]
+    Suspect { nonce: u64 },
 }
 
 pub(crate) fn encode<T: Serialize>(layout: Layout, message: &T) -> Bytes {

@@ -335,10 +335,14 @@ async fn a_node_that_was_down_for_long_catches_up_by_a_snapshot() {
     for n in 0..1_000 {
         outcomes.push(node.propose(take_lock(&format!("lock-{n}")), request(&format!("r-{n}"))).await.unwrap());
     }
-    for node in &cluster.nodes {
-        node.snapshot().await.unwrap();
+    // The log is kept back to the older snapshot, but not for the node that is down.
+    for name in ["older", "newer"] {
+        outcomes.push(node.propose(take_lock(name), request(name)).await.unwrap());
+        for node in &cluster.nodes {
+            node.read(|_| ()).await.unwrap();
+            node.snapshot().await.unwrap();
+        }
     }
-    // The log is not kept for the node that is down.
     let held = |node: &Node| group(node, GroupId::DATA).last_index - group(node, GroupId::DATA).purged_index;
     until("the log is dropped", async || cluster.nodes.iter().all(|node| held(node) < 300)).await;
     let back = cluster.hosts[late].start(&cluster.wires, join(&["host-9:1"])).await;

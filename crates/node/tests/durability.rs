@@ -53,14 +53,18 @@ async fn a_member_without_its_log_is_not_started() {
         for path in world.vfs.paths() {
             let is_lost = path.starts_with(dir.join("log"))
                 || !has_snapshots && path.extension().is_some_and(|extension| extension == "snap")
-                || !has_name && path == dir.join("node.json");
+                || !has_name && path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("node.json"));
             if is_lost {
                 world.vfs.lose(&path);
             }
         }
         for _ in 0..2 {
             let started = willow_node::Node::start(world.config()).await;
-            assert!(matches!(started, Err(StartError::LogGone)), "{has_snapshots} {has_name}: {started:?}");
+            let is_named = matches!(
+                (has_name, &started),
+                (true, Err(StartError::DataLost(_))) | (false, Err(StartError::LogGone))
+            );
+            assert!(is_named, "{has_snapshots} {has_name}: {started:?}");
         }
     }
 }
@@ -173,7 +177,10 @@ async fn a_lost_snapshot_is_noticed() {
         }
     }
     let started = willow_node::Node::start(world.config()).await;
-    assert!(matches!(started, Err(StartError::Gap { snapshot: None, .. })), "{started:?}");
+    assert!(
+        matches!(&started, Err(StartError::DataLost(damage)) if damage.contains("no intact snapshot")),
+        "{started:?}"
+    );
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ use willow_core::{
     access::{Grant, Identity, Permission, Right, Scope},
     limits::REQUEST_ID_RETENTION_MS,
 };
+use willow_node::Unavailable;
 
 use crate::{
     Config,
@@ -174,6 +175,19 @@ pub(crate) fn identify(
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
 ) -> Result<Who, Unidentified> {
+    let Some(outage) = app.backend.outage() else { return look_up(app, headers, certificate) };
+    // A node that has lost data may not know a valid token, or even that access control is on.
+    match look_up(app, headers, certificate) {
+        Ok(who)
+            if matches!(who, Who::Identity(_)) || !app.config().is_reachable() || outage != Unavailable::Repairing =>
+        {
+            Ok(who)
+        }
+        _ => Err(Failure::from(refusal::unavailable(&outage)).into()),
+    }
+}
+
+fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificate>) -> Result<Who, Unidentified> {
     let directory = app.backend.directory();
     if !directory.is_on {
         if app.waits_for_administrator() {

@@ -220,13 +220,17 @@ impl App {
     ///
     /// `permission` is the one that the call needs.
     pub(crate) async fn confirm_rights(&self, who: &Who, permission: Option<Permission>) -> Result<(), Failure> {
+        // What a node says about itself is never sent on, and an operator may need it to mend the node.
+        let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
+        if let Some(outage) = self.backend.outage() {
+            return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
+        }
         if !matches!(who, Who::Identity(_)) || self.backend.has_new_directory() {
             return Ok(());
         }
         let newest = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory())).await;
         // A node with a broken disk sends calls on to the leader, which does not check the callers. So the node must know
-        // their rights. What it says about itself is never sent on, and somebody may need it to mend the disk.
-        let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
+        // their rights.
         if !is_about_this_node
             && !matches!(newest, Ok(Ok(())))
             && let Health::ReadOnly(why) = self.backend.health()

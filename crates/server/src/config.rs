@@ -103,6 +103,11 @@ pub struct Config {
     /// The spaces to restore from this backup. The default is all of them.
     #[serde(deserialize_with = "values::list")]
     pub restore_space: Vec<String>,
+    /// If this is a single node that has lost acknowledged data, go on with what is left.
+    #[serde(deserialize_with = "values::switch")]
+    pub accept_data_loss: bool,
+    /// How often the leader of each Raft group compares the digests of its replicas.
+    pub digest_interval_ms: u64,
     /// Nodes work without encryption, and answer everybody. This is possible only on loopback addresses.
     #[serde(deserialize_with = "values::switch")]
     pub peer_insecure: bool,
@@ -167,6 +172,8 @@ impl Default for Config {
             peer_certs: None,
             restore: None,
             restore_space: Vec::new(),
+            accept_data_loss: false,
+            digest_interval_ms: 60_000,
             peer_insecure: false,
             log_format: LogFormat::Text,
             log_file: None,
@@ -210,6 +217,11 @@ impl Config {
         (reloaded, names)
     }
 
+    /// Whether strangers may reach this server. With a proxy, they can reach even a loopback address.
+    pub(crate) fn is_reachable(&self) -> bool {
+        !self.listen.ip().is_loopback() || self.tls_at_proxy
+    }
+
     /// How URLs of this server begin.
     pub(crate) fn scheme(&self) -> &'static str {
         if self.tls_cert.is_some() { "https" } else { "http" }
@@ -225,6 +237,7 @@ impl Config {
             ("body_timeout_ms", self.body_timeout_ms),
             ("idle_timeout_ms", self.idle_timeout_ms),
             ("write_timeout_ms", self.write_timeout_ms),
+            ("digest_interval_ms", self.digest_interval_ms),
             ("max_connections", self.max_connections as u64),
             ("max_requests", self.max_requests as u64),
             ("max_streams_per_connection", self.max_streams_per_connection.into()),

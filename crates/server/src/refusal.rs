@@ -50,8 +50,10 @@ pub(crate) fn unavailable(why: &Unavailable) -> Problem {
         Unavailable::DiskFull => {
             Problem::new(ErrorCode::DiskFull, detail).with(|facts| facts.retry_after_ms = Some(5000))
         }
-        Unavailable::Storage(_) | Unavailable::Stopped(_) => Problem::new(ErrorCode::StorageFailed, detail),
-        Unavailable::NoLeader => {
+        Unavailable::Storage(_) | Unavailable::Stopped(_) | Unavailable::Diverged(_) => {
+            Problem::new(ErrorCode::StorageFailed, detail)
+        }
+        Unavailable::NoLeader | Unavailable::Repairing | Unavailable::SecondCluster(_) => {
             Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(500))
         }
         Unavailable::Removed => Problem::new(ErrorCode::NodeRemoved, detail),
@@ -85,6 +87,7 @@ pub(crate) fn read_error(error: ReadError) -> Failure {
         ReadError::Stopped => Problem::new(ErrorCode::StorageFailed, detail),
         ReadError::NoLeader => unavailable(&Unavailable::NoLeader),
         ReadError::Removed => unavailable(&Unavailable::Removed),
+        ReadError::Outage(outage) => unavailable(&outage),
     };
     problem.into()
 }

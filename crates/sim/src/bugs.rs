@@ -9,7 +9,11 @@ use willow_model::{
 pub fn switch(bug: Option<Bug>) {
     visits::use_small_bounds(true);
     bugs::switch(bug);
-    willow_storage::bugs::accept_torn_tails(bug == Some(Bug::TornTailAccepted));
+    willow_storage::bugs::switch(match bug {
+        Some(Bug::TornTailAccepted) => Some(willow_storage::bugs::Bug::TornTailAccepted),
+        Some(Bug::LostTailIgnored) => Some(willow_storage::bugs::Bug::LostTailIgnored),
+        _ => None,
+    });
 }
 
 /// The checkers that fail when clients do not see one common, lasting history.
@@ -65,6 +69,17 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::DeletedRevisionIgnored => &["spaces go on"],
         Bug::WaitsLeftBehind | Bug::MovedNodeSilent => &["liveness"],
         Bug::QueueReadTooLate | Bug::QueueInTwoSpaces => HISTORY,
+        Bug::LostTailIgnored | Bug::DamagedNodeVotes => HISTORY,
+        Bug::VersionRaisedEarly => &["liveness"],
+        // These are not in `Bug::ALL`.
+        Bug::AppliedEntryOverwritten
+        | Bug::DigestMismatchIgnored
+        | Bug::PurgedPastOlderSnapshot
+        | Bug::MemberRunsAlone
+        | Bug::LeavesCatalogueFirst
+        | Bug::EmptyReplicaRefuses
+        | Bug::SecondClusterServes
+        | Bug::LearnerPromotedEarly => &[],
     }
 }
 

@@ -1,24 +1,32 @@
-//! A known bug that tests can switch on. See `willow_model::bugs`, which this crate does not use.
+//! Known bugs that tests can switch on. See `willow_model::bugs`, which this crate does not use.
+
+/// A known bug of this crate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    /// Recovery accepts a torn write as a complete one.
+    TornTailAccepted,
+    /// Recovery accepts a log that ends before its end marker.
+    LostTailIgnored,
+}
 
 #[cfg(feature = "bugs")]
 thread_local! {
-    static TORN: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+    static ON: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
-/// Switches the bug on or off for this thread: recovery then accepts a torn write as a complete one.
+/// Switches this bug on for this thread, and all others off.
 #[cfg(feature = "bugs")]
-pub fn accept_torn_tails(is_on: bool) {
-    TORN.set(is_on);
+pub fn switch(bug: Option<Bug>) {
+    ON.set(bug);
 }
 
-/// Whether recovery accepts a torn write as a complete one.
 #[cfg(feature = "bugs")]
-pub(crate) fn accepts_torn_tails() -> bool {
-    TORN.get()
+pub(crate) fn is_on(bug: Bug) -> bool {
+    ON.get() == Some(bug)
 }
 
-/// Whether recovery accepts a torn write as a complete one: never in this build.
+/// Never in this build.
 #[cfg(not(feature = "bugs"))]
-pub(crate) const fn accepts_torn_tails() -> bool {
+pub(crate) const fn is_on(_bug: Bug) -> bool {
     false
 }

@@ -22,6 +22,11 @@ impl IoError {
         Self { action, path: path.to_owned(), source: Arc::new(source) }
     }
 
+    /// Whether the disk could not read stored data, as with a bad sector.
+    pub fn is_unreadable(&self) -> bool {
+        self.action == "read" && self.source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+    }
+
     /// Whether the disk or the quota was full.
     pub fn is_disk_full(&self) -> bool {
         crate::vfs::is_disk_full(&self.source)
@@ -52,11 +57,7 @@ pub enum OpenError {
     #[error("storage options: {0}")]
     Options(String),
     /// Acknowledged data is damaged. The log is left exactly as it was found.
-    #[error(
-        "{}, byte {offset}: {reason}. Acknowledged data is damaged, so this directory is not \
-         opened, and nothing in it was changed. Check the disk. In a cluster, remove this node, \
-         and let it join again with an empty data directory. If it runs alone, restore a backup", path.display()
-    )]
+    #[error("{}, byte {offset}: {reason}", path.display())]
     Corrupt {
         /// The damaged file.
         path: PathBuf,
@@ -145,8 +146,7 @@ pub enum WriteError {
 pub enum ReadError {
     /// The data on disk is damaged.
     #[error(
-        "{}, byte {offset}: entry {index} of group {group} is damaged on disk; check the disk, \
-         and restore this node from its peers or a backup", path.display()
+        "{}, byte {offset}: entry {index} of group {group} is damaged on disk; check the disk", path.display()
     )]
     Corrupt {
         /// The damaged file.

@@ -10,6 +10,7 @@
 //!                                                       │
 //!  log directory                                        ▼
 //!  ├─ LOCK                       held while open
+//!  ├─ END                        magic 8 │ nonce 8 │ number of the last durable batch 8 │ crc32 4
 //!  ├─ 0000000000000007.seg       oldest with live entries
 //!  ├─ 0000000000000008.seg       written to
 //!  ├─ 0000000000000009.seg       prepared: header, zeros or a recycled file's old bytes
@@ -47,6 +48,7 @@
 //! Invariants:
 //! - A batch is written only after the previous one was synced. So an intact batch proves that all earlier ones were
 //!   durable, and recovery can tell a torn write at the end from damage.
+//! - `END` is never ahead of the durable batches. So a log that ends before it has lost its tail.
 //! - After a failed write or sync, nothing is written until the log is opened again.
 //! - A segment is removed only after the removal of all its entries is durable. Segments are removed oldest first.
 //! - Only synced data is acknowledged, and only synced data is visible after recovery.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use common::{DIR, Model, open, options, payload, try_open};
-use willow_storage::log::{Log, Options, Record, Room, Threading};
+use willow_storage::log::{Log, Options, Record, Room, Salvaged, Threading};
 use willow_storage::vfs::{CrashMode, FaultVfs, Op};
 use willow_storage::{OpenError, ReadError, WriteError};
 
@@ -288,7 +288,7 @@ fn a_lost_sector_in_acknowledged_data_is_refused() {
         let error = try_open(&vfs, options()).unwrap_err();
         assert!(matches!(error, OpenError::Corrupt { .. }), "{sector}: {error}");
         let text = error.to_string();
-        assert!(text.contains("restore a backup"), "says what to do: {text}");
+        assert!(text.contains(&*path.to_string_lossy()), "names the file: {text}");
         vfs.damage(&path, 0, &good);
     }
 }
@@ -309,6 +309,66 @@ fn a_lost_segment_is_refused() {
         let error = try_open(&vfs, options()).unwrap_err();
         assert!(matches!(error, OpenError::Corrupt { .. }), "{lost}: {error}");
     }
+}
+
+#[test]
+fn failure_71_a_lost_tail_is_refused() {
+    for (is_closed, sectors) in [(true, 5), (false, 4)] {
+        for kept in 0..4 {
+            let vfs = FaultVfs::new(13);
+            let log = open(&vfs);
+            for index in 1..=4 {
+                log.append(vec![entry(1, index, 300)]).unwrap();
+            }
+            if is_closed {
+                drop(log);
+            }
+            // Only the process is killed. After a power cut, the end marker of a log that was not closed may be behind.
+            vfs.crash(if is_closed { CrashMode::LoseUnsynced } else { CrashMode::KeepAll });
+            vfs.damage(&segments(&vfs)[0], 4096 + kept as u64 * 512, &vec![0; (sectors - kept) * 512]);
+            for _ in 0..2 {
+                let error = try_open(&vfs, options()).unwrap_err();
+                assert!(matches!(error, OpenError::Corrupt { .. }), "{is_closed} {kept}: {error}");
+            }
+        }
+    }
+}
+
+#[test]
+fn failure_71_the_loss_of_the_newest_segments_is_refused() {
+    for kept in 0..3 {
+        let vfs = FaultVfs::new(14);
+        let log = open(&vfs);
+        for index in 1..=120 {
+            log.append(vec![entry(1, index, 1000)]).unwrap();
+        }
+        drop(log);
+        segments(&vfs)[kept..].iter().for_each(|path| vfs.lose(path));
+        let error = try_open(&vfs, options()).unwrap_err();
+        assert!(matches!(error, OpenError::Corrupt { .. }), "{kept}: {error}");
+    }
+}
+
+#[test]
+fn a_log_without_an_end_marker_opens_and_gets_one() {
+    let (vfs, model) = small_log(15, true);
+    let marker = Path::new(DIR).join("END");
+    vfs.lose(&marker);
+    assert_eq!(Model::of(&open(&vfs)), model);
+    assert!(vfs.contents(&marker).is_some());
+}
+
+#[test]
+fn all_intact_batches_are_salvaged_with_the_gaps_between_them() {
+    let (vfs, _) = small_log(16, true);
+    vfs.flip_bit(&segments(&vfs)[0], (4096 + 512 + 100) * 8);
+    Log::set_aside(&vfs, Path::new(DIR)).unwrap();
+    let mut found = Vec::new();
+    Log::salvage(&vfs, Path::new(DIR), |part| found.push(part)).unwrap();
+    let batch = |index| [entry(1, index, 300), entry(2, index, 20)].map(Salvaged::Record);
+    let vote = Salvaged::Record(Record::State { group: 1, key: 1, value: Bytes::from_static(b"vote") });
+    assert_eq!(found, [&batch(1)[..], &[Salvaged::Gap], &batch(3), &[vote, Salvaged::Gap]].concat());
+    assert_eq!(Model::of(&open(&vfs)), Model::default(), "a new log takes its place");
 }
 
 #[test]

@@ -3,9 +3,9 @@
 
 mod common;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use common::{Model, open, options, run, try_open, work};
+use common::{DIR, Model, open, options, run, try_open, work};
 use proptest::prelude::*;
 use willow_storage::OpenError;
 use willow_storage::vfs::{CrashMode, FaultVfs};
@@ -51,10 +51,14 @@ fn apply(vfs: &FaultVfs, damage: &Damage, file: prop::sample::Index) {
     }
 }
 
+fn marker() -> PathBuf {
+    Path::new(DIR).join("END")
+}
+
 /// The last batch header: its file, offset and bytes.
 fn last_header(vfs: &FaultVfs) -> (PathBuf, u64, Vec<u8>) {
     let mut last = (0, PathBuf::new(), 0, Vec::new());
-    for path in vfs.paths() {
+    for path in vfs.paths().into_iter().filter(|path| *path != marker()) {
         let bytes = vfs.contents(&path).unwrap();
         for (sector, chunk) in bytes.chunks(512).enumerate().skip(8) {
             let sequence = u64::from_le_bytes(chunk[24..32].try_into().unwrap());
@@ -85,16 +89,17 @@ proptest! {
         // The log is sealed, so damage to the last batch can also be told from a torn write.
         drop(log);
         let (path, sector, seal) = last_header(&vfs);
+        let marked = vfs.contents(&marker());
         for (damage, file) in &damages {
             apply(&vfs, damage, *file);
         }
-        let end_intact = vfs
+        let end_intact = vfs.contents(&marker()) == marked || vfs
             .contents(&path)
             .is_some_and(|bytes| bytes[sector as usize * 512..].starts_with(&seal));
         match try_open(&vfs, options()) {
             Ok((log, _)) => {
                 let found = Model::of(&log);
-                // If the very end is missing, the log looks exactly like an earlier state.
+                // If the very end and the end marker are both missing, the log looks exactly like an earlier state.
                 prop_assert!(states.contains(&found), "invented");
                 prop_assert!(!end_intact || Some(&found) == states.last(), "lost");
                 drop(log);

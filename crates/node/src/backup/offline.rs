@@ -12,13 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use willow_core::catalogue::NodeRecord;
 use willow_core::detach::Detached;
 use willow_core::snapshot::Restore;
-use willow_core::space_list::SpaceRecord;
+use willow_core::space_list::{SpaceRecord, SpaceState};
 use willow_core::{Batch, Command, Envelope, Machine, SpaceNumber};
+use willow_model::Revision;
 use willow_storage::OpenError;
 use willow_storage::log::Log;
-use willow_storage::snapshot::SnapshotStore;
 
 use super::part::SnapshotPart;
 use super::read_only::ReadOnly;
@@ -27,8 +28,9 @@ use crate::group::check_no_gap;
 use crate::identity::Identity;
 use crate::node::spaces::all_spaces;
 use crate::record::{self, EntryBody, SnapshotHead};
+use crate::snapshots::newest_snapshot;
 use crate::tasks::blocking;
-use crate::{Config, GroupId, StartError, snapshots};
+use crate::{Config, GroupId, StartError, repair};
 
 /// This many bytes of the log are read at once.
 const READ_BYTES: u64 = 4 * 1024 * 1024;
@@ -45,6 +47,12 @@ pub enum OfflineBackupError {
     /// There is no data of a node.
     #[error("this is not the data directory of a node")]
     NoNode,
+    /// The log is damaged.
+    #[error(
+        "the log is damaged: {0}. Use the data directory of another node. Or start this node once, so that it salvages what is \
+         left; a single node needs --accept-data-loss for that"
+    )]
+    Damaged(String),
     /// The directory cannot be read.
     #[error(transparent)]
     Open(#[from] StartError),
@@ -59,6 +67,7 @@ pub enum OfflineBackupError {
 /// What is in a data directory.
 struct Found {
     identity: Identity,
+    catalogue: Box<Machine>,
     groups: BTreeMap<GroupId, Box<Machine>>,
 }
 
@@ -67,14 +76,42 @@ struct Found {
 ///
 /// # Errors
 /// See [`OfflineBackupError`].
-pub async fn offline_backup(mut config: Config, only: &[String]) -> Result<Backup, OfflineBackupError> {
+pub async fn offline_backup(config: Config, only: &[String]) -> Result<Backup, OfflineBackupError> {
+    let found = read(config).await?;
+    let spaces = ChosenSpaces::new(all_spaces(&found.catalogue), only)?.spaces;
+    back_up(found, spaces, only).await
+}
+
+/// A backup of everything in a data directory whose log was rebuilt, with at least this revision. The catalogue may have lost
+/// more than other groups, so this includes the spaces that it does not know of.
+pub(crate) async fn salvaged_backup(config: Config, least_revision: u64) -> Result<Backup, OfflineBackupError> {
+    let found = read(config).await?;
+    let mut spaces = ChosenSpaces::new(all_spaces(&found.catalogue), &[])?.spaces;
+    let mut last = found.catalogue.space_list().last_number();
+    let stored = found.groups.values().flat_map(|machine| machine.other_spaces());
+    let unlisted: BTreeMap<SpaceNumber, &str> =
+        stored.filter(|(number, _)| *number > last).map(|(number, space)| (number, space.name())).collect();
+    for (space, name) in unlisted {
+        // An older space of this name was deleted.
+        spaces.retain(|older| *older.name != *name);
+        let (group, state, after) = (GroupId::DATA.0, SpaceState::Active, Revision(0));
+        spaces.push(SpaceRecord { name: name.into(), space, group, moving_to: None, state, after, made_for: None });
+        last = space;
+    }
+    let mut backup = back_up(found, spaces, &[]).await?;
+    backup.contents.last_space = last.0;
+    backup.contents.revision = backup.contents.revision.max(least_revision);
+    Ok(backup)
+}
+
+async fn read(mut config: Config) -> Result<Found, OfflineBackupError> {
     config.vfs = Arc::new(ReadOnly(config.vfs));
     let tasks = config.runtime.tasks();
-    let read = blocking(tasks.as_ref(), move || read_all(&config)).await;
-    let Found { identity, mut groups } = read.ok_or_else(|| failed("the data could not be read"))??;
-    let no_catalogue = || failed("the catalogue is missing");
-    let catalogue = groups.remove(&GroupId::CATALOGUE).ok_or_else(no_catalogue)?;
-    let ChosenSpaces { spaces, .. } = ChosenSpaces::new(all_spaces(&catalogue), only)?;
+    blocking(tasks.as_ref(), move || read_all(&config)).await.ok_or_else(|| failed("the data could not be read"))?
+}
+
+async fn back_up(found: Found, spaces: Vec<SpaceRecord>, only: &[String]) -> Result<Backup, OfflineBackupError> {
+    let Found { identity, catalogue, groups } = found;
     let access = catalogue.access();
     let access = if only.is_empty() && access.is_on() { access.save() } else { Vec::new() };
     let mut backup = Backup::new(identity.cluster, catalogue.space_list(), &spaces, access);
@@ -121,25 +158,45 @@ fn read_all(config: &Config) -> Result<Found, OfflineBackupError> {
         return Err(OfflineBackupError::NoNode);
     }
     let identity = Identity::read(vfs, dir)?.filter(Identity::is_member).ok_or(OfflineBackupError::NoNode)?;
-    if !Log::exists(vfs, &dir.join("log")).map_err(failed)? {
-        return Err(StartError::LogGone.into());
+    if !Log::exists(vfs, &config.log_dir()).map_err(failed)? {
+        return Err(OfflineBackupError::Damaged("it is missing".to_owned()));
     }
-    let (log, _recovered) = match Log::open(Arc::clone(&config.vfs), &dir.join("log"), config.log.clone()) {
+    if repair::is_half_rebuilt(config)? {
+        return Err(OfflineBackupError::Damaged("its repair was interrupted".to_owned()));
+    }
+    let (log, _recovered) = match Log::open(Arc::clone(&config.vfs), &config.log_dir(), config.log.clone()) {
         Err(OpenError::Locked { .. }) => return Err(OfflineBackupError::InUse),
+        Err(error @ OpenError::Corrupt { .. }) => return Err(OfflineBackupError::Damaged(error.to_string())),
         opened => opened.map_err(failed)?,
     };
     let groups = read_groups(config, &log);
     log.close();
-    Ok(Found { identity, groups: groups? })
+    let mut groups = groups?;
+    let catalogue = groups.remove(&GroupId::CATALOGUE).unwrap_or_default();
+    Ok(Found { identity, catalogue, groups })
+}
+
+/// The nodes in the catalogue on this disk, also those of entries that may not be committed. Blocks the thread.
+pub(crate) fn stored_nodes(config: &Config, log: &Log) -> Result<Vec<NodeRecord>, StartError> {
+    Ok(Replay::of(config, log, GroupId::CATALOGUE)?.machine.catalogue().nodes().cloned().collect())
+}
+
+/// Checks that each group has a snapshot that its log follows. Blocks the thread.
+pub(crate) fn check_snapshots(config: &Config, log: &Log) -> Result<(), StartError> {
+    log.groups().into_iter().map(GroupId).try_for_each(|group| {
+        let head = newest_snapshot(config, group)?.map(|reader| record::decode(reader.meta())).transpose()?;
+        check_no_gap(group, log, head.as_ref())
+    })
 }
 
 fn read_groups(config: &Config, log: &Log) -> Result<BTreeMap<GroupId, Box<Machine>>, StartError> {
     let mut groups = BTreeMap::new();
     let has_data = |group: &GroupId| {
         let bounds = log.bounds(group.0);
-        *group <= GroupId::DATA || !bounds.is_empty() || bounds.purged.is_some()
+        !bounds.is_empty() || bounds.purged.is_some()
     };
-    let on_disk: BTreeSet<GroupId> = log.groups().into_iter().map(GroupId).filter(has_data).collect();
+    let listed = log.groups().into_iter().map(GroupId).filter(has_data);
+    let on_disk: BTreeSet<GroupId> = listed.chain([GroupId::CATALOGUE, GroupId::DATA]).collect();
     for group in on_disk {
         let Replay { machine, detached, .. } = Replay::of(config, log, group)?;
         groups.insert(group, machine);
@@ -163,7 +220,7 @@ struct Replay<'a> {
 
 impl<'a> Replay<'a> {
     fn of(config: &'a Config, log: &Log, group: GroupId) -> Result<Self, StartError> {
-        let (machine, head) = newest_snapshot(config, group)?;
+        let (machine, head) = restore_newest(config, group)?;
         check_no_gap(group, log, head.as_ref())?;
         let mut replay = Self { config, group, machine: Box::new(machine), detached: Vec::new() };
         let last = head.and_then(|head| head.last).map(|last| last.index);
@@ -225,10 +282,8 @@ impl<'a> Replay<'a> {
     }
 }
 
-fn newest_snapshot(config: &Config, group: GroupId) -> Result<(Machine, Option<SnapshotHead>), StartError> {
-    let dir = snapshots::dir(config, group);
-    let store = SnapshotStore::open(Arc::clone(&config.vfs), &dir, config.snapshots).map_err(failed)?;
-    let Some(mut reader) = store.latest().map_err(failed)?.snapshot else { return Ok((Machine::default(), None)) };
+fn restore_newest(config: &Config, group: GroupId) -> Result<(Machine, Option<SnapshotHead>), StartError> {
+    let Some(mut reader) = newest_snapshot(config, group)? else { return Ok((Machine::default(), None)) };
     let head = record::decode(reader.meta())?;
     let mut restore = Restore::new(config.log_version);
     while let Some(chunk) = reader.next_chunk().map_err(failed)? {

@@ -21,9 +21,9 @@ use super::{BackupContents, BackupSpace};
 use crate::clock::secret;
 use crate::group_log::key;
 use crate::identity::{Identity, RESTORING, is_half_restored};
-use crate::record::{self, EntryId, Members, SnapshotHead, VoteRecord};
+use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::tasks::let_others_run;
-use crate::{Config, GroupId, RestoreSpaceError, snapshots};
+use crate::{Config, GroupId, RestoreSpaceError, small_file, snapshots};
 
 /// How much greater than the last known revision new ones must be, if there may have been others since. Nobody has made four
 /// billion changes.
@@ -105,6 +105,18 @@ pub fn restore(
     Ok(contents)
 }
 
+/// Like [`restore`], but replaces the data of a stopped node.
+pub(crate) fn restore_in_place(
+    config: &Config,
+    backup: &Path,
+    peer_addr: &str,
+) -> Result<BackupContents, RestoreError> {
+    let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
+    read_all(backup)?;
+    small_file::replace(vfs, dir, RESTORING, &[]).and_then(|()| Identity::remove(vfs, dir)).map_err(write)?;
+    restore(config, backup, peer_addr, &[])
+}
+
 /// Whether an earlier restore into this directory was interrupted. Otherwise, it must be empty.
 fn is_interrupted(vfs: &dyn Vfs, dir: &Path) -> Result<bool, RestoreError> {
     vfs.create_dir_all(dir).map_err(write)?;
@@ -113,17 +125,17 @@ fn is_interrupted(vfs: &dyn Vfs, dir: &Path) -> Result<bool, RestoreError> {
     if is_interrupted || names.is_empty() { Ok(is_interrupted) } else { Err(RestoreError::NotEmpty) }
 }
 
-/// Removes what an interrupted restore has written.
+/// Removes the log and the snapshots.
 fn remove_parts(config: &Config) -> io::Result<()> {
-    let snapshots = [GroupId::CATALOGUE, GroupId::DATA].map(|group| snapshots::dir(config, group));
-    for dir in snapshots.into_iter().chain([config.data_dir.join("log")]) {
+    for group in snapshots::groups(config).into_iter().chain([GroupId::CATALOGUE, GroupId::DATA]) {
+        let dir = snapshots::dir(config, group);
         config.vfs.create_dir_all(&dir)?;
         for name in config.vfs.list(&dir)? {
             config.vfs.remove(&dir.join(name))?;
         }
         config.vfs.sync_dir(&dir)?;
     }
-    Ok(())
+    Log::remove(config.vfs.as_ref(), &config.log_dir()).map_err(io::Error::other)
 }
 
 /// Checks the whole backup.
@@ -252,18 +264,13 @@ fn write_catalogue(
 
 /// Writes a log that continues after the snapshots.
 fn write_log(config: &Config) -> Result<(), RestoreError> {
-    let state = |group, key, record: Result<Vec<u8>, crate::RecordError>| match record {
-        Ok(value) => Ok(Record::State { group, key, value: value.into() }),
-        Err(error) => Err(write(error)),
-    };
-    let vote = VoteRecord { term: FIRST.term, node: FIRST.node, committed: true };
     let mut records = Vec::new();
-    for GroupId(group) in [GroupId::CATALOGUE, GroupId::DATA] {
-        records.push(state(group, key::VOTE, record::encode(&vote))?);
-        records.push(state(group, key::PURGED, record::encode(&FIRST))?);
-        records.push(Record::Purge { group, up_to: FIRST.index });
+    for group in [GroupId::CATALOGUE, GroupId::DATA] {
+        records.push(record::state(group, key::VOTE, &FIRST.leader()).map_err(write)?);
+        records.push(record::state(group, key::PURGED, &FIRST).map_err(write)?);
+        records.push(Record::Purge { group: group.0, up_to: FIRST.index });
     }
-    let opened = Log::open(Arc::clone(&config.vfs), &config.data_dir.join("log"), config.log.clone());
+    let opened = Log::open(Arc::clone(&config.vfs), &config.log_dir(), config.log.clone());
     let (log, _recovered) = opened.map_err(write)?;
     let written = log.append(records);
     log.close();

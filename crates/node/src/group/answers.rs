@@ -51,7 +51,18 @@ impl Group {
             Call::BackupOpen { spaces } => Ok(Answer::BackupOpened { reader: self.open_part_for_peer(spaces) }),
             Call::BackupHead { reader } => self.part_head(reader).map(Answer::BackupHead),
             Call::BackupChunks { reader, number } => self.part_chunks(reader, number).await.map(Answer::BackupChunks),
+            Call::Barrier { nonce, barrier } => consensus.take_barrier(nonce, barrier).await.map(|()| Answer::Noted),
+            Call::Wake => {
+                consensus.wake();
+                Ok(Answer::Noted)
+            }
+            Call::Digest { index } => Ok(Answer::Digest(self.snapshots.digest_at(index, &self.replica))),
+            Call::Diverged { evidence } => {
+                self.peers.outage.diverge(evidence);
+                Ok(Answer::Noted)
+            }
             Call::Report
+            | Call::LostEntries
             | Call::Hello
             | Call::Join { .. }
             | Call::Sleep(_)

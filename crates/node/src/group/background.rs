@@ -17,7 +17,6 @@ use crate::raft::{Consensus, ConsensusStopped, ProposalResult};
 use crate::receipt::GoneCaller;
 use crate::replica::Replica;
 use crate::snapshots::{Snapshots, Written};
-use crate::stats;
 use crate::tasks::Tasks;
 use crate::timer::QuietTicks;
 use crate::{ProposeError, SnapshotError, Unavailable};
@@ -38,8 +37,7 @@ impl Group {
         let (proposer, consensus) = (Arc::clone(&self.proposer), Arc::clone(&self.consensus));
         let propose = propose_batches(proposer, consensus, Arc::clone(&self.log), Arc::clone(log_events));
         let (log, replica) = (Arc::clone(&self.log), Arc::clone(&self.replica));
-        let (snapshots, clock) = (Arc::clone(&self.snapshots), Arc::clone(&self.clock));
-        let retry = retry_log(log, Arc::clone(log_events), replica, snapshots, clock);
+        let retry = retry_log(log, Arc::clone(log_events), replica, Arc::clone(&self.clock));
         self.running_tasks.push(self.tasks.spawn(Box::pin(propose)));
         self.running_tasks.push(self.tasks.spawn(Box::pin(timer)));
         self.running_tasks.push(self.tasks.spawn(Box::pin(retry)));
@@ -127,22 +125,15 @@ async fn propose_batches(
 }
 
 /// Repeats failed writes to the log until they succeed, and makes room on a full disk.
-async fn retry_log(
-    log: Arc<GroupLog>,
-    log_events: Arc<LogEventHandler>,
-    replica: Arc<Replica>,
-    snapshots: Arc<Snapshots>,
-    clock: Arc<LogClock>,
-) {
+async fn retry_log(log: Arc<GroupLog>, log_events: Arc<LogEventHandler>, replica: Arc<Replica>, clock: Arc<LogClock>) {
     loop {
         log_events.stalled.notified().await;
         let mut next_snapshot_ms = 0;
         while log.is_limited() {
-            // A snapshot replaces a part of the log, which frees space. Another one can help as soon as there is less data.
-            let (applied, now_ms) = (stats::load(&replica.stats.applied_index), clock.monotonic_ms());
-            let included = snapshots.latest_head().and_then(|head| head.last).map_or(0, |last| last.index);
-            let is_due = applied > included && now_ms >= next_snapshot_ms;
-            if is_due && log_events.health.get() == Health::ReadOnly(Unavailable::DiskFull) {
+            // A snapshot replaces a part of the log, which frees space. Another one can help as soon as there is less data. If
+            // nothing has changed, none is written, but the log that was kept for the older snapshot is removed.
+            let now_ms = clock.monotonic_ms();
+            if now_ms >= next_snapshot_ms && log_events.health.get() == Health::ReadOnly(Unavailable::DiskFull) {
                 next_snapshot_ms = now_ms.saturating_add(ROOM_PAUSE_MS);
                 replica.snapshot_due.notify_one();
             }

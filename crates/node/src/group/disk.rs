@@ -47,7 +47,7 @@ impl Group {
     /// Whether this node cannot follow the leader in time, because of its disk.
     pub(crate) fn lags(&self) -> bool {
         let own = || self.peers.disks.of(self.peers.me(), self.clock.monotonic_ms());
-        !self.peers.is_single_node() && (self.log.is_stuck() || !own().is_fast)
+        !self.peers.is_single_node() && (self.log.is_stuck() || !own().is_fast || self.is_in_repair())
     }
 
     /// Reads a space. If this node cannot follow, the leader reads. But a stale read is answered here, because it must work

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use willow_storage::log::{Options, Threading};
 use willow_storage::vfs::{FaultVfs, Op};
 

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use willow_core::catalogue::{self, AddNode, GroupCommand, GroupMembers, GroupState, NodeRecord, NodeState};
+use willow_model::bugs::{self, Bug};
 
 use super::access::NOTE_USES_MS;
 use super::addresses::EXCHANGE_MS;
 use super::balancing::BALANCE_MS;
+use super::digests::DIGEST_LOOK_MS;
 use super::disk::DISK_LOOK_MS;
+use super::repair::REPAIR_MS;
 use super::schedules::LOOK_MS;
 use super::sleeping::WATCH_MS;
 use super::{FIRST_NODE, Inner, TRANSFER_MS};
@@ -20,7 +23,7 @@ use crate::leader::Leader;
 use crate::raft::MemberChange;
 use crate::reconcile::{LeaderView, Step};
 use crate::tasks::{blocking, timeout};
-use crate::{NodeId, ProposeError};
+use crate::{GroupId, NodeId, ProposeError};
 
 /// How often a node checks the contact to its leader or its majority, in ms.
 const CONTACT_MS: u64 = 250;
@@ -49,7 +52,17 @@ impl Inner {
                 node.groups_changed.notify_one();
             }
         })));
+        let (weak, peers) = (Arc::downgrade(self), Arc::clone(&self.peers));
+        self.running.push(tasks.spawn(Box::pin(async move {
+            let evidence = peers.outage.diverged().await;
+            if let Some(node) = weak.upgrade() {
+                node.halt(evidence).await;
+            }
+        })));
         self.every(CONTACT_MS, |node| Box::pin(async move { node.check_contact() }));
+        self.every(REPAIR_MS, |node| Box::pin(async move { node.follow_own_repair().await }));
+        self.every(REPAIR_MS, |node| Box::pin(async move { node.repair_members().await }));
+        self.every(DIGEST_LOOK_MS, |node| Box::pin(async move { node.compare_digests().await }));
         self.every(DISK_LOOK_MS, |node| Box::pin(async move { node.watch_disk().await }));
         self.every(EXCHANGE_MS, |node| Box::pin(async move { node.exchange_addresses().await }));
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.reconcile(&node.catalogue).await }));
@@ -77,7 +90,7 @@ impl Inner {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         let moves_wanted = Arc::clone(&self.moves_wanted);
         self.running.push(self.tasks.spawn(Box::pin(async move {
-            while let Some(node) = weak.upgrade() {
+            while let Some(node) = weak.upgrade().filter(|node| !node.has_diverged()) {
                 node.detach_spaces().await;
                 node.reconcile(&node.data).await;
                 drop(node);
@@ -90,7 +103,7 @@ impl Inner {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         let (data, groups_changed) = (Arc::clone(&self.data.replica), Arc::clone(&self.groups_changed));
         self.running.push(self.tasks.spawn(Box::pin(async move {
-            while let Some(node) = weak.upgrade() {
+            while let Some(node) = weak.upgrade().filter(|node| !node.has_diverged()) {
                 node.begin_new_groups().await;
                 node.follow_listed_groups().await;
                 drop(node);
@@ -103,13 +116,13 @@ impl Inner {
         })));
     }
 
-    /// Repeats `work` as long as the node exists, with pauses of `pause_ms`.
+    /// Repeats `work` as long as the node exists and has not diverged, with pauses of `pause_ms`.
     fn every(self: &Arc<Self>, pause_ms: u64, work: impl Fn(Arc<Self>) -> BoxFuture<'static, ()> + Send + 'static) {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         self.running.push(self.tasks.spawn(Box::pin(async move {
             loop {
                 clock.sleep(pause_ms).await;
-                let Some(node) = weak.upgrade() else { return };
+                let Some(node) = weak.upgrade().filter(|node| !node.has_diverged()) else { return };
                 work(node).await;
             }
         })));
@@ -134,6 +147,7 @@ impl Inner {
     fn check_contact(&self) {
         for group in self.groups() {
             group.check_contact();
+            group.consensus.save_committed_if_idle();
             if self.peers.is_removed() {
                 group.mark_removed();
             }
@@ -166,7 +180,17 @@ impl Inner {
             let (membership, nodes) = (group.consensus.membership(), self.records());
             let last_index = group.consensus.progress().last_index;
             let (placed_on, is_asleep) = (placed_on.as_deref(), group.consensus.is_asleep());
-            let silent = if is_asleep { BTreeSet::new() } else { group.consensus.silent_members() };
+            let silent = match is_asleep {
+                true => BTreeSet::new(),
+                false => &group.consensus.silent_members() | &group.lagging_members(),
+            };
+            let needs_catalogue = |record: &&NodeRecord| {
+                record.state == NodeState::Leaving
+                    && group.id == GroupId::CATALOGUE
+                    && self.is_in_data_group(record.node)
+            };
+            let still_following = nodes.iter().filter(needs_catalogue).map(|record| NodeId(record.node));
+            let still_following = still_following.filter(|_| !bugs::is_on(Bug::LeavesCatalogueFirst)).collect();
             let view = LeaderView {
                 me: self.id,
                 membership: &membership,
@@ -174,6 +198,7 @@ impl Inner {
                 placed_on,
                 last_index,
                 silent: &silent,
+                still_following: &still_following,
             };
             match view.next(|node| group.consensus.matched_index(node)) {
                 // While a group sleeps, nobody knows which of its members work.
@@ -233,6 +258,9 @@ impl Inner {
     /// Prepares the end of this node.
     pub(super) async fn hand_over(&self, group: &Arc<Group>) {
         group.refuse_commands();
+        if self.has_diverged() {
+            return;
+        }
         self.wait_until_not_needed(group).await;
         self.transfer_leadership(group).await;
     }
@@ -265,7 +293,7 @@ impl Inner {
     }
 
     /// Hands over the leadership to the voter with the most complete log, if there is another voter.
-    async fn transfer_leadership(&self, group: &Group) {
+    pub(super) async fn transfer_leadership(&self, group: &Group) {
         if !group.leader.is_this_node() {
             return;
         }
@@ -302,18 +330,18 @@ impl Inner {
         }
     }
 
+    /// Whether any group besides the catalogue still has this node as a member, or should have it.
+    fn is_in_data_group(&self, node: u64) -> bool {
+        has_member(&self.data, node) || self.is_in_listed_group(node)
+    }
+
     /// Removes leaving nodes from the catalogue when no group has them as a member any more.
     async fn remove_left_nodes(&self) {
         if !self.catalogue.leader.is_this_node() {
             return;
         }
-        let has = |group: &Group, node: u64| {
-            let members = group.consensus.membership();
-            members.voters.contains(&NodeId(node)) || members.learners.contains(&NodeId(node))
-        };
         for record in self.records().into_iter().filter(|record| record.state == NodeState::Leaving) {
-            if has(&self.catalogue, record.node) || has(&self.data, record.node) || self.is_in_listed_group(record.node)
-            {
+            if has_member(&self.catalogue, record.node) || self.is_in_data_group(record.node) {
                 continue;
             }
             if let Err(error) = self.change_catalogue(catalogue::Command::Forget { node: record.node }).await {
@@ -321,4 +349,9 @@ impl Inner {
             }
         }
     }
+}
+
+fn has_member(group: &Group, node: u64) -> bool {
+    let members = group.consensus.membership();
+    members.voters.contains(&NodeId(node)) || members.learners.contains(&NodeId(node))
 }

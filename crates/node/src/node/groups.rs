@@ -309,7 +309,7 @@ impl Inner {
     /// old: its disk may be broken.
     pub(super) async fn destination(&self, id: GroupId) -> Result<Destination, ProposeError> {
         if let Some(group) = self.group(id) {
-            return Ok(Destination::Here(group));
+            return Ok(self.here_or_elsewhere(group));
         }
         let mut record = self.group_record(id);
         if record.is_none() {
@@ -329,11 +329,23 @@ impl Inner {
             for _ in 0..OPENING_MS / OPENING_PAUSE_MS {
                 self.tasks.sleep(Duration::from_millis(OPENING_PAUSE_MS)).await;
                 if let Some(group) = self.group(id) {
-                    return Ok(Destination::Here(group));
+                    return Ok(self.here_or_elsewhere(group));
                 }
             }
         }
         Ok(Destination::Elsewhere(self.listed.elsewhere(id, &self.catalogue)))
+    }
+
+    /// Sends calls to the other members while this node's replica of a listed group is of no use: it is being repaired, or it has
+    /// just joined, and does not even know the version of the log.
+    fn here_or_elsewhere(&self, group: Arc<Group>) -> Destination {
+        let is_joining = !group.has_version(self.catalogue.version())
+            && !group.leader.is_this_node()
+            && !bugs::is_on(Bug::EmptyReplicaRefuses);
+        if group.id.0 >= FIRST_GROUP && !self.peers.is_single_node() && (is_joining || group.is_in_repair()) {
+            return Destination::Elsewhere(self.listed.elsewhere(group.id, &self.catalogue));
+        }
+        Destination::Here(group)
     }
 
     /// The group in this node's catalogue. `None` for the first two groups.

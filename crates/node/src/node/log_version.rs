@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use willow_core::catalogue::NodeState;
 use willow_core::{LogVersion, machine};
+use willow_model::bugs::{self, Bug};
 
 use super::Inner;
 use crate::caller::Caller;
@@ -16,7 +17,8 @@ impl Inner {
     pub(super) async fn raise_log_versions(&self) {
         let possible = self.catalogue.replica.blocking_read(|state| {
             let nodes = state.machine.catalogue().nodes().filter(|node| node.state != NodeState::Removed);
-            nodes.map(|node| node.facts.log_version).min()
+            let versions = nodes.map(|node| node.facts.log_version);
+            if bugs::is_on(Bug::VersionRaisedEarly) { versions.max() } else { versions.min() }
         });
         if let Some(possible) = possible {
             raise(&self.catalogue, possible).await;

@@ -1,16 +1,18 @@
 //! Answers the calls of other nodes.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use willow_core::Machine;
 use willow_core::catalogue::{self, AddNode, NodeFacts, NodeState};
+use willow_model::bugs::{self, Bug};
 
 use super::Inner;
+use crate::tasks::blocking;
 use crate::transport::Service;
 use crate::wire::{self, Answer, Call, Hello, Joined, Refused, Request};
-use crate::{GroupId, NodeId};
+use crate::{GroupId, NodeId, identity};
 
 impl Inner {
     pub(super) async fn respond(&self, request: &[u8]) -> Result<Answer, Refused> {
@@ -31,6 +33,12 @@ impl Inner {
             self.wrong_node_logged.call_once(|| {
                 tracing::error!("a node of another cluster expects one of its members here; check the data directory");
             });
+            // A restored cluster may still be asked for votes by what is left of the old one. Only a leader proves that it works.
+            let is_second = self.has_founded || matches!(call, Call::Append(_));
+            if to == self.id.0 && is_second && !self.peers.has_peers() && !bugs::is_on(Bug::SecondClusterServes) {
+                self.seen.is_wanted_by(cluster, self.catalogue.clock.monotonic_ms());
+                self.update_outage();
+            }
             return Err(Refused::OtherCluster(self.peers.cluster()));
         }
         if to != self.id.0 && !is_for_any {
@@ -51,6 +59,7 @@ impl Inner {
         match call {
             Call::Report => return Ok(Answer::Report(self.report())),
             Call::Problems => return Ok(Answer::Problems(self.problems())),
+            _ if self.has_diverged() => return Err(Refused::NotRunning),
             Call::Sleep(groups) => return Ok(Answer::Groups(self.sleep(from, &groups))),
             Call::StillLeads(groups) => return Ok(Answer::Groups(self.still_leads(&groups))),
             Call::Disk { room, is_fast } => {
@@ -68,13 +77,23 @@ impl Inner {
             _ => {}
         }
         let group = self.group(GroupId(group)).ok_or(Refused::NoSuchGroup(group))?;
-        group.answer(from, call).await
+        match call {
+            Call::LostEntries => self.has_lost_entries(group).await.map(|()| Answer::Noted),
+            call => group.answer(from, call).await,
+        }
     }
 
     async fn add_node(&self, identity: u128, facts: NodeFacts) -> Result<Joined, String> {
         if let Err(reason) = self.peers.check_address(&facts.peer_addr).await {
             self.seen.is_refused(&facts.peer_addr, &reason, self.catalogue.clock.monotonic_ms());
             return Err(reason);
+        }
+        self.check_in_service().map_err(|outage| outage.to_string())?;
+        if !self.peers.has_peers() {
+            let (vfs, dir) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone());
+            let noted = blocking(self.tasks.as_ref(), move || identity::note_peers(vfs.as_ref(), &dir)).await;
+            noted.ok_or("the data directory could not be written")?.map_err(|error| error.to_string())?;
+            self.peers.note_peers();
         }
         let add = catalogue::Command::Add(AddNode { identity, facts, is_founder: false });
         let record = self.change_catalogue(add).await.map_err(|error| error.to_string())?;

@@ -11,7 +11,7 @@ use willow_core::catalogue::NodeState;
 use super::{Inner, REPORT_TIMEOUT};
 use crate::transport::Lane;
 use crate::wire::{Answer, Call};
-use crate::{GroupId, NodeId};
+use crate::{GroupId, NodeId, Unavailable};
 
 /// How long something counts that was seen, in ms. A node without a leader calls the others more often than this.
 const SEEN_MS: u64 = 10_000;
@@ -36,6 +36,8 @@ struct SeenNodes {
     lost: BTreeMap<NodeId, u64>,
     /// New nodes that could not be added, by their addresses, with the reason.
     refused: BTreeMap<String, (String, u64)>,
+    /// The cluster that has a member with the id and address of this node, which has created a cluster of its own.
+    other_cluster: Option<(u128, u64)>,
 }
 
 impl Seen {
@@ -50,6 +52,14 @@ impl Seen {
         }
     }
 
+    pub(super) fn is_wanted_by(&self, cluster: u128, now_ms: u64) {
+        self.0.lock().other_cluster = Some((cluster, now_ms.saturating_add(SEEN_MS)));
+    }
+
+    pub(super) fn other_cluster(&self, now_ms: u64) -> Option<u128> {
+        self.0.lock().other_cluster.filter(|(_, until_ms)| now_ms < *until_ms).map(|(cluster, _)| cluster)
+    }
+
     fn forget_old(&self, now_ms: u64) {
         let mut seen = self.0.lock();
         seen.lost.retain(|_, until_ms| now_ms < *until_ms);
@@ -57,12 +67,12 @@ impl Seen {
     }
 }
 
-/// What to do with a member whose disk lacks what the member has acknowledged.
-pub(crate) fn lost_entries(node: NodeId) -> String {
+/// What to do with a member whose disk lacks what the member has acknowledged, and that cannot be repaired.
+fn lost_entries(node: NodeId) -> String {
     format!(
         "node {node} lacks entries that it had acknowledged: its disk has lost them, or an old copy of its data directory was put \
-         back. Stop it, empty its data directory, and start it again. It joins as a new node. Then run `willow cluster remove \
-         {node}`"
+         back. It is not repaired, because the other voters are not a majority, or because it runs an older version. See the \
+         runbook WillowNodeInRepair"
     )
 }
 
@@ -70,11 +80,19 @@ impl Inner {
     /// What this node has seen.
     pub(super) fn problems(&self) -> Vec<Problem> {
         self.seen.forget_old(self.catalogue.clock.monotonic_ms());
-        let mut problems = Vec::new();
+        let mut problems = self.own_problems();
         let members = self.records().into_iter().filter(|record| record.state == NodeState::Active);
         for node in members.map(|record| NodeId(record.node)) {
             if self.groups().iter().any(|group| group.leader.is_this_node() && group.consensus.has_lost_entries(node)) {
                 problems.push(Problem { about: format!("entries of {node}"), text: lost_entries(node) });
+            }
+            if let Some(addr) = self.peers.taken_by_other_cluster(node) {
+                let text = format!(
+                    "a node of another cluster answers at {addr}, the address of node {node}. If node {node} has lost its data \
+                     directory, it has created a second cluster. Stop it, empty its data directory, and start it with --join. \
+                     Then run `willow cluster remove {node}`"
+                );
+                problems.push(Problem { about: format!("cluster of {node}"), text });
             }
             if self.seen.0.lock().lost.contains_key(&node)
                 && let Some(reason) = self.peers.why_unreached(node)
@@ -91,6 +109,32 @@ impl Inner {
             text: format!(
                 "a new node cannot join, because the others do not find it at {addr}: {reason}. Start it with the right \
                  --peer-addr"
+            ),
+        }));
+        problems
+    }
+
+    /// What is wrong with the state of this node, and with the groups that it leads.
+    fn own_problems(&self) -> Vec<Problem> {
+        let (me, mut problems) = (self.id, Vec::new());
+        if let Some(outage) = self.peers.outage.get().filter(|outage| *outage != Unavailable::Repairing) {
+            problems.push(Problem { about: format!("state of {me}"), text: format!("node {me}: {outage}") });
+        }
+        let stuck = self.repair_watch.stuck(self.catalogue.clock.monotonic_ms());
+        if !stuck.is_empty() {
+            let groups = stuck.iter().map(GroupId::to_string).collect::<Vec<_>>().join(", ");
+            let text = format!(
+                "node {me} has lost data on its disk, and its repair needs a majority of the voters without it in these groups: \
+                 {groups}. Start the other nodes. If a group has fewer than three voters, or most of them have lost data, see \
+                 the runbook WillowNodeInRepair"
+            );
+            problems.push(Problem { about: format!("entries of {me}"), text });
+        }
+        problems.extend(self.digest_checks.undecided().into_iter().map(|(group, evidence)| Problem {
+            about: format!("digests of {group}"),
+            text: format!(
+                "{evidence}, and no majority of the voters agrees, so none has stopped. Start the other nodes, or see the runbook \
+                 WillowReplicaDiverged"
             ),
         }));
         problems

@@ -4,27 +4,31 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use willow_core::catalogue::NodeFacts;
-use willow_storage::log::{Log, Options, Recovered};
+use willow_core::catalogue::{NodeFacts, NodeRecord, NodeState};
+use willow_model::bugs::{self, Bug};
+use willow_storage::log::Log;
 use willow_storage::vfs::Vfs;
 
 use super::addresses::Announcement;
 use super::balancing::LoadSamples;
+use super::digests::DigestChecks;
 use super::disk::DiskWatch;
 use super::groups::ListedGroups;
 use super::problems::Seen;
+use super::repair::RepairWatch;
 use super::sleeping::IdleGroups;
 use super::{FIRST_NODE, Inner, Node, peer_calls};
 use crate::addresses::OwnAddress;
+use crate::backup::stored_nodes;
 use crate::clock::offsets::Offsets;
 use crate::cluster::Start;
 use crate::group::Group;
-use crate::identity::Identity;
+use crate::identity::{self, Identity};
 use crate::join::{ClusterSearch, JoinResult};
 use crate::peers::Peers;
 use crate::tasks::{OwnedTasks, Tasks, blocking};
 use crate::wire::Joined;
-use crate::{Config, GroupId, NodeId, StartError, first_snapshot, snapshots};
+use crate::{Config, GroupId, NodeId, StartError, first_snapshot, repair, snapshots};
 
 /// See [`Node::open`].
 pub(super) async fn open(config: Config) -> Result<Node, StartError> {
@@ -38,14 +42,19 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         log_version: config.log_version,
     };
     let identity = read_identity(&config, &tasks).await?;
-    let opened = blocking(tasks.as_ref(), open_log(config.clone(), identity.is_member())).await;
-    let log = opened.ok_or_else(|| StartError::Storage("the log could not be opened".to_owned()))??;
-    let identity = if identity.is_member() { identity } else { join(&config, &facts, &tasks, identity).await? };
+    let opening = config.clone();
+    let (log, has_peers) = on_disk(&config, &tasks, move |_, _| open_log(&opening, identity)).await?;
+    let is_new = !identity.is_member();
+    let identity = if is_new { join(&config, &facts, &tasks, identity).await? } else { identity };
     let id = NodeId(identity.node);
     let transport = peering.map(|peering| Arc::clone(&peering.transport));
     let peers = Peers::new(identity.cluster, id, transport, Arc::clone(&tasks));
+    if has_peers || id != FIRST_NODE {
+        peers.note_peers();
+    }
     let catalogue = Group::open(GroupId::CATALOGUE, &config, id, log.clone(), Arc::clone(&peers)).await?;
     let data = Group::open(GroupId::DATA, &config, id, log.clone(), Arc::clone(&peers)).await?;
+    check_peer_settings(&catalogue, &data).await?;
     let listed = ListedGroups::open(&config, id, &log, &peers).await?;
     let boot = config.clock.boot();
     let clock_offsets = on_disk(&config, &tasks, |vfs, dir| Ok(Offsets::read(vfs, dir, boot))).await?;
@@ -54,7 +63,6 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
     }
     let own_address = on_disk(&config, &tasks, |vfs, dir| Ok(OwnAddress::read(vfs, dir)));
     let announcement = Announcement::new(&own_address.await?, &facts.peer_addr);
-    let peering = peering.cloned();
     let inner = Arc::new(Inner {
         id,
         identity,
@@ -74,6 +82,9 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         groups_changed: Arc::default(),
         loads: LoadSamples::default(),
         disk_watch: DiskWatch::default(),
+        repair_watch: RepairWatch::default(),
+        digest_checks: DigestChecks::default(),
+        has_founded: is_new && id == FIRST_NODE,
         clock_offsets: Mutex::new(clock_offsets),
         restoring: Mutex::default(),
         announcement: Mutex::new(announcement),
@@ -81,28 +92,62 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         running: OwnedTasks::default(),
         wrong_node_logged: std::sync::Once::new(),
     });
-    if let Some(peering) = peering {
-        peering.service.open(Arc::new(peer_calls::NodeService(Arc::downgrade(&inner))));
+    take_part(&inner).await?;
+    Ok(Node { inner })
+}
+
+/// Starts to answer other nodes, and to run the groups.
+async fn take_part(inner: &Arc<Inner>) -> Result<(), StartError> {
+    inner.update_outage();
+    if let Some(peering) = &inner.config.peering {
+        peering.service.open(Arc::new(peer_calls::NodeService(Arc::downgrade(inner))));
     }
-    let _first = inner.peers.groups.set(Arc::<Inner>::downgrade(&inner));
+    let _first = inner.peers.groups.set(Arc::<Inner>::downgrade(inner));
     inner.update_addresses();
     inner.update_space_groups();
     inner.update_directory();
     // The first entry of each group contains the address of the first node. All others join existing groups.
-    let first_member = (id == FIRST_NODE).then_some(&*inner.facts.peer_addr);
+    let first_member = (!inner.peers.has_peers()).then_some(&*inner.facts.peer_addr);
     inner.catalogue.run(first_member).await?;
     inner.data.run(first_member).await?;
     for group in inner.listed.all() {
         inner.run_listed(&group).await?;
     }
     inner.spawn_tasks();
-    Ok(Node { inner })
+    Ok(())
+}
+
+/// Fails if a node without a transport needs other nodes. One whose peers have all been removed does not.
+async fn check_peer_settings(catalogue: &Group, data: &Group) -> Result<(), StartError> {
+    let (peers, me) = (&catalogue.peers, catalogue.peers.me());
+    if !peers.is_single_node() || !peers.has_peers() || bugs::is_on(Bug::MemberRunsAlone) {
+        return Ok(());
+    }
+    let nodes: Vec<_> = catalogue.read_stale(|machine| machine.catalogue().nodes().cloned().collect()).await;
+    let votes_alone = |group: &Group| group.replica.blocking_read(|state| state.members.is_only_voter(me.0));
+    let is_needed = |record: &NodeRecord| match record.state {
+        _ if record.node == me.0 => false,
+        NodeState::Active => true,
+        NodeState::Leaving => !(votes_alone(catalogue) && votes_alone(data)),
+        NodeState::Removed => false,
+    };
+    // A catalogue without other nodes may only be too old to have them.
+    let is_unknown = nodes.is_empty() || nodes.len() == 1 && (me != FIRST_NODE || catalogue.is_in_repair());
+    if is_unknown || nodes.iter().any(is_needed) {
+        return Err(StartError::PeersMissing(me));
+    }
+    if catalogue.is_in_repair() { Err(repair::rebuilt_before()) } else { Ok(()) }
 }
 
 /// Reads the identity of this node. A new node gets one, which is written to disk first. So if the node crashes while
 /// it joins a cluster, it joins again under the same identity.
 async fn read_identity(config: &Config, tasks: &Arc<dyn Tasks>) -> Result<Identity, StartError> {
-    if let Some(identity) = on_disk(config, tasks, Identity::read).await? {
+    let read = |vfs: &dyn Vfs, dir: &Path| {
+        let identity = Identity::read(vfs, dir)?;
+        identity.iter().filter(|identity| identity.is_member()).for_each(|identity| identity.mend(vfs, dir));
+        Ok(identity)
+    };
+    if let Some(identity) = on_disk(config, tasks, read).await? {
         return Ok(identity);
     }
     let identity = Identity::new(config.entropy.draw().max(1));
@@ -130,7 +175,13 @@ async fn join(
         JoinResult::CreateCluster => (config.entropy.draw().max(1), FIRST_NODE.0),
         JoinResult::Joined(Joined { cluster, node }) => (cluster, node),
     };
-    on_disk(config, tasks, move |vfs, dir| identity.write(vfs, dir)).await?;
+    let write = move |vfs: &dyn Vfs, dir: &Path| {
+        if result != JoinResult::CreateCluster {
+            identity::note_peers(vfs, dir)?;
+        }
+        identity.write(vfs, dir)
+    };
+    on_disk(config, tasks, write).await?;
     Ok(identity)
 }
 
@@ -145,23 +196,35 @@ async fn on_disk<T: Send + 'static>(
     done.ok_or_else(|| StartError::Storage("the data directory could not be read".to_owned()))?
 }
 
-/// Opens the log that all groups share. The result blocks its thread. A member must have a log. With a new one, it
-/// would not know what it has acknowledged, and could vote twice.
-fn open_log(config: Config, is_member: bool) -> impl FnOnce() -> Result<Log, StartError> {
-    move || {
-        let failed = |error: &dyn std::fmt::Display| StartError::Storage(error.to_string());
-        let dir = config.data_dir.join("log");
-        let has_snapshots = [GroupId::CATALOGUE, GroupId::DATA]
-            .into_iter()
-            .any(|group| first_snapshot::has_snapshot(config.vfs.as_ref(), &snapshots::dir(&config, group)));
-        if (is_member || has_snapshots) && !Log::exists(config.vfs.as_ref(), &dir).map_err(|error| failed(&error))? {
+/// Opens the log that all groups share. Also returns [`identity::has_peers`]. Blocks the thread.
+fn open_log(config: &Config, identity: Identity) -> Result<(Log, bool), StartError> {
+    let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
+    if !identity.is_member() {
+        let has_snapshot = |group| first_snapshot::has_snapshot(vfs, &snapshots::dir(config, group));
+        if has_snapshot(GroupId::CATALOGUE) || has_snapshot(GroupId::DATA) {
             return Err(StartError::LogGone);
         }
-        let options = Options { vital_group: Some(GroupId::CATALOGUE.0), ..config.log.clone() };
-        let opened = Log::open(Arc::clone(&config.vfs), &dir, options);
-        let (log, recovered) = opened.map_err(|error| failed(&error))?;
-        let Recovered { created, batches, segments, .. } = recovered;
-        tracing::info!(created, batches, segments, "opened the log");
-        Ok(log)
+        return Ok((repair::open_intact_log(config, false)?, false));
     }
+    repair::check_not_diverged(config)?;
+    // Earlier releases did not write this down, and the file may be lost. The other signs last, too.
+    let is_noted = identity::has_peers(vfs, dir)?;
+    let has_joined = identity.node != FIRST_NODE.0;
+    if has_joined && !is_noted {
+        identity::note_peers(vfs, dir)?;
+    }
+    let log = repair::open_log(config, is_noted || has_joined)?;
+    if is_noted || has_joined {
+        return Ok((log, true));
+    }
+    // The catalogue never forgets a node.
+    let nodes = stored_nodes(config, &log).map_err(|error| match error {
+        StartError::Record(cause) => StartError::Storage(cause.to_string()),
+        error => error,
+    });
+    let has_peers = nodes?.len() > 1;
+    if has_peers {
+        identity::note_peers(vfs, dir)?;
+    }
+    Ok((log, has_peers))
 }

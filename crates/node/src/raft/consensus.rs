@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::AsyncRuntime;
+use willow_model::bugs::{self, Bug};
 
 use super::log_store::LogStore;
 use super::lone_member::LoneMember;
 use super::member::Member;
-use crate::clock::Clock;
+use crate::clock::{Clock, Entropy};
 use crate::cluster::Role;
 use crate::group_log::GroupLog;
 use crate::peers::Peers;
 use crate::proposal::Proposal;
+use crate::record::EntryId;
 use crate::replica::Replica;
 use crate::snapshots::Snapshots;
 use crate::tasks::{RuntimeKind, Tasks};
@@ -128,6 +130,17 @@ impl std::fmt::Display for MemberChange {
     }
 }
 
+/// How far this member is with its repair: see [`crate::repair`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repair {
+    /// It has lost nothing, or has got it back.
+    Done,
+    /// It waits for a barrier.
+    Suspect,
+    /// It has not applied the barrier yet.
+    CatchingUp,
+}
+
 /// The parts that consensus needs.
 pub(crate) struct MemberParts {
     pub(crate) node: NodeId,
@@ -138,6 +151,7 @@ pub(crate) struct MemberParts {
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) tasks: Arc<dyn Tasks>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
 }
 
 /// The membership of this node in one group.
@@ -189,6 +203,31 @@ pub(crate) trait Consensus: Debug + Send + Sync {
     /// Whether a member lacks entries that it has acknowledged to this leader.
     fn has_lost_entries(&self, node: NodeId) -> bool;
 
+    /// How far this member is with its repair.
+    fn repair(&self) -> Repair;
+
+    /// Makes this member suspect, and waits until this is durable.
+    fn suspect(&self) -> BoxFuture<'_, Result<(), Refused>>;
+
+    /// Takes the barrier of a leader, if this member is suspect and has this nonce.
+    fn take_barrier(&self, nonce: u64, barrier: EntryId) -> BoxFuture<'_, Result<(), Refused>>;
+
+    /// The members that have told this leader that they are suspect, each with its nonce.
+    fn suspect_members(&self) -> Vec<(NodeId, u64)>;
+
+    /// Forgets what a suspect member has acknowledged, so that it gets the entries again.
+    fn forget_progress(&self, node: NodeId) -> BoxFuture<'_, ()>;
+
+    /// Writes down which entry is committed, if nothing was appended since the last call. So after a restart, this node still
+    /// knows what it has applied, and lets no leader overwrite it.
+    fn save_committed_if_idle(&self);
+
+    /// An entry that this leader has to send, but cannot read from its disk.
+    fn unreadable_entry(&self) -> Option<u64>;
+
+    /// Removes the log up to the newest snapshot, which includes the unreadable entry. Members that lack it get the snapshot.
+    fn skip_unreadable_entry(&self) -> BoxFuture<'_, ()>;
+
     /// Whether the log still has many entries that the newest snapshot includes.
     fn is_log_retained(&self) -> bool;
 
@@ -238,12 +277,9 @@ pub(crate) async fn open(kind: RuntimeKind, parts: MemberParts) -> Result<Arc<dy
     async fn on<R: AsyncRuntime>(parts: MemberParts, log: LogStore) -> Result<Arc<dyn Consensus>, StartError> {
         Ok(Arc::new(Member::<R>::open(parts, log).await?))
     }
-    let log = LogStore::new(Arc::clone(&parts.log), parts.node)?;
-    // A member of a cluster that was started without its peers can only wait for them.
-    let members = parts.replica.blocking_read(|state| state.members.clone());
-    if parts.peers.is_single_node()
-        && log.can_run_alone(&members).map_err(|error| StartError::Raft(error.to_string()))?
-    {
+    let log = LogStore::new(Arc::clone(&parts.log), parts.node)?.keeping_fallback_of(Arc::clone(&parts.snapshots));
+    let was_alone = || parts.replica.blocking_read(|state| state.members.is_only_voter(parts.node.0));
+    if parts.peers.is_single_node() && (!parts.peers.has_peers() || bugs::is_on(Bug::MemberRunsAlone) && was_alone()) {
         return Ok(Arc::new(LoneMember::open(parts, log)));
     }
     match kind {

@@ -18,15 +18,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use willow_model::bugs::{self, Bug};
-use willow_storage::log::Record;
+use willow_storage::log::{Entry, Record};
 
 use super::types::{
     RaftEntry, RaftLogId, RaftVote, TypeConfig, entry_id, log_id, members, membership, vote, vote_record,
 };
-use crate::NodeId;
 use crate::group_log::{GroupLog, key};
 use crate::proposal::Proposal;
 use crate::record::{self, EntryBody, EntryId, Members, RecordError, VoteRecord};
+use crate::snapshots::Snapshots;
+use crate::{GroupId, NodeId};
 
 /// While old entries are applied again, this many bytes are read from storage at once.
 const READ_BYTES: u64 = 4 * 1024 * 1024;
@@ -42,42 +43,102 @@ pub(crate) struct LogStore {
     /// Entries that were appended but not applied yet, oldest first, without gaps.
     recent: Arc<Mutex<VecDeque<RaftEntry>>>,
     /// The last committed entry, if this is not on disk yet. It is written with the next append, where it costs
-    /// nothing.
-    committed: Option<EntryId>,
+    /// nothing, or by [`LogStore::save_committed_if_idle`]. The flag says that this function has seen it.
+    committed: Arc<Mutex<Option<(EntryId, bool)>>>,
     /// This node is the only voter. So its whole log is committed, and nothing has to be written about this.
     is_alone: bool,
     /// Another node leads. So this node only has to answer it, and a small write needs no other thread. A leader needs
     /// one, because it sends the entries to the others while it writes them.
     follows: bool,
+    /// The log is kept back to the older one of these snapshots.
+    snapshots: Option<Arc<Snapshots>>,
+    /// Up to this entry, the log is not needed for anything else.
+    unneeded: Arc<Mutex<Option<EntryId>>>,
+    /// An entry that was to be sent to another member, and could not be read.
+    unreadable: Arc<Mutex<Option<u64>>>,
 }
 
 impl LogStore {
     pub(crate) fn new(log: Arc<GroupLog>, node: NodeId) -> Result<Self, RecordError> {
-        let mut store = Self { log, node, recent: Arc::default(), committed: None, is_alone: false, follows: false };
-        let members: Option<Members> = store.state(key::MEMBERS)?;
-        store.is_alone = members.is_some_and(|members| store.is_only_voter(&members));
-        Ok(store)
+        let members: Option<Members> = log.state(key::MEMBERS)?;
+        Ok(Self {
+            log,
+            node,
+            recent: Arc::default(),
+            committed: Arc::default(),
+            is_alone: members.is_some_and(|members| members.is_only_voter(node.0)),
+            follows: false,
+            snapshots: None,
+            unneeded: Arc::default(),
+            unreadable: Arc::default(),
+        })
+    }
+
+    /// Keeps the entries that the fallback to the older snapshot needs, although consensus purges them.
+    pub(super) fn keeping_fallback_of(self, snapshots: Arc<Snapshots>) -> Self {
+        Self { snapshots: Some(snapshots), ..self }
     }
 
     pub(super) fn group_log(&self) -> &Arc<GroupLog> {
         &self.log
     }
 
-    /// Whether this node can run alone: it is the only voter, or the group is new. `snapshot` has the members of the newest
-    /// snapshot.
-    pub(super) fn can_run_alone(&self, snapshot: &Members) -> io::Result<bool> {
-        let members = self.state(key::MEMBERS).map_err(io::Error::other)?;
-        let members = members.unwrap_or_else(|| snapshot.clone());
-        let is_new = members.configs.is_empty() && self.last()?.is_none();
-        Ok(is_new || self.is_only_voter(&members))
+    /// Removes the entries up to `last`, because the newest snapshot includes them. Those after the older snapshot stay for now.
+    pub(super) fn remove_until(&self, last: EntryId) {
+        *self.unneeded.lock() = Some(last);
+        self.remove_unneeded();
     }
 
-    /// Removes the entries up to `last`, because a snapshot includes them.
-    pub(super) fn remove_until(&self, last: EntryId) {
-        match self.purge_records(last) {
-            Ok(records) => self.log.write_if_possible(records, "a purge of the log"),
-            Err(error) => tracing::error!(%error, "the log is not purged"),
+    /// Removes the entries that [`LogStore::remove_until`] has kept, as far as the snapshots allow it now.
+    pub(super) fn remove_unneeded(&self) {
+        let Some(unneeded) = *self.unneeded.lock() else { return };
+        // A snapshot from the leader may replace the whole log. And on a full disk, room is worth more than a fallback.
+        let keeps_fallback = self.log.term(unneeded.index) == Some(unneeded.term)
+            && !self.log.is_limited()
+            && !bugs::is_on(Bug::PurgedPastOlderSnapshot);
+        let last = match self.snapshots.as_ref().filter(|_| keeps_fallback) {
+            Some(snapshots) => snapshots.fallback().min(Some(unneeded)),
+            None => Some(unneeded),
+        };
+        match last.filter(|last| Some(last.index) > self.log.bounds().purged).map(|last| self.purge_records(last)) {
+            Some(Ok(records)) => self.log.write_if_possible(records, "a purge of the log"),
+            Some(Err(error)) => tracing::error!(%error, "the log is not purged"),
+            None => {}
         }
+    }
+
+    /// See [`super::Consensus::save_committed_if_idle`].
+    pub(super) fn save_committed_if_idle(&self) {
+        // The lock keeps this write from coming after `forget_committed`.
+        let mut unsaved = self.committed.lock();
+        let idle = unsaved.take_if(|(_, is_seen)| std::mem::replace(is_seen, true));
+        if let Some((committed, _)) = idle.filter(|_| !self.log.is_limited() && !self.log.is_stuck())
+            && let Ok(record) = self.state_record(key::COMMITTED, &committed)
+        {
+            self.log.write_if_possible(vec![record], "the last committed entry");
+        }
+    }
+
+    /// Makes sure that nothing is written for a group that has stopped. Its log may be deleted next.
+    pub(super) fn forget_committed(&self) {
+        *self.committed.lock() = None;
+    }
+
+    /// See [`super::Consensus::unreadable_entry`].
+    pub(super) fn unreadable(&self) -> &Mutex<Option<u64>> {
+        &self.unreadable
+    }
+
+    /// Reads entries for another member. If the first one is damaged, there are none: an error would stop consensus, although the
+    /// machine is intact.
+    fn read_for_member(&self, start: u64, end: u64) -> Vec<Entry> {
+        let read = self.log.read(start..end, READ_BYTES).or_else(|_| self.log.read(start..start + 1, READ_BYTES));
+        read.unwrap_or_else(|error| {
+            if self.unreadable.lock().replace(start) != Some(start) {
+                tracing::error!(%error, "an entry cannot be read, so members that lack it get a snapshot");
+            }
+            Vec::new()
+        })
     }
 
     /// The records that remove the entries up to `last`. The log then continues after this entry, even if it was empty.
@@ -86,20 +147,12 @@ impl LogStore {
         Ok(vec![self.state_record(key::PURGED, &last)?, purge])
     }
 
-    fn is_only_voter(&self, members: &Members) -> bool {
-        matches!(members.configs.as_slice(), [voters] if voters.iter().eq([&self.node.0]))
-    }
-
     pub(super) fn state<T: DeserializeOwned>(&self, key: u16) -> Result<Option<T>, RecordError> {
-        match self.log.state(key) {
-            Some(bytes) if !bytes.is_empty() => record::decode(&bytes).map(Some),
-            _ => Ok(None),
-        }
+        self.log.state(key)
     }
 
     pub(super) fn state_record<T: Serialize>(&self, key: u16, value: &T) -> io::Result<Record> {
-        let value = record::encode(value).map_err(io::Error::other)?;
-        Ok(Record::State { group: self.log.group(), key, value: Bytes::from(value) })
+        record::state(GroupId(self.log.group()), key, value).map_err(io::Error::other)
     }
 
     /// The last entry in the log. If the log is empty, the last one that was purged.
@@ -115,11 +168,6 @@ impl LogStore {
 
     pub(crate) fn purged(&self) -> io::Result<Option<EntryId>> {
         self.state(key::PURGED).map_err(io::Error::other)
-    }
-
-    /// See [`crate::left_group`].
-    pub(crate) fn last_entry_at_leave(&self) -> Result<Option<EntryId>, RecordError> {
-        self.state(key::LEFT)
     }
 
     /// The last entry that is known to be committed. If this node is the only voter, this is the last entry of its log.
@@ -247,8 +295,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogStore {
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
         let mut entries = self.recent_from(start, end);
         if entries.is_empty() {
-            let stored = self.log.read(start..end, READ_BYTES)?;
-            return stored.iter().map(|entry| decode_entry(&entry.payload)).collect();
+            return self.read_for_member(start, end).iter().map(|entry| decode_entry(&entry.payload)).collect();
         }
         let mut bytes = 0_u64;
         let fits = entries.iter().take_while(|entry| {
@@ -307,7 +354,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
-        self.committed = committed.as_ref().map(entry_id);
+        *self.committed.lock() = committed.as_ref().filter(|_| !self.is_alone).map(|id| (entry_id(id), false));
         Ok(())
     }
 
@@ -326,11 +373,12 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore {
             records.push(self.encode(entry)?);
             if let EntryPayload::Membership(change) = &entry.payload {
                 let members = members(change);
-                self.is_alone = self.is_only_voter(&members);
+                self.is_alone = members.is_only_voter(self.node.0);
                 records.push(self.state_record(key::MEMBERS, &members)?);
             }
         }
-        if let Some(committed) = self.committed.take().filter(|_| !self.is_alone) {
+        let committed = self.committed.lock().take();
+        if let Some((committed, _)) = committed.filter(|_| !self.is_alone) {
             records.push(self.state_record(key::COMMITTED, &committed)?);
         }
         let is_small = entries.iter().all(|entry| match &entry.payload {

@@ -18,7 +18,7 @@ use willow_storage::log::Record;
 
 use super::consensus::{
     Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, NotifyOnce, OnProposalEnd,
-    Progress, ProposalResult, STOP_TIMEOUT,
+    Progress, ProposalResult, Repair, STOP_TIMEOUT,
 };
 use super::log_store::{LogStore, SMALL_BYTES};
 use super::state_machine::StateMachine;
@@ -270,6 +270,37 @@ impl Consensus for LoneMember {
         false
     }
 
+    /// A lone node that has lost data does not start.
+    fn repair(&self) -> Repair {
+        Repair::Done
+    }
+
+    fn suspect(&self) -> BoxFuture<'_, Result<(), Refused>> {
+        refuse()
+    }
+
+    fn take_barrier(&self, _nonce: u64, _barrier: EntryId) -> BoxFuture<'_, Result<(), Refused>> {
+        refuse()
+    }
+
+    fn suspect_members(&self) -> Vec<(NodeId, u64)> {
+        Vec::new()
+    }
+
+    fn forget_progress(&self, _node: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
+    fn save_committed_if_idle(&self) {}
+
+    fn unreadable_entry(&self) -> Option<u64> {
+        None
+    }
+
+    fn skip_unreadable_entry(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     fn is_log_retained(&self) -> bool {
         false
     }
@@ -345,7 +376,7 @@ const RUNS_ALONE: &str = "this node runs alone";
 const NO_DATA: &str = "this node has no data of the group, and runs alone, so no other node can send it";
 
 /// The answer to other nodes. There are none, so nobody gets it.
-fn refuse() -> BoxFuture<'static, Result<Answer, Refused>> {
+fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Refused>> {
     Box::pin(std::future::ready(Err(Refused::Failed(RUNS_ALONE.to_owned()))))
 }
 

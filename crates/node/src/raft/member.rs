@@ -1,7 +1,8 @@
 //! Implements [`Consensus`] with openraft.
 
+mod answers;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,29 +10,28 @@ use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, ClientWriteResult, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::ClientWriteResult;
 use openraft::{AsyncRuntime, BasicNode, ChangeMembers, Instant as _, Raft, ReadPolicy, ServerState, SnapshotPolicy};
 use willow_model::bugs::{self, Bug};
 
 use super::consensus::{
     Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, NotifyOnce, OnProposalEnd,
-    Progress, ProposalResult, STOP_TIMEOUT,
+    Progress, ProposalResult, Repair, STOP_TIMEOUT,
 };
 use super::disk_probe::DiskProbe;
-use super::log_store::{LogStore, decode_entry};
-use super::network::{Network, cannot_write};
+use super::eligibility::Eligibility;
+use super::log_store::LogStore;
+use super::network::Network;
 use super::sleep::Sleep;
-use super::state_machine::{SnapshotData, StateMachine, raft_snapshot};
-use super::types::{Completion, RaftLogId, TypeConfig, entry_id, log_id, vote, vote_record};
+use super::state_machine::StateMachine;
+use super::types::{Completion, RaftLogId, TypeConfig};
+use crate::clock::{Entropy, unique_number};
 use crate::cluster::Role;
 use crate::proposal::Proposal;
-use crate::record::{EntryId, VoteRecord};
-use crate::tasks::{Tasks, blocking, timeout};
-use crate::wire::{
-    Answer, Append, Appended, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted,
-};
+use crate::record::EntryId;
+use crate::repair::RepairRecord;
+use crate::tasks::{Tasks, timeout};
+use crate::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
 use crate::{GroupId, NodeId, ReadError, StartError};
 
 /// The time between two heartbeats of a leader, in ms. The tick of the library is about a fifth of it.
@@ -66,23 +66,18 @@ pub(crate) struct Member<R: AsyncRuntime> {
     tasks: Arc<dyn Tasks>,
     /// Can be upgraded as long as the library uses the machine and the log.
     alive: Weak<()>,
-    /// See [`crate::left_group`].
-    last_entry_at_leave: Option<EntryId>,
-    /// The member does not have its last entry from before it left the group. It then knows only old members. Among these,
-    /// it might have been the only voter, and would elect itself. So it must not stand for election.
-    is_behind_leave: AtomicBool,
-    /// See [`Consensus::allow_elections`].
-    may_lead: AtomicBool,
+    eligibility: Eligibility,
+    /// Held while the state of the repair is written, so that the disk and `eligibility` see changes in the same order.
+    repair_write: tokio::sync::Mutex<()>,
+    entropy: Arc<dyn Entropy>,
     disk: Arc<DiskProbe>,
     sleep: Sleep,
 }
 
 impl<R: AsyncRuntime> Member<R> {
     pub(crate) async fn open(parts: MemberParts, log: LogStore) -> Result<Self, StartError> {
-        let MemberParts { node, group, peers, replica, snapshots, tasks, clock, .. } = parts;
-        let last_entry_at_leave = log.last_entry_at_leave()?;
-        let last_entry = log.last().map_err(|error| StartError::Raft(error.to_string()))?;
-        let is_behind_leave = last_entry < last_entry_at_leave;
+        let MemberParts { node, group, peers, replica, snapshots, tasks, clock, entropy, .. } = parts;
+        let eligibility = Eligibility::load(&log, || unique_number(entropy.as_ref()))?;
         let alive = Arc::new(());
         let weak = Arc::downgrade(&alive);
         let machine = StateMachine { replica, snapshots, tasks: Arc::clone(&tasks), clock, _alive: None };
@@ -112,8 +107,8 @@ impl<R: AsyncRuntime> Member<R> {
         let network = Network::new(group, peers, Arc::clone(&disk));
         let theirs = StateMachine { _alive: Some(alive), ..machine.clone() };
         let raft = Raft::build(node.0, config, network.clone(), log.clone(), theirs).await.map_err(start_error)?;
-        raft.runtime_config().elect(!is_behind_leave);
-        Ok(Self {
+        let (repair_write, sleep) = (tokio::sync::Mutex::default(), Sleep::default());
+        let member = Self {
             raft,
             node,
             machine,
@@ -121,41 +116,49 @@ impl<R: AsyncRuntime> Member<R> {
             network,
             tasks,
             alive: weak,
-            last_entry_at_leave,
-            is_behind_leave: AtomicBool::new(is_behind_leave),
-            may_lead: AtomicBool::new(true),
+            eligibility,
+            repair_write,
+            entropy,
             disk,
-            sleep: Sleep::default(),
-        })
+            sleep,
+        };
+        member.check_eligibility();
+        member.update_elections();
+        Ok(member)
     }
 
-    /// Lets the member stand for election as soon as it has everything that it had when it left the group.
-    fn check_candidacy(&self) {
-        if self.is_behind_leave.load(Ordering::Relaxed) {
-            let last = self.raft.metrics().borrow_watched().last_log_index;
-            let is_behind = last < self.last_entry_at_leave.map(|entry| entry.index);
-            self.is_behind_leave.store(is_behind, Ordering::Relaxed);
-            self.raft.runtime_config().elect(self.is_candidate());
+    /// Lets the member vote and stand for election as soon as it has everything that it had before.
+    fn check_eligibility(&self) {
+        if self.eligibility.is_behind() {
+            let applied = self.machine.replica.blocking_read(|state| state.applied);
+            self.eligibility.advance(self.log.last().unwrap_or(None), applied);
+            self.update_elections();
         }
     }
 
-    /// Whether this node may stand for election.
-    fn is_candidate(&self) -> bool {
-        self.may_lead.load(Ordering::Relaxed) && !self.is_behind_leave.load(Ordering::Relaxed)
+    fn update_elections(&self) {
+        self.raft.runtime_config().elect(self.eligibility.may_stand());
     }
 
-    /// Refuses a message of the leader if the library would wait for a log that is stuck. Otherwise, messages would pile up in
-    /// it. `by` is the vote of the leader.
-    fn check_log(&self, by: VoteRecord, has_entries: bool) -> Result<(), Refused> {
-        let log = self.log.group_log();
-        let is_new = || by != vote_record(&self.raft.server_metrics().borrow_watched().vote);
-        let would_wait = if log.takes_writes() {
-            // The disk hangs, and may go on. Then it is good to have the next entries.
-            log.is_stuck() && !has_entries && log.has_unfinished_writes()
-        } else {
-            has_entries || log.has_unfinished_writes() || is_new()
+    async fn write_repair(&self, repair: RepairRecord) -> Result<(), Refused> {
+        let record = repair.for_log(self.network.group).map_err(failed)?;
+        self.log.write(vec![record]).await.map_err(failed)
+    }
+
+    /// Makes the library search again for what the members lack that have not matched the log up to `index`.
+    async fn restart_replication_before(&self, index: u64, restart: impl Fn(NodeId)) {
+        let lagging: Vec<u64> = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let replication = metrics.replication.iter().flatten();
+            let lagging = replication.filter(|(_, matched)| self::index(matched) < index).map(|(node, _)| *node);
+            lagging.filter(|node| *node != self.node.0).collect()
         };
-        if would_wait { Err(cannot_write()) } else { Ok(()) }
+        for node in lagging {
+            if let Ok(Ok(())) = self.raft.trigger().allow_next_revert(&node, true).await {
+                restart(NodeId(node));
+            }
+        }
     }
 
     async fn wait_for_leader(&self) -> Result<(), StartError> {
@@ -195,13 +198,15 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
         Box::pin(async move {
             self.raft.run();
             let is_initialized = self.raft.is_initialized().await.map_err(start_error)?;
+            if !self.eligibility.may_stand() {
+                return Ok(());
+            }
             if let Some(addr) = first_member
                 && !is_initialized
             {
                 let alone = BTreeMap::from([(self.node.0, BasicNode::new(addr))]);
                 self.raft.initialize(alone).await.map_err(|error| StartError::Raft(error.to_string()))?;
             } else if is_initialized
-                && !self.is_behind_leave.load(Ordering::Relaxed)
                 && leadership(self.node, &self.raft.server_metrics().borrow_watched()).is_only_voter
             {
                 // No other node can lead, so there is no reason to wait.
@@ -238,7 +243,7 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
 
     fn elect(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if self.is_candidate()
+            if self.eligibility.may_stand()
                 && let Err(stopped) = self.raft.trigger().elect(true).await
             {
                 tracing::debug!(error = %stopped, "there is no election, because consensus has stopped");
@@ -247,9 +252,8 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
     }
 
     fn allow_elections(&self, is_allowed: bool) {
-        if self.may_lead.swap(is_allowed, Ordering::Relaxed) != is_allowed {
-            self.raft.runtime_config().elect(self.is_candidate());
-        }
+        self.eligibility.allow_elections(is_allowed);
+        self.update_elections();
     }
 
     fn progress(&self) -> Progress {
@@ -309,6 +313,7 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
     }
 
     fn snapshot_written(&self) -> BoxFuture<'_, Result<(), ConsensusStopped>> {
+        self.log.remove_unneeded();
         Box::pin(
             async move { self.raft.trigger().snapshot().await.map_err(|fatal| ConsensusStopped(fatal.to_string())) },
         )
@@ -343,6 +348,61 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
         self.network.has_lost_entries(node)
     }
 
+    fn repair(&self) -> Repair {
+        self.check_eligibility();
+        self.eligibility.repair()
+    }
+
+    fn suspect(&self) -> BoxFuture<'_, Result<(), Refused>> {
+        Box::pin(async move {
+            let _writing = self.repair_write.lock().await;
+            if !self.eligibility.suspect(unique_number(self.entropy.as_ref())) {
+                return Ok(());
+            }
+            self.update_elections();
+            self.write_repair(RepairRecord::Suspect).await
+        })
+    }
+
+    fn take_barrier(&self, nonce: u64, barrier: EntryId) -> BoxFuture<'_, Result<(), Refused>> {
+        Box::pin(async move {
+            let _writing = self.repair_write.lock().await;
+            if self.eligibility.has_nonce(nonce) {
+                self.write_repair(RepairRecord::Barrier(barrier)).await?;
+                self.eligibility.set_barrier(nonce, barrier);
+            }
+            Ok(())
+        })
+    }
+
+    fn suspect_members(&self) -> Vec<(NodeId, u64)> {
+        self.network.suspects()
+    }
+
+    fn forget_progress(&self, node: NodeId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // This fails if another node leads now, which knows no progress anyway.
+            let _allowed = self.raft.trigger().allow_next_revert(&node.0, true).await;
+            self.network.forget(node);
+        })
+    }
+
+    fn save_committed_if_idle(&self) {
+        self.log.save_committed_if_idle();
+    }
+
+    fn unreadable_entry(&self) -> Option<u64> {
+        *self.log.unreadable().lock()
+    }
+
+    fn skip_unreadable_entry(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(unreadable) = self.log.unreadable().lock().take() else { return };
+            let _stopped = self.raft.trigger().purge_log(self.progress().snapshot_index).await;
+            self.restart_replication_before(unreadable, |node| self.network.interrupt(node)).await;
+        })
+    }
+
     fn is_log_retained(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -352,19 +412,8 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
 
     fn release_log(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let lagging: Vec<u64> = {
-                let metrics = self.raft.metrics();
-                let metrics = metrics.borrow_watched();
-                let wanted = index(&metrics.snapshot).saturating_sub(ENTRIES_KEPT);
-                let replication = metrics.replication.iter().flatten();
-                let lagging = replication.filter(|(_, matched)| index(matched) < wanted).map(|(node, _)| *node);
-                lagging.filter(|node| *node != self.node.0).collect()
-            };
-            for node in lagging {
-                if let Ok(Ok(())) = self.raft.trigger().allow_next_revert(&node, true).await {
-                    self.network.release_log(NodeId(node));
-                }
-            }
+            let wanted = self.progress().snapshot_index.saturating_sub(ENTRIES_KEPT);
+            self.restart_replication_before(wanted, |node| self.network.release_log(node)).await;
         })
     }
 
@@ -404,128 +453,27 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
     }
 
     fn append(&self, append: Append) -> BoxFuture<'_, Result<Answer, Refused>> {
-        Box::pin(async move {
-            let Append { vote: by, previous, entries, committed } = append;
-            self.check_log(by, !entries.is_empty())?;
-            if !entries.is_empty() {
-                self.wake();
-            }
-            let entries: Result<Vec<_>, _> = entries.iter().map(|bytes| decode_entry(bytes)).collect();
-            let request = AppendEntriesRequest {
-                vote: vote(by),
-                prev_log_id: previous.map(log_id),
-                entries: entries.map_err(|error| Refused::Malformed(error.to_string()))?,
-                leader_commit: committed.map(log_id),
-            };
-            let appended = self.raft.append_entries(request).await.map_err(failed)?;
-            self.check_candidacy();
-            Ok(Answer::Append(match appended {
-                AppendEntriesResponse::Success => Appended::All,
-                AppendEntriesResponse::PartialSuccess(last) => Appended::UpTo(last.as_ref().map(entry_id)),
-                AppendEntriesResponse::Conflict => Appended::Conflict,
-                AppendEntriesResponse::HigherVote(higher) => Appended::HigherVote(vote_record(&higher)),
-            }))
-        })
+        Box::pin(self.answer_append(append))
     }
 
-    fn vote(&self, request_vote: Vote, is_pre_vote: bool) -> BoxFuture<'_, Result<Answer, Refused>> {
-        Box::pin(async move {
-            let refuse = |last| {
-                let mine = vote_record(&self.raft.server_metrics().borrow_watched().vote);
-                Ok(Answer::Vote(Voted { vote: mine, is_granted: false, last }))
-            };
-            if self.last_entry_at_leave > request_vote.last {
-                return refuse(self.last_entry_at_leave);
-            }
-            if is_pre_vote && self.is_asleep() {
-                // The other node has restarted, and does not know that the group sleeps. The leader wakes, and sends it a
-                // heartbeat. Followers go on: they notice by themselves if the leader has failed.
-                if self.progress().leadership.role == Role::Leader {
-                    self.wake();
-                }
-                return refuse(None);
-            }
-            self.wake();
-            if self.log.group_log().is_stuck() {
-                // A vote that cannot be saved must not be given.
-                return Err(cannot_write());
-            }
-            let mut request = VoteRequest::new(vote(request_vote.vote), request_vote.last.map(log_id));
-            request.leadership_transfer = request_vote.is_transfer;
-            let voted = if is_pre_vote { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
-            let voted = voted.map_err(failed)?;
-            Ok(Answer::Vote(Voted {
-                vote: vote_record(&voted.vote),
-                is_granted: voted.vote_granted,
-                last: voted.last_log_id.as_ref().map(entry_id),
-            }))
-        })
+    fn vote(&self, vote: Vote, is_pre_vote: bool) -> BoxFuture<'_, Result<Answer, Refused>> {
+        Box::pin(self.answer_vote(vote, is_pre_vote))
     }
 
     fn take_leadership(&self, transfer: Transfer) -> BoxFuture<'_, Result<Answer, Refused>> {
-        Box::pin(async move {
-            let Transfer { from, to, last } = transfer;
-            self.wake();
-            if to == self.node.0 && !(self.is_candidate() && self.disk.can_write().await) {
-                return Err(cannot_write());
-            }
-            let request = TransferLeaderRequest::new(vote(from), to, last.map(log_id));
-            let taken = self.raft.handle_transfer_leader(request).await.map_err(failed)?;
-            Ok(Answer::Transfer(taken.map_err(|error| error.to_string())))
-        })
+        Box::pin(self.answer_transfer(transfer))
     }
 
     fn snapshot_begin(&self, begin: SnapshotBegin) -> BoxFuture<'_, Result<Answer, Refused>> {
-        Box::pin(async move {
-            let StateMachine { snapshots, clock, .. } = self.machine.clone();
-            let busy = snapshots.lock().await;
-            let receiving = move || {
-                let _busy = busy;
-                snapshots.start_receiving(&begin.head, clock.monotonic_ms())
-            };
-            let transfer = self.blocking(receiving).await?;
-            Ok(Answer::SnapshotBegun { transfer })
-        })
+        Box::pin(self.answer_snapshot_begin(begin))
     }
 
     fn snapshot_chunks(&self, chunks: SnapshotChunks) -> BoxFuture<'_, Result<Answer, Refused>> {
-        Box::pin(async move {
-            let StateMachine { snapshots, clock, .. } = self.machine.clone();
-            let SnapshotChunks { transfer, first, chunks } = chunks;
-            self.blocking(move || snapshots.receive_chunks(transfer, first, &chunks, clock.monotonic_ms())).await?;
-            Ok(Answer::SnapshotTaken)
-        })
+        Box::pin(self.answer_snapshot_chunks(chunks))
     }
 
     fn snapshot_end(&self, end: SnapshotEnd) -> BoxFuture<'_, Result<Answer, Refused>> {
-        Box::pin(async move {
-            let StateMachine { snapshots, replica, .. } = self.machine.clone();
-            let SnapshotEnd { transfer, chunks, vote: by } = end;
-            let busy = snapshots.lock().await;
-            let receiving = move || {
-                let _busy = busy;
-                let applied = replica.blocking_read(|state| state.applied);
-                snapshots.finish_receiving(transfer, chunks, applied)
-            };
-            let vote = match self.blocking(receiving).await? {
-                // This node has applied as much already.
-                None => by,
-                Some(received) => {
-                    let head = received.head.clone();
-                    let snapshot = SnapshotData::Received(Box::new(received));
-                    let snapshot = raft_snapshot(&head, snapshot).map_err(failed)?;
-                    let installed = self.raft.install_full_snapshot(vote(by), snapshot).await.map_err(failed)?;
-                    self.check_candidacy();
-                    vote_record(&installed.vote)
-                }
-            };
-            // After this answer, the leader counts on everything up to the snapshot. But this node may have applied entries
-            // that are not on its disk yet.
-            if let Some(applied) = self.machine.replica.blocking_read(|state| state.applied) {
-                self.log.wait_durable(applied).await.map_err(failed)?;
-            }
-            Ok(Answer::SnapshotInstalled { vote })
-        })
+        Box::pin(self.answer_snapshot_end(end))
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
@@ -543,18 +491,8 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
                 Some(Err(error)) => tracing::error!(%error, "consensus did not stop cleanly"),
                 None => tracing::error!("consensus did not stop in time"),
             }
+            self.log.forget_committed();
         })
-    }
-}
-
-impl<R: AsyncRuntime> Member<R> {
-    async fn blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, crate::SnapshotError> + Send + 'static,
-    ) -> Result<T, Refused> {
-        let done = blocking(self.tasks.as_ref(), work).await;
-        let done = done.ok_or_else(|| Refused::Failed("the snapshot could not be written".to_owned()))?;
-        done.map_err(|error| Refused::Failed(error.to_string()))
     }
 }
 

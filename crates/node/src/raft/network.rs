@@ -20,11 +20,12 @@ use super::disk_probe::DiskProbe;
 use super::log_store::encode_entry;
 use super::state_machine::SnapshotData;
 use super::types::{RaftLeaderId, RaftVote, TypeConfig, entry_id, log_id, vote, vote_record};
-use crate::node::problems::lost_entries;
 use crate::peers::{CallError, Peers};
 use crate::snapshots::OutgoingSnapshot;
 use crate::transport::{Lane, TransportError};
-use crate::wire::{Answer, Append, Appended, Call, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted};
+use crate::wire::{
+    Answer, Append, Appended, Call, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted,
+};
 use crate::{GroupId, NodeId};
 
 /// How long a follower may take to write entries. The transport notices a failed node much earlier. This is for a node
@@ -40,12 +41,16 @@ const CHUNKS_BYTES: usize = 1024 * 1024;
 /// Makes connections to the members of one group.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
-    group: GroupId,
-    peers: Arc<Peers>,
+    pub(super) group: GroupId,
+    pub(super) peers: Arc<Peers>,
     disk: Arc<DiskProbe>,
     /// Members for which the log is not kept any longer.
     released: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// Members whose stream of entries has to end, although they answer.
+    interrupted: Arc<Mutex<BTreeSet<NodeId>>>,
     acknowledged: Arc<Mutex<BTreeMap<NodeId, Acknowledged>>>,
+    /// Members that have refused a call because they are suspect, with their nonces.
+    suspects: Arc<Mutex<BTreeMap<NodeId, u64>>>,
 }
 
 /// The entries that a member has acknowledged to this leader in this term.
@@ -69,7 +74,8 @@ pub(crate) struct MemberConnection {
 
 impl Network {
     pub(super) fn new(group: GroupId, peers: Arc<Peers>, disk: Arc<DiskProbe>) -> Self {
-        Self { group, peers, disk, released: Arc::default(), acknowledged: Arc::default() }
+        let (released, interrupted, acknowledged, suspects) = Default::default();
+        Self { group, peers, disk, released, interrupted, acknowledged, suspects }
     }
 
     /// Stops keeping the log for `node`. The next time that it cannot be reached, the library is told that its log does
@@ -79,9 +85,19 @@ impl Network {
         self.released.lock().insert(node);
     }
 
-    /// A new member may have been one before, and have deleted what it had acknowledged then.
+    /// Like [`Network::release_log`], but with the next append, even if the member can be reached.
+    pub(super) fn interrupt(&self, node: NodeId) {
+        self.interrupted.lock().insert(node);
+    }
+
+    /// Forgets what a member has acknowledged: it has lost it, or has left the group and is added again.
     pub(crate) fn forget(&self, node: NodeId) {
         self.acknowledged.lock().remove(&node);
+        self.suspects.lock().remove(&node);
+    }
+
+    pub(super) fn suspects(&self) -> Vec<(NodeId, u64)> {
+        self.suspects.lock().iter().map(|(node, nonce)| (*node, *nonce)).collect()
     }
 
     /// Whether the member lacks entries that it has acknowledged.
@@ -114,11 +130,28 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network {
 
 impl MemberConnection {
     async fn call(&self, limit: Duration, lane: Lane, call: Call) -> Result<Answer, CallError> {
-        self.network.peers.call_within(limit, self.target, self.network.group, lane, call).await
+        let answer = self.network.peers.call_within(limit, self.target, self.network.group, lane, call).await;
+        if let Err(CallError::Refused(Refused::Suspect { nonce })) = answer {
+            self.network.suspects.lock().insert(self.target, nonce);
+        }
+        answer
     }
 
-    /// Notices if a member has lost entries that it has acknowledged.
-    fn check_acknowledged(&self, term: u64, previous: u64, sent: u64, appended: &Appended) {
+    /// Up to which entry the member has acknowledged the log in this term.
+    fn acknowledged(&self, term: u64) -> Option<u64> {
+        self.network.acknowledged.lock().get(&self.target).filter(|known| known.term == term).map(|known| known.index)
+    }
+
+    /// Notes the answer to an append of `sent` entries after entry `previous`. `before` is what the member had acknowledged when
+    /// it was sent. Returns whether the answer contradicts an acknowledgement.
+    fn check_acknowledged(
+        &self,
+        term: u64,
+        previous: u64,
+        sent: u64,
+        before: Option<u64>,
+        appended: &Appended,
+    ) -> bool {
         let mut all = self.network.acknowledged.lock();
         let known = all.entry(self.target).or_default();
         if known.term != term {
@@ -129,13 +162,18 @@ impl MemberConnection {
             Appended::All | Appended::UpTo(_) if self.lane != Lane::Log => {}
             Appended::All => known.index = known.index.max(previous.saturating_add(sent)),
             Appended::UpTo(Some(last)) => known.index = known.index.max(last.index),
-            Appended::Conflict if previous > 0 && previous <= known.index && !known.is_lost => {
-                known.is_lost = true;
-                let (group, entry) = (self.network.group, known.index);
-                tracing::error!(%group, entry, "{}", lost_entries(self.target));
+            Appended::Conflict if previous > 0 && previous <= known.index => {
+                // Otherwise, the answer is only older than the acknowledgement.
+                if Some(previous) <= before && !std::mem::replace(&mut known.is_lost, true) {
+                    let (group, node, entry) = (self.network.group, self.target, known.index);
+                    tracing::error!(%group, %node, entry, "a member lacks entries that it has acknowledged");
+                }
+                return true;
             }
-            Appended::UpTo(None) | Appended::Conflict | Appended::HigherVote(_) => {}
+            Appended::Conflict => return known.is_lost,
+            Appended::UpTo(None) | Appended::HigherVote(_) => {}
         }
+        false
     }
 
     fn error<R: AsyncRuntime>(&self, action: RPCTypes, error: CallError) -> RPCError<TypeConfig<R>> {
@@ -179,7 +217,7 @@ impl MemberConnection {
         let Answer::SnapshotBegun { transfer } = begun else { return Err(unexpected().into()) };
         let (mut sending, mut first) = (sending, 0);
         loop {
-            let (back, chunks) = sending.next(CHUNKS_BYTES).await.map_err(crate::wire::Refused::Failed)?;
+            let (back, chunks) = sending.next(CHUNKS_BYTES).await.map_err(Refused::Failed)?;
             sending = back;
             if chunks.is_empty() {
                 break;
@@ -200,12 +238,12 @@ impl MemberConnection {
 }
 
 /// The answer of a node whose disk does not work.
-pub(super) fn cannot_write() -> crate::wire::Refused {
-    crate::wire::Refused::Failed("it cannot write to its disk".to_owned())
+pub(super) fn cannot_write() -> Refused {
+    Refused::Failed("it cannot write to its disk".to_owned())
 }
 
-fn unexpected() -> crate::wire::Refused {
-    crate::wire::Refused::Malformed("it sent the answer to another call".to_owned())
+fn unexpected() -> Refused {
+    Refused::Malformed("it sent the answer to another call".to_owned())
 }
 
 impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
@@ -227,13 +265,15 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
         // If the log is sent from its beginning, it cannot conflict. The library would fail if it were told so.
         let can_conflict = append.previous.is_some();
         let (term, previous) = (append.vote.term, append.previous.map_or(0, |id| id.index));
-        let sent = append.entries.len() as u64;
+        let (sent, before) = (append.entries.len() as u64, self.acknowledged(term));
+        if can_conflict && self.lane == Lane::Log && self.network.interrupted.lock().remove(&self.target) {
+            return Ok(AppendEntriesResponse::Conflict);
+        }
         match self.call(APPEND_TIMEOUT, self.lane, Call::Append(append)).await {
             Ok(Answer::Append(appended)) => {
-                self.check_acknowledged(term, previous, sent, &appended);
-                if appended == Appended::Conflict && self.network.has_lost_entries(self.target) {
-                    // These entries may have counted as committed, so the member must not get them as if it were new.
-                    let lost = crate::wire::Refused::Failed(lost_entries(self.target));
+                if self.check_acknowledged(term, previous, sent, before, &appended) {
+                    // These entries may have counted as committed, so the member gets them only by a repair.
+                    let lost = Refused::Failed("it lacks entries that it has acknowledged".to_owned());
                     return Err(NetworkError::new(&lost).into());
                 }
                 Ok(match appended {
@@ -282,7 +322,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         let sending = snapshot.snapshot.send();
         let sent = async {
-            let sending = sending.await.map_err(|error| crate::wire::Refused::Failed(error.to_string()))?;
+            let sending = sending.await.map_err(|error| Refused::Failed(error.to_string()))?;
             self.send_snapshot(&by, sending).await
         };
         let (mut sent, mut cancel) = (std::pin::pin!(sent.fuse()), std::pin::pin!(cancel.fuse()));
@@ -306,7 +346,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
         match self.call(option.hard_ttl(), Lane::Urgent, Call::Transfer(transfer)).await {
             // A refusal means that the log or the vote has changed. The library decides whether to try again.
             Ok(Answer::Transfer(Ok(()))) => Ok(Ok(())),
-            Ok(Answer::Transfer(Err(reason))) => Err(NetworkError::new(&crate::wire::Refused::Failed(reason)).into()),
+            Ok(Answer::Transfer(Err(reason))) => Err(NetworkError::new(&Refused::Failed(reason)).into()),
             Ok(_) => Err(NetworkError::new(&unexpected()).into()),
             Err(error) => Err(self.error(RPCTypes::TransferLeader, error)),
         }

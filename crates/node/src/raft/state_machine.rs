@@ -75,7 +75,9 @@ impl StateMachine {
             }
             EntryPayload::Membership(membership) => self.replica.apply_members(id, members(&membership)),
             EntryPayload::Normal(proposal) => {
-                self.replica.apply_batch(id, &proposal).await?;
+                if self.replica.apply_batch(id, &proposal).await? {
+                    self.snapshots.begin_digest(id.index, &self.replica, &self.tasks);
+                }
                 self.drop_removed_spaces();
             }
         }

@@ -134,7 +134,7 @@ impl Snapshots {
         };
         self.restore(id, replica)?;
         // This comes last, because whoever sees the newest snapshot expects that the state includes it.
-        *self.latest.lock() = Some(SnapshotInfo { id: info.id, head });
+        self.set_latest(SnapshotInfo { id: info.id, head });
         self.stats.snapshot_bytes.store(info.bytes, Ordering::Relaxed);
         tracing::info!(group = %self.group, bytes = info.bytes, "installed a snapshot from the leader");
         Ok(())

@@ -16,7 +16,7 @@ use willow_core::{
     SpaceNumber,
     queue::{Counts, GetOverview, QueryQueues},
 };
-use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats};
+use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
 
 use crate::{app::App, memory, open_files, reply::Failure};
 
@@ -28,12 +28,14 @@ const QUEUE_PAGES: usize = 10;
 
 /// All metrics as OpenMetrics text.
 pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
+    let outage = app.backend.outage();
     let moment = Moment {
         stats: app.backend.stats(),
         ready: app.backend.health().is_ready(),
         report: app.backend.report(),
         is_memory_full: app.memory.is_full(),
-        queues: queue_totals(app).await?,
+        is_diverged: matches!(outage, Some(Unavailable::Diverged(_))),
+        queues: if outage.is_none() { Some(queue_totals(app).await?) } else { None },
     };
     let process = Process { started: app.metrics.started };
     let mut registry = Registry::with_prefix("willow");
@@ -92,12 +94,14 @@ struct Moment {
     ready: bool,
     report: NodeReport,
     is_memory_full: bool,
-    queues: QueueTotals,
+    is_diverged: bool,
+    /// `None` while the node is out of service.
+    queues: Option<QueueTotals>,
 }
 
 impl Collector for Moment {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Self { stats, ready, report, is_memory_full, queues } = self;
+        let Self { stats, ready, report, is_memory_full, is_diverged, queues } = self;
         let mut out = Out(&mut encoder);
         out.gauge("node_ready", "1 when the node takes writes", u64::from(*ready))?;
         out.gauge("node_applied_index", "Index of the last log entry applied", stats.applied_index)?;
@@ -114,12 +118,29 @@ impl Collector for Moment {
         out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
         out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
         out.gauge("node_memory_full", "1 when nothing more is stored, to save memory", u64::from(*is_memory_full))?;
+        out.gauge(
+            "node_groups_in_repair",
+            "Raft groups whose lost data the node has not recovered yet",
+            stats.groups_in_repair,
+        )?;
+        out.gauge(
+            "node_diverged",
+            "1 when the node has stopped because its state contradicts others",
+            u64::from(*is_diverged),
+        )?;
+        out.counter(
+            "node_digest_checks",
+            "Comparisons of the digests of replicas, as their leader",
+            stats.digest_checks,
+        )?;
+        out.counter("node_digest_mismatches", "Comparisons in which the digests differed", stats.digest_mismatches)?;
         if let Some(free_bytes) = report.free_bytes {
             out.gauge("node_disk_free_bytes", "Free bytes on the disk of the data directory", free_bytes)?;
         }
         // Prometheus compares it with its own clock.
         out.seconds("node_time", "The clock of this machine, since 1970", since_1970(SystemTime::now()))?;
         out.groups(&report.groups)?;
+        let Some(queues) = queues else { return Ok(()) };
         out.gauge("queues", "Queues", queues.queues)?;
         out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
         out.gauge("queue_consumers_waiting", "Consumers waiting for an item", queues.consumers)?;

@@ -29,6 +29,7 @@ mod refuse;
 mod restores;
 mod short_way;
 mod spare;
+mod start;
 mod stream;
 mod tls;
 mod untaken;
@@ -53,7 +54,7 @@ use tokio_util::{
     sync::CancellationToken,
     task::{AbortOnDropHandle, TaskTracker},
 };
-use willow_node::{BackupContents, Node, RestoreError, StartError};
+use willow_node::{AcceptLossError, BackupContents, RestoreError, StartError};
 use willow_peer::pem::PemFile;
 
 pub use administrator::recover;
@@ -74,6 +75,7 @@ use crate::{
 
 pub(crate) use carrier::Carrier;
 pub(crate) use going_on::GoesOn;
+use start::{Started, accept_loss, start_node};
 pub(crate) use tls::ClientCertificate;
 use tls::Tls;
 
@@ -92,6 +94,9 @@ pub enum RunError {
     /// A backup was not restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
+    /// A loss of data was not accepted.
+    #[error(transparent)]
+    AcceptLoss(#[from] AcceptLossError),
     /// This node cannot work with other nodes.
     #[error(transparent)]
     Peering(#[from] PeeringError),
@@ -176,8 +181,7 @@ impl Server {
         // A server that others can reach serves nobody before its new cluster has an administrator.
         let is_new =
             !willow_node::is_member(willow_node::Config::new(&config.data_dir).vfs.as_ref(), &config.data_dir)?;
-        // With a proxy, strangers can reach even a loopback address.
-        let is_reachable = !config.listen.ip().is_loopback() || config.tls_at_proxy;
+        let is_reachable = config.is_reachable();
         create_folder(&config.data_dir).map_err(RunError::Folder)?;
         administrator::check(&config).map_err(RunError::Token)?;
         // A server that is killed at this moment must not serve strangers at its next start.
@@ -185,10 +189,12 @@ impl Server {
         if may_found && config.restore.is_none() {
             administrator::prepare(&config).map_err(RunError::Token)?;
         }
+        let accepting = threads.node().spawn(accept_loss(config.clone()));
+        let salvaged = accepting.await.map_err(|error| StartError::Raft(error.to_string()))??;
         let starting = threads.node().spawn(start_node(config.clone(), listen));
         let Started { node, peers, restored } =
             starting.await.map_err(|error| StartError::Raft(error.to_string()))??;
-        if may_found {
+        if may_found || is_reachable && salvaged.is_some() {
             match node.is_first() && !node.directory().is_on {
                 true => administrator::prepare(&config).map_err(RunError::Token)?,
                 false => administrator::is_not_needed(&config).map_err(RunError::Token)?,
@@ -198,7 +204,7 @@ impl Server {
         let mut server = Self::listen(config, socket, Arc::new(node.clone()), threads, tls)?;
         let _first = server.app.needs_administrator.set(needs_administrator);
         server.appoints = true;
-        server.restored = restored;
+        server.restored = restored.or(salvaged);
         if let Some(peers) = peers {
             server.peers = Some(peers);
             server.readiness = Some(tokio::spawn(async move { node.ready().await }));
@@ -318,66 +324,6 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     let mut builder = fs::DirBuilder::new();
     std::os::unix::fs::DirBuilderExt::mode(builder.recursive(true), 0o700);
     builder.create(folder)
-}
-
-/// A node that runs.
-struct Started {
-    node: Node,
-    /// The listener for other nodes, if the settings ask for one.
-    peers: Option<Peers>,
-    /// The backup that the node has just been restored from.
-    restored: Option<BackupContents>,
-}
-
-/// Starts the node for a server that will listen on `listen`. If it belongs to a cluster, it is open then, but may not
-/// be ready yet.
-async fn start_node(config: Config, listen: SocketAddr) -> Result<Started, RunError> {
-    let mut node_config = willow_node::Config::new(&config.data_dir);
-    let Some(peer_listen) = config.peer_listen else {
-        let restored = restore(&config, &node_config).await?;
-        return Ok(Started { node: Node::start(node_config).await?, peers: None, restored });
-    };
-    let is_told = config.bootstrap || !config.join.is_empty() || config.restore.is_some();
-    if !is_told && !willow_node::is_member(node_config.vfs.as_ref(), &config.data_dir)? {
-        return Err(PeeringError::NoStart(config.data_dir).into());
-    }
-    let client_url = config.client_url.clone().unwrap_or_else(|| format!("{}://{listen}", config.scheme()));
-    let (peers, peering) = Peers::listen(&config, peer_listen, client_url).await?;
-    node_config.peering = Some(peering);
-    let opened = async {
-        let restored = restore(&config, &node_config).await?;
-        Ok((Node::open(node_config).await?, restored))
-    };
-    match opened.await {
-        Ok((node, restored)) => Ok(Started { node, peers: Some(peers), restored }),
-        Err(error) => {
-            peers.stop().await;
-            Err(error)
-        }
-    }
-}
-
-/// Fills an empty data directory from a backup, if the settings name one. If another node belongs to a cluster, this node has
-/// lost its disk, and joins it.
-async fn restore(config: &Config, node: &willow_node::Config) -> Result<Option<BackupContents>, RunError> {
-    let Some(backup) = config.restore.clone() else { return Ok(None) };
-    let ignored = |why| tracing::warn!(backup = %backup.display(), "the backup is not restored, because {why}");
-    if willow_node::is_member(node.vfs.as_ref(), &config.data_dir)? {
-        // After a restart with the same settings, the node continues with its data.
-        ignored("the data directory already has data");
-        return Ok(None);
-    }
-    if willow_node::finds_cluster(node).await {
-        ignored("the other nodes belong to a cluster, which this node joins");
-        return Ok(None);
-    }
-    let peer_addr = node.peering.as_ref().map_or("", |peering| &peering.peer_addr).to_owned();
-    let (node, from, only) = (node.clone(), backup.clone(), config.restore_space.clone());
-    let restoring = tokio::task::spawn_blocking(move || willow_node::restore(&node, &from, &peer_addr, &only));
-    let restored = restoring.await.map_err(|error| RestoreError::Write(error.to_string()))??;
-    let BackupContents { cluster, spaces, .. } = &restored;
-    tracing::info!(of_cluster = cluster, spaces = spaces.len(), "a new cluster was created from a backup");
-    Ok(Some(restored))
 }
 
 /// Why a node does not become ready. Never completes if it does.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use willow_model::bugs::Bug;
-use willow_sim::cluster::{self, Flips, Options, Report};
+use willow_sim::cluster::{self, Damages, Options, Report};
 use willow_sim::history::History;
 use willow_sim::{bugs, check};
 
@@ -224,21 +224,21 @@ struct Sum {
     virtual_us: u64,
     objects: u64,
     undecided: u64,
-    flipped: u64,
-    refused: u64,
+    damaged: u64,
+    repaired: u64,
 }
 
 impl Sum {
     fn add(&mut self, report: &Report) {
-        let Flips { flipped, refused, .. } = report.flips;
+        let Damages { damaged, repaired } = report.damages;
         self.done += 1;
         self.failed += u64::from(!report.is_good());
         self.calls += report.done as u64;
         self.virtual_us += report.virtual_us;
         self.objects += report.objects;
         self.undecided += report.undecided;
-        self.flipped += flipped;
-        self.refused += refused;
+        self.damaged += damaged;
+        self.repaired += repaired;
     }
 
     /// Whether too many objects are undecided.
@@ -271,10 +271,10 @@ fn all(from: u64, seeds: u64, bug: Option<Bug>, options: &Options, arguments: &A
         }
     });
     let sum = sum.into_inner().unwrap_or_else(PoisonError::into_inner);
-    let Sum { done, failed, calls, virtual_us, objects, undecided, flipped, refused } = &sum;
+    let Sum { done, failed, calls, virtual_us, objects, undecided, damaged, repaired } = &sum;
     eprintln!(
         "{done} seeds, {failed} failed; {calls} calls answered in {} s of virtual time; linearizability undecided for \
-         {undecided} of {objects} objects; {flipped} disks with a flipped bit, of which {refused} were refused; {:.1} s",
+         {undecided} of {objects} objects; {damaged} damaged disks, of which {repaired} needed a repair; {:.1} s",
         virtual_us / 1_000_000,
         begun.elapsed().as_secs_f64()
     );

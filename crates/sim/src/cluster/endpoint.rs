@@ -11,7 +11,7 @@ use willow_core::{Outcome, Refusal, Space, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 use willow_node::{Caller, Node, ProposeError, Proposed};
 
-use super::flip::Counted;
+use super::damage::Counted;
 use super::host::Host;
 use super::life::Life;
 use super::net::Net;
@@ -28,13 +28,25 @@ const RESET_US: u64 = 20_000;
 pub(super) struct World {
     pub(super) space: SpaceNumber,
     pub(super) net: Net,
-    pub(super) flips: Counted,
+    pub(super) damages: Counted,
+    /// What nodes have done wrong towards their operator.
+    pub(super) complaints: Arc<Mutex<Vec<String>>>,
     hosts: Arc<Mutex<Vec<Host>>>,
 }
 
 impl World {
     pub(super) fn new(net: Net) -> Self {
-        Self { space: SpaceNumber::DEFAULT, net, flips: Counted::default(), hosts: Arc::default() }
+        Self {
+            space: SpaceNumber::DEFAULT,
+            net,
+            damages: Counted::default(),
+            complaints: Arc::default(),
+            hosts: Arc::default(),
+        }
+    }
+
+    pub(super) fn complain(&self, what: String) {
+        self.complaints.lock().push(what);
     }
 
     /// The same cluster, for calls in another space.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use willow_core::Space;
 use willow_core::space_list::QueueOfSpace;
-use willow_node::{GroupId, Role};
+use willow_core::{LogVersion, Space};
+use willow_node::{GroupId, Node, Role};
 
 use super::endpoint::World;
 use super::host::Host;
@@ -32,6 +32,25 @@ pub(super) async fn formed(world: &World, within_us: Micros) -> bool {
         time::sleep_us(50_000).await;
     }
     false
+}
+
+/// Checks that all nodes vote, have the newest version of the log, and have nothing left to repair.
+pub(super) async fn all_serve(world: &World) {
+    let is_well = |host: &Host| {
+        let is_well = |node: Node| {
+            let is_newest = node.peek(|machine| machine.version()) == LogVersion::NEWEST;
+            is_newest && node.outage().is_none() && node.stats().groups_in_repair == 0
+        };
+        is_voter(host) && host.node().is_some_and(|(node, _)| is_well(node))
+    };
+    let give_up_us = time::now_us() + LEVEL_US;
+    while let Some(host) = world.members().into_iter().find(|host| !is_well(host)) {
+        if time::now_us() >= give_up_us {
+            let report = host.node().map(|(node, _)| node.report());
+            return world.complain(format!("n{} does not serve: {:?} {report:?}", host.place(), host.failure()));
+        }
+        time::sleep_us(100_000).await;
+    }
 }
 
 fn is_voter(host: &Host) -> bool {

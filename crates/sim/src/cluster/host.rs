@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use willow_core::LogVersion;
 use willow_model::bugs::{self, Bug};
 use willow_node::{Config, Node, NodeId, Peering, RuntimeKind, Start};
 use willow_storage::log;
@@ -23,6 +24,9 @@ use crate::time;
 /// Time until the next try after a failed start.
 const RESTART_US: u64 = 500_000;
 
+/// Each run has several comparisons of digests.
+const DIGEST_INTERVAL_MS: u64 = 3_000;
+
 /// A simulated computer. Clones are the same one.
 #[derive(Clone, Debug)]
 pub(super) struct Host(Arc<Inner>);
@@ -40,11 +44,15 @@ struct Inner {
     running: Mutex<Running>,
 }
 
-/// What changes when the computer moves to another network.
+/// What an operator can change between two starts.
 #[derive(Clone, Debug)]
 struct Settings {
     addr: String,
     start: Start,
+    /// The node has no peer settings.
+    is_alone: bool,
+    /// The newest version of the log that its build can follow.
+    version: LogVersion,
 }
 
 #[derive(Debug)]
@@ -68,7 +76,12 @@ impl Host {
         life.end();
         Self(Arc::new(Inner {
             place,
-            settings: Mutex::new(Settings { addr: addr(place, 1), start }),
+            settings: Mutex::new(Settings {
+                addr: addr(place, 1),
+                start,
+                is_alone: false,
+                version: LogVersion::NEWEST,
+            }),
             disk: FaultVfs::new(seed),
             speed: Speed::new(seed),
             skew_ms: Arc::new(AtomicI64::new(skew_ms)),
@@ -103,6 +116,20 @@ impl Host {
         if let Some(members) = others {
             settings.start = Start::Join { members };
         }
+    }
+
+    /// Takes the peer settings away from the next start on, or gives them back.
+    pub(super) fn set_alone(&self, is_alone: bool) {
+        self.0.settings.lock().is_alone = is_alone;
+    }
+
+    /// The newest version of the log that the node can follow from its next start on.
+    pub(super) fn version(&self) -> LogVersion {
+        self.0.settings.lock().version
+    }
+
+    pub(super) fn set_version(&self, version: LogVersion) {
+        self.0.settings.lock().version = version;
     }
 
     pub(super) fn disk(&self) -> &FaultVfs {
@@ -165,16 +192,8 @@ impl Host {
     /// start tries again.
     pub(super) fn start(&self) {
         let Inner { place, net, .. } = &*self.0;
-        let Settings { addr, start } = self.0.settings.lock().clone();
-        let life = {
-            let mut running = self.0.running.lock();
-            if running.is_retired || !running.life.is_over() {
-                return;
-            }
-            running.life = Life::new(running.life.number + 1);
-            running.failure = None;
-            running.life.clone()
-        };
+        let Settings { addr, start, is_alone, .. } = self.0.settings.lock().clone();
+        let Some(life) = self.begin_life() else { return };
         let service = net.listen(*place, &addr, life.clone());
         let peering = Peering {
             transport: net.transport(*place, life.clone()),
@@ -185,11 +204,32 @@ impl Host {
         };
         let host = self.clone();
         time::spawn(async move {
-            let _over = life.clone().run(host.open(peering, life)).await;
+            let _over = life.clone().run(host.open(Some(peering).filter(|_| !is_alone), life)).await;
         });
     }
 
-    async fn open(self, peering: Peering, life: Life) {
+    /// Tries once to start the node without its peer settings, and ends the process. Returns whether it has started.
+    pub(super) async fn starts_alone(&self) -> bool {
+        let Some(life) = self.begin_life() else { return false };
+        let opened = life.run(Node::open(self.config(None, &life))).await;
+        if !life.is_over() {
+            self.crash(Crash::KeepAll);
+        }
+        matches!(opened, Some(Ok(_)))
+    }
+
+    /// `None` if a process runs already, or never will again.
+    fn begin_life(&self) -> Option<Life> {
+        let mut running = self.0.running.lock();
+        if running.is_retired || !running.life.is_over() {
+            return None;
+        }
+        running.life = Life::new(running.life.number + 1);
+        running.failure = None;
+        Some(running.life.clone())
+    }
+
+    async fn open(self, peering: Option<Peering>, life: Life) {
         loop {
             match Node::open(self.config(peering.clone(), &life)).await {
                 Ok(node) => {
@@ -213,10 +253,12 @@ impl Host {
         }
     }
 
-    fn config(&self, peering: Peering, life: &Life) -> Config {
+    fn config(&self, peering: Option<Peering>, life: &Life) -> Config {
         let inner = &*self.0;
         let mut config = Config::new("data");
-        config.peering = Some(peering);
+        config.peering = peering;
+        config.log_version = self.version();
+        config.digest_interval_ms = DIGEST_INTERVAL_MS;
         config.runtime = RuntimeKind::Simulated;
         config.clock = Arc::new(SimClock { skew_ms: Arc::clone(&inner.skew_ms), born_us: time::now_us() });
         config.entropy = Arc::clone(&inner.entropy) as _;

@@ -22,7 +22,7 @@ impl Vfs for LazyVfs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn VfsFile>> {
         let file = self.0.open(path, mode)?;
         // Only the log acknowledges writes, so everything else is written normally.
-        let is_log = path.extension().is_none_or(|extension| extension != "json" && extension != "partial");
+        let is_log = path.extension().is_some_and(|extension| extension == "seg" || extension == "spare");
         Ok(if is_log { Box::new(LazyFile { file, is_made: AtomicBool::new(false) }) } else { file })
     }
 

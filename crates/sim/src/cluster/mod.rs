@@ -11,14 +11,15 @@
 mod addresses;
 mod circle;
 mod clock;
+mod damage;
 mod disks;
 mod endpoint;
 mod finish;
-mod flip;
 mod host;
 mod installs;
 mod lazy;
 mod life;
+mod lifecycle;
 mod moves;
 mod nemesis;
 mod net;
@@ -30,5 +31,5 @@ mod run;
 mod spaces;
 mod speed;
 
-pub use flip::Flips;
+pub use damage::Damages;
 pub use run::{Options, Report, run};

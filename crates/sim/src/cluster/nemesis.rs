@@ -8,7 +8,7 @@ use willow_storage::vfs::Op;
 use super::endpoint::World;
 use super::host::Host;
 use super::run::Options;
-use super::{addresses, disks, flip};
+use super::{addresses, damage, disks, lifecycle};
 use crate::faults::{Crash, DiskTrouble, Fault, Kind, Plan, Shape};
 use crate::history::Micros;
 use crate::time;
@@ -103,9 +103,15 @@ fn strike(world: &World, fault: &Fault, plan: &Plan, seed: u64, options: &Option
                 time::spawn(async move { replacing.run(world, host, id).await });
             }
         }
-        Kind::BitFlip(place, rest) => {
+        Kind::Damage(place, damage, rest) => {
             if let Some(host) = world.host(*place).filter(|host| !host.is_retired()) {
-                time::spawn(flip::strike(world.clone(), host, *rest, for_us, seed, replacing()));
+                let (world, options) = (world.clone(), options.clone());
+                time::spawn(damage::Strike { world, host, damage: *damage, rest: *rest, for_us, seed, options }.run());
+            }
+        }
+        Kind::WrongOptions(place, mode) => {
+            if let Some(host) = world.host(*place) {
+                time::spawn(lifecycle::start_with_wrong_options(world.clone(), host, *mode, for_us));
             }
         }
         Kind::Move(place, mode) => {
@@ -222,21 +228,17 @@ fn transfer(world: &World, place: usize) {
 }
 
 /// The data for replacing a node.
-pub(super) struct Replacing {
+struct Replacing {
     skew_ms: Vec<i64>,
     seed: u64,
     options: Options,
 }
 
 impl Replacing {
-    pub(super) fn say(&self, what: impl FnOnce() -> String) {
-        self.options.say(what);
-    }
-
     /// Removes a node with its computer, and lets a new one join.
-    pub(super) async fn run(self, world: World, host: Host, id: NodeId) {
+    async fn run(self, world: World, host: Host, id: NodeId) {
         let Self { skew_ms, seed, options } = self;
-        if !removed(&world, &host, id).await {
+        if !remove(&world, &host, id).await {
             return;
         }
         host.retire();
@@ -251,8 +253,8 @@ impl Replacing {
     }
 }
 
-/// Asks the other nodes to remove a node, for a while.
-async fn removed(world: &World, host: &Host, id: NodeId) -> bool {
+/// Asks the other nodes to remove a node, for a while. Returns whether they have accepted it.
+pub(super) async fn remove(world: &World, host: &Host, id: NodeId) -> bool {
     for _ in 0..20 {
         for other in world.members().into_iter().filter(|other| other.place() != host.place()) {
             let Some((node, life)) = other.node() else { continue };

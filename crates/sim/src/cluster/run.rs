@@ -9,13 +9,13 @@ use openraft_rt_sim::SimRuntime;
 use willow_core::{Command, Refusal};
 use willow_node::Start;
 
+use super::damage::Damages;
 use super::endpoint::World;
-use super::flip::Flips;
 use super::host::{Host, addr};
 use super::moves::{self, Mover};
 use super::net::Net;
 use super::proxy::Proxy;
-use super::{addresses, disks, finish, installs, nemesis, panics, recurring, revocations, spaces};
+use super::{addresses, disks, finish, installs, lifecycle, nemesis, panics, recurring, revocations, spaces};
 use crate::check::{self, Violation};
 use crate::faults::plan;
 use crate::history::{Facts, History, Micros};
@@ -97,8 +97,8 @@ pub struct Report {
     pub objects: u64,
     /// Number of objects for which the search gave up.
     pub undecided: u64,
-    /// Statistics about flipped bits.
-    pub flips: Flips,
+    /// Statistics about damaged disks.
+    pub damages: Damages,
     /// Everything that clients and nodes reported, in the first space in which something is wrong.
     pub history: History,
 }
@@ -132,8 +132,8 @@ pub fn run(seed: u64, options: &Options) -> Report {
         let mut runtime = SimRuntime::with_seed(seed);
         runtime.block_on(play(seed, options, founders, &world, &recorders))
     }));
-    let flips = std::mem::take(&mut *world.flips.lock());
-    recorders[0].facts(|facts| facts.stuck.extend(flips.complaints.iter().cloned()));
+    let damages = *world.damages.lock();
+    recorders[0].facts(|facts| facts.stuck.append(&mut world.complaints.lock()));
     let isolated = recorders[0].isolated().map(Recorder::take);
     let [history, other] = recorders.map(|recorder| recorder.take());
     let virtual_us = history.facts.ended_us;
@@ -170,7 +170,7 @@ pub fn run(seed: u64, options: &Options) -> Report {
         virtual_us,
         objects,
         undecided,
-        flips,
+        damages,
         history,
     }
 }
@@ -182,7 +182,8 @@ fn isolated_queue(seed: u64) -> Option<&'static str> {
 
 async fn play(seed: u64, options: &Options, founders: usize, world: &World, recorders: &[Recorder; SPACES]) {
     start_founders(seed, options, founders, world);
-    let other = match finish::formed(world, FORM_US).await {
+    let grows = lifecycle::grows(seed);
+    let other = match grows || finish::formed(world, FORM_US).await {
         true => spaces::create(world, OTHER).await.map(|space| world.in_space(space)),
         false => None,
     };
@@ -190,11 +191,12 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
     let Some(first_due_ms) = prepare(world, &other).await else { return did_not_form(world, recorders) };
     let begun_us = time::now_us();
     options.say(|| format!("{begun_us} us: the cluster has formed"));
-    let healed_us = begun_us + options.length_us;
+    let grown_us = begun_us + if grows { lifecycle::GROWTH_US } else { 0 };
+    let healed_us = grown_us + options.length_us;
     let until_us = healed_us + BOUND_US + AFTER_US;
     let load =
         LoadOptions { lockers: 4, counters: 2, producers: 2, readers: 2, leavers: 2, until_us, think_us: 120_000 };
-    let faults = plan(seed, founders, options.faults, begun_us + 500_000, healed_us);
+    let faults = plan(seed, founders, options.faults, grown_us + 500_000, healed_us);
     // The other space has fewer clients, which reach it through a proxy. They must not notice those of `default`.
     let less = LoadOptions { lockers: 2, counters: 1, producers: 1, readers: 1, leavers: 1, ..load };
     let proxy = Proxy::new(other.clone(), !seed, healed_us);
@@ -214,8 +216,12 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
         futures_util::future::join(isolate, guests),
     );
     let trouble = async {
+        if grows {
+            lifecycle::grow(world).await;
+        }
         time::spawn(installs::disturb(world.clone(), seed, healed_us));
-        nemesis::run(world, &faults, seed, options).await;
+        futures_util::future::join(nemesis::run(world, &faults, seed, options), lifecycle::upgrade(world, healed_us))
+            .await;
         time::sleep_until_us(healed_us).await;
         nemesis::heal(world);
         // Faults that should end later have ended by then, and must not come back.
@@ -240,6 +246,7 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
     });
     moves::have_arrived(world, &recorders[0]).await;
     moves::waits_go_along(world, &recorders[0]).await;
+    finish::all_serve(world).await;
     addresses::are_listed(world, &recorders[0]).await;
     disks::stop_nobody(world, &recorders[0], seed).await;
     let settled = finish::settle(world, &recorders[0], load);
@@ -257,7 +264,11 @@ fn start_founders(seed: u64, options: &Options, founders: usize, world: &World) 
         let commands = options.snapshot_commands(seed);
         let host = Host::new(seed, place, start, skew_ms, commands, world.net.clone());
         world.add(host.clone());
-        host.start();
+        host.set_version(lifecycle::first_version(seed));
+        host.set_alone(place == 0 && lifecycle::grows(seed));
+        if place == 0 || !lifecycle::grows(seed) {
+            host.start();
+        }
     }
 }
 

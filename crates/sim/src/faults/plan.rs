@@ -17,13 +17,48 @@ pub enum Crash {
     Torn,
 }
 
-/// The state of a node when a bit on its disk flips.
+/// What a disk loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// A bit of the log flips.
+    LogBit,
+    /// A bit of a snapshot flips.
+    SnapshotBit,
+    /// A bit of the node's identity flips.
+    IdentityBit,
+    /// The end of the log is zeroed.
+    LostTail,
+    /// A segment of the log disappears.
+    LostSegment,
+    /// All files disappear. The node starts with its old options, and an operator removes its old id.
+    Wipe,
+}
+
+impl Damage {
+    /// Each kind, as often as it should happen.
+    const WEIGHTED: [Self; 10] = [
+        Self::LogBit,
+        Self::LogBit,
+        Self::SnapshotBit,
+        Self::SnapshotBit,
+        Self::IdentityBit,
+        Self::LostTail,
+        Self::LostTail,
+        Self::LostTail,
+        Self::LostSegment,
+        Self::Wipe,
+    ];
+}
+
+/// The state of a node when its disk is damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rest {
     /// The node is running. It crashes later.
     InUse(Crash),
     /// The node has crashed before.
     Down(Crash),
+    /// The node has crashed, together with the leader. A third one lags behind, and is back before the leader.
+    DownWithLeader,
 }
 
 /// What is wrong with a disk.
@@ -92,8 +127,10 @@ pub enum Kind {
     Snapshot(usize),
     /// A node is removed for good, and a new one joins.
     Replace(usize),
-    /// A bit on a node's disk flips, while the node runs or after it has crashed. The node is restarted and replaced.
-    BitFlip(usize, Rest),
+    /// A node's disk is damaged. The node is restarted, and has to repair itself.
+    Damage(usize, Damage, Rest),
+    /// A node crashes, and is started without its peer settings for a while.
+    WrongOptions(usize, Crash),
     /// A node crashes, and restarts after a while with another address.
     Move(usize, Crash),
     /// All nodes crash at once, and restart after a while with other addresses.
@@ -127,10 +164,10 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Whether a disk is lost for good. Then each group needs three members.
+    /// Whether a disk loses data. Then each group needs three members.
     #[must_use]
     pub fn loses_a_disk(&self) -> bool {
-        self.faults.iter().any(|fault| matches!(fault.kind, Kind::Replace(_) | Kind::BitFlip(..)))
+        self.faults.iter().any(|fault| matches!(fault.kind, Kind::Replace(_) | Kind::Damage(..)))
     }
 }
 
@@ -148,7 +185,7 @@ pub fn plan(seed: u64, nodes: usize, count: usize, from_us: Micros, until_us: Mi
     // One replacement is enough for a run, because it needs a snapshot. Only one disk may be damaged at a time.
     let mut replaced = false;
     faults.retain(|fault| {
-        let replaces = matches!(fault.kind, Kind::Replace(_) | Kind::BitFlip(..));
+        let replaces = matches!(fault.kind, Kind::Replace(_) | Kind::Damage(..));
         !replaces || !std::mem::replace(&mut replaced, true)
     });
     faults.sort_by_key(|fault| fault.at_us);
@@ -157,7 +194,7 @@ pub fn plan(seed: u64, nodes: usize, count: usize, from_us: Micros, until_us: Mi
 
 fn kind(rng: &mut StdRng, nodes: usize) -> Kind {
     let node = rng.random_range(0..nodes);
-    match rng.random_range(0..108) {
+    match rng.random_range(0..118) {
         0..12 => Kind::Partition(shape(rng, nodes)),
         12..19 => Kind::Lossy(rng.random_range(2..25)),
         19..28 => Kind::Crash(node, crash(rng)),
@@ -177,10 +214,15 @@ fn kind(rng: &mut StdRng, nodes: usize) -> Kind {
         65..70 => Kind::Transfer(node),
         70..76 => Kind::Snapshot(node),
         76..79 => Kind::Replace(node),
-        79..83 => {
-            let crash = crash(rng);
-            Kind::BitFlip(node, if rng.random_bool(0.5) { Rest::InUse(crash) } else { Rest::Down(crash) })
+        79..83 | 108..115 => {
+            let (damage, crash) = (Damage::WEIGHTED[rng.random_range(0..Damage::WEIGHTED.len())], crash(rng));
+            Kind::Damage(
+                node,
+                damage,
+                [Rest::InUse(crash), Rest::Down(crash), Rest::DownWithLeader][rng.random_range(0..3)],
+            )
         }
+        115.. => Kind::WrongOptions(node, crash(rng)),
         83..93 => Kind::CrashLeader(crash(rng)),
         93..100 => Kind::IsolateLeader,
         100..104 => Kind::Move(node, crash(rng)),

@@ -7,13 +7,13 @@
 //! One round through the log then writes at most the live bytes and frees at least as much. This limits both the disk
 //! space and the extra writes (Rosenblum & Ousterhout, "The Design and Implementation of a Log-Structured File System",
 //! 1992, §3).
-//! System", 1992, §3).
 
 use std::sync::{Arc, Mutex};
 
 use super::format::{BATCH_HEADER, BatchFlags, Kind, RECORD_HEADER, RecordHeader, decode_entry, encode_record, padded};
 use super::index::Slot;
 use super::record::GroupId;
+use super::room::Room;
 use super::segment::{Segment, spare_path};
 use super::shared::{Done, Relocation, Shared};
 use super::writer::{Refusal, Writer, lock, refuse};
@@ -118,7 +118,10 @@ impl Writer {
         if candidates.is_empty() {
             return Ok(false);
         }
-        let fits = self.offset + padded(BATCH_HEADER as u64 + len) <= self.current.bytes;
+        // On a full disk, a move must not use up the room for work that frees space. And it is useless unless it empties the victim.
+        let live = lock(shared).index.segments.get(&victim.number).map_or(len, |held| held.live);
+        let left = self.current.bytes.saturating_sub(self.offset + padded(BATCH_HEADER as u64 + live));
+        let fits = Room::in_last_segment(left, 0, self.options.reserve_bytes) >= Room::Upkeep;
         if !fits && let Some(cause) = self.standby.failure() {
             return Err(Refusal::NoSegment(cause));
         }

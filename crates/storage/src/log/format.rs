@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use super::record::{GroupId, StateKey};
-use crate::bugs;
+use crate::bugs::{self, Bug};
 
 /// The smallest unit of a write. Each batch starts in a new sector, so a torn sector never contains parts of a batch
 /// that was acknowledged earlier.
@@ -254,7 +254,7 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Option<(RecordHeader, &[u8], usize)
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&head[..RECORD_HEADER - 4]);
     hasher.update(payload);
-    let is_intact = hasher.finalize() == crc || bugs::accepts_torn_tails();
+    let is_intact = hasher.finalize() == crc || bugs::is_on(Bug::TornTailAccepted);
     (version == RECORD_VERSION && is_intact).then_some((header, payload, end))
 }
 

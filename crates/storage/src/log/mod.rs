@@ -1,6 +1,7 @@
 //! The segmented log. The documentation of this crate describes the format.
 
 mod compact;
+mod end;
 mod flip;
 mod format;
 mod index;
@@ -10,6 +11,7 @@ mod options;
 mod record;
 mod recover;
 mod room;
+mod salvage;
 mod segment;
 mod shared;
 mod standby;
@@ -38,6 +40,7 @@ pub use self::options::{Options, Pace, Threading};
 pub use self::record::{Bounds, Entry, GroupId, Record, StateKey};
 pub use self::recover::TornTail;
 pub use self::room::Room;
+pub use self::salvage::Salvaged;
 pub use self::shared::{Counters, OnDurable};
 
 /// If the last write and sync took longer than this, the next one is left to the writer's thread. The caller's thread

@@ -6,8 +6,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use super::end::{self, End, EndMarker};
 use super::format::{Decoded, SEGMENT_HEADER, SegmentHeader};
 use super::index::{Group, Held, Index};
 use super::options::{Options, Threading};
@@ -17,6 +18,7 @@ use super::shared::{Counters, Shared};
 use super::standby::{Maker, Standby};
 use super::writer::Writer;
 use super::{Inner, Log};
+use crate::bugs::{self, Bug};
 use crate::error::{IoContext, IoError, OpenError};
 use crate::vfs::{LockGuard, OpenMode, Vfs};
 
@@ -46,13 +48,17 @@ impl Log {
     /// Opens the log in `dir` and locks the directory. Creates the log and the directory if they do not exist.
     ///
     /// All records that were reported as durable are there again. If the last write is torn, it is removed, with a
-    /// warning. If anything before it is damaged, this returns [`OpenError::Corrupt`] and does not change any file.
+    /// warning. If anything before it is damaged or missing, this returns [`OpenError::Corrupt`] and does not change any
+    /// file.
     pub fn open(vfs: Arc<dyn Vfs>, dir: &Path, options: Options) -> Result<(Self, Recovered), OpenError> {
         options.check()?;
         vfs.create_dir_all(dir).context("create", dir)?;
         let lock = lock_dir(&*vfs, dir)?;
         let mut files = find(&*vfs, dir)?;
-        drop_empty_log(&*vfs, dir, &mut files, &options)?;
+        let end = End::read(&*vfs, dir)?;
+        let found = files.nonce.map(|nonce| recover::replay(&files.segments, nonce)).transpose()?;
+        check_end(dir, &files, found.as_ref().map_or(0, |found| found.sequence - 1), end)?;
+        drop_empty_log(&*vfs, dir, &mut files, found.as_ref(), &options)?;
         let created = files.segments.is_empty();
         let nonce = match files.nonce {
             Some(nonce) => nonce,
@@ -71,10 +77,15 @@ impl Log {
             let first = maker.make(1, files.spares.pop())?;
             files.segments.push(Arc::new(first));
         }
-        let replayed = recover::replay(&files.segments, nonce)?;
+        let replayed = match found.filter(|_| !created) {
+            Some(found) => found,
+            None => recover::replay(&files.segments, nonce)?,
+        };
         recover::mend(&files.segments, &replayed)?;
+        let end = EndMarker::open(&*vfs, dir, End { nonce, batch: replayed.sequence - 1 });
         let recovered = report(&replayed, created, files.segments.len());
-        let standby = Standby::new(maker, files.spares, options.retry_interval, options.threading == Threading::Inline);
+        let is_inline = options.threading == Threading::Inline;
+        let standby = Standby::new(maker, files.spares, end, options.retry_interval, is_inline);
         let beyond = files.segments.split_off(replayed.tail + 1);
         let ready = keep_standby(&*vfs, dir, beyond, &options)?;
         let opening = Opening { vfs, dir: dir.to_owned(), options, nonce, lock, standby: Arc::new(standby) };
@@ -128,6 +139,7 @@ impl Opening {
             standby: Arc::clone(&self.standby),
             sealed,
             last_write: Duration::ZERO,
+            end_synced: Instant::now(),
             buffer: Vec::new(),
             stuck_segment: None,
             _lock: self.lock,
@@ -231,9 +243,33 @@ fn open_segment(vfs: &dyn Vfs, number: u64, path: PathBuf) -> Result<(Segment, u
     Ok((segment, header.nonce))
 }
 
+/// Checks that the log, whose last intact batch is `last`, has not lost its tail.
+fn check_end(dir: &Path, files: &Files, last: u64, end: Option<End>) -> Result<(), OpenError> {
+    if bugs::is_on(Bug::LostTailIgnored) {
+        return Ok(());
+    }
+    let first = files.segments.first().map_or(1, |first| first.number);
+    let reason = match end.filter(|end| end.batch > 0) {
+        Some(end) if files.nonce.is_some_and(|nonce| nonce != end.nonce) => "it belongs to another log".to_owned(),
+        Some(end) if end.batch > last => {
+            format!("the log has lost its tail: it ends with batch {last}, but batch {} was durable", end.batch)
+        }
+        // A segment is removed only after a later one was written to.
+        _ if last == 0 && first > 1 => format!("the log is empty, but its segments before {first:016x} are missing"),
+        _ => return Ok(()),
+    };
+    Err(OpenError::Corrupt { path: dir.join(end::NAME), offset: 0, reason })
+}
+
 /// Removes the only segment if it is empty and does not have the wanted length. Also removes spare files of another
 /// length.
-fn drop_empty_log(vfs: &dyn Vfs, dir: &Path, files: &mut Files, options: &Options) -> Result<(), OpenError> {
+fn drop_empty_log(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    files: &mut Files,
+    found: Option<&Replayed>,
+    options: &Options,
+) -> Result<(), OpenError> {
     let mut kept = Vec::new();
     for spare in std::mem::take(&mut files.spares) {
         let file = vfs.open(&spare, OpenMode::Read).context("open", &spare)?;
@@ -248,8 +284,7 @@ fn drop_empty_log(vfs: &dyn Vfs, dir: &Path, files: &mut Files, options: &Option
         [only] if only.bytes != options.segment_bytes => only,
         _ => return Ok(()),
     };
-    let replayed = recover::replay(&files.segments, files.nonce.unwrap_or_default())?;
-    if replayed.batches == 0 {
+    if found.is_some_and(|found| found.batches == 0) {
         vfs.remove(&only.path).context("remove", &only.path)?;
         vfs.sync_dir(dir).context("sync", dir)?;
         files.segments.clear();

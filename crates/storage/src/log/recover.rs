@@ -8,7 +8,6 @@
 //!   is damaged now. Otherwise it is torn, was never acknowledged, and is removed.
 //! - Old data in a recycled file has another segment number, and data of users has no valid nonce. So neither can look
 //!   like a batch.
-//!   stored carry no valid nonce, so neither is ever taken for a batch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use super::index::{At, Slot};
 use super::mark::{self, Marks};
 use super::record::GroupId;
 use super::segment::Segment;
-use crate::bugs;
+use crate::bugs::{self, Bug};
 use crate::error::OpenError;
 
 /// Segments are read in pieces of at least this size.
@@ -162,7 +161,7 @@ impl Scan<'_> {
         if crc32fast::hash(payload) == header.payload_crc {
             return Ok(Look::Batch(header));
         }
-        if bugs::accepts_torn_tails() {
+        if bugs::is_on(Bug::TornTailAccepted) {
             return Ok(Look::Batch(header));
         }
         Ok(match flip::single_bit(payload, header.payload_crc) {
@@ -185,7 +184,7 @@ impl Scan<'_> {
         let mut at = BATCH_HEADER;
         for _ in 0..header.records {
             let Some((record, payload, used)) = decode_record(&batch[at..]) else {
-                if bugs::accepts_torn_tails() {
+                if bugs::is_on(Bug::TornTailAccepted) {
                     return Ok(());
                 }
                 return Err(corrupt(at, "a record in an intact batch is damaged"));

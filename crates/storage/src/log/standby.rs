@@ -3,6 +3,8 @@
 //! A segment is prepared under a spare name, from a recycled file or a new one filled with zeros. It gets its header,
 //! is synced and renamed, and then its directory is synced. If a step fails, the unfinished file is removed, and the
 //! log tries again later. Nothing is lost.
+//!
+//! The same thread syncs the end marker, so that no commit waits for that either.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use super::end::EndMarker;
 use super::format::SegmentHeader;
 use super::segment::{Segment, segment_path, spare_path};
 use crate::error::{IoContext, IoError};
@@ -118,12 +121,15 @@ struct State {
     ready: Option<Segment>,
     failed: Option<IoError>,
     spares: Vec<PathBuf>,
+    /// The end marker has to be synced.
+    is_end_due: bool,
     stop: bool,
 }
 
 /// The next segment, finished or not.
 #[derive(Debug)]
 pub(crate) struct Standby {
+    pub(crate) end: EndMarker,
     maker: Maker,
     state: Mutex<State>,
     changed: Condvar,
@@ -132,8 +138,15 @@ pub(crate) struct Standby {
 }
 
 impl Standby {
-    pub(crate) fn new(maker: Maker, spares: Vec<PathBuf>, retry_interval: Duration, inline: bool) -> Self {
+    pub(crate) fn new(
+        maker: Maker,
+        spares: Vec<PathBuf>,
+        end: EndMarker,
+        retry_interval: Duration,
+        inline: bool,
+    ) -> Self {
         Self {
+            end,
             maker,
             state: Mutex::new(State { spares, ..State::default() }),
             changed: Condvar::new(),
@@ -154,7 +167,13 @@ impl Standby {
 
     fn run(&self) {
         let mut state = self.lock();
-        while !state.stop {
+        while !state.stop || state.is_end_due {
+            if std::mem::take(&mut state.is_end_due) {
+                drop(state);
+                self.end.sync();
+                state = self.lock();
+                continue;
+            }
             if state.want.is_none() {
                 state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
@@ -194,6 +213,15 @@ impl Standby {
         }
         self.changed.notify_all();
         state
+    }
+
+    /// Requests a sync of the end marker.
+    pub(crate) fn sync_end(&self) {
+        if self.inline {
+            return self.end.sync();
+        }
+        self.lock().is_end_due = true;
+        self.changed.notify_all();
     }
 
     /// Requests segment `number`.

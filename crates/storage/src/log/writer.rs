@@ -10,12 +10,13 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::end;
 use super::format::{
     BATCH_HEADER, BatchFlags, BatchHeader, Kind, PAGE, RecordHeader, SEGMENT_HEADER, encode_record, padded,
 };
 use super::index::{At, Held};
 use super::mark::{self, Mark};
-use super::options::Options;
+use super::options::{Options, Threading};
 use super::record::{GroupId, Record, StateKey};
 use super::segment::Segment;
 use super::shared::{Done, Relocation, Shared};
@@ -48,6 +49,8 @@ pub(crate) struct Writer {
     pub(crate) sealed: bool,
     /// How long the last write and sync took.
     pub(crate) last_write: Duration,
+    /// When a sync of the end marker was last requested.
+    pub(crate) end_synced: Instant,
     pub(crate) buffer: Vec<u8>,
     /// The oldest segment, if it has an entry that cannot be read. It is then kept.
     pub(crate) stuck_segment: Option<u64>,
@@ -190,6 +193,7 @@ impl Writer {
         let written = self.current.write(&self.buffer, self.offset);
         written.and_then(|()| self.current.sync()).map_err(Refusal::Failed)?;
         self.last_write = began.elapsed();
+        self.advance_end_marker(began, flags == BatchFlags::SEAL || checkpoint);
         self.offset = end;
         self.sequence += 1;
         self.sealed = flags == BatchFlags::SEAL;
@@ -199,6 +203,17 @@ impl Writer {
         shared.counters.records += records as u64;
         shared.counters.bytes += u64::from(header.payload_len);
         Ok(())
+    }
+
+    /// Notes that the current batch is durable. Another thread syncs the marker, at once if `is_urgent`.
+    fn advance_end_marker(&mut self, now: Instant, is_urgent: bool) {
+        self.standby.end.advance(self.sequence);
+        // Without threads, nothing may depend on the real time.
+        let is_due = self.options.threading == Threading::Threads && now - self.end_synced >= end::SYNC_EVERY;
+        if is_urgent || is_due {
+            self.end_synced = now;
+            self.standby.sync_end();
+        }
     }
 
     /// Switches to the next segment.

@@ -135,6 +135,13 @@ impl SnapshotStore {
         SnapshotReader::open(&*self.inner.vfs, &path, id)
     }
 
+    /// Removes snapshot `id`.
+    pub fn remove(&self, id: u64) -> Result<(), SnapshotError> {
+        let path = self.inner.dir.join(format::name(id, SUFFIX));
+        self.inner.vfs.remove(&path).context("remove", &path)?;
+        Ok(self.inner.sync_dir()?)
+    }
+
     /// Numbers of the existing snapshots, newest first.
     pub fn ids(&self) -> Result<Vec<u64>, SnapshotError> {
         Ok(self.inner.ids()?)

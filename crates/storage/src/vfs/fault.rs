@@ -379,6 +379,12 @@ impl FaultVfs {
         state.names.remove(path);
         state.durable_names.remove(path);
     }
+
+    /// Removes all files durably.
+    pub fn wipe(&self) {
+        let mut state = self.lock();
+        (state.names, state.durable_names, state.pending) = Default::default();
+    }
 }
 
 impl Vfs for FaultVfs {

@@ -2,10 +2,11 @@
 
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+use willow_model::bugs::Bug;
 
 use crate::testing::commands::take_lock;
-use crate::testing::{Cluster, Computer, sleep_ms};
-use crate::{Node, Role, Start};
+use crate::testing::{Cluster, Computer, catches, sleep_ms, within};
+use crate::{GroupId, Node, Start};
 
 /// Waits until `node` names a problem with these words.
 async fn is_named(node: &Node, words: &[&str]) {
@@ -57,14 +58,14 @@ fn failure_53_a_new_node_with_a_wrong_address_is_named_with_its_cure() {
     });
 }
 
-/// Somebody restores the machine of a node from an image of last night.
+/// Somebody restores the machine of a node from an image of last night. One of two voters cannot be repaired.
 #[test]
 fn failure_53_an_old_copy_of_a_data_directory_is_named_with_its_cure() {
     SimRuntime::with_seed(3).block_on(async {
-        let mut cluster = Cluster::of(3).await;
+        let mut cluster = Cluster::of(2).await;
         // A leader loses its memory of what the others have acknowledged when it restarts, so this must be a follower.
-        let leads = |node: &Node| node.report().groups.iter().any(|group| group.role == Role::Leader);
-        let at = (0..3).find(|at| !leads(cluster.node(*at as u64 + 1))).expect("two groups have at most two leaders");
+        let leader = cluster.leader(GroupId::DATA).expect("both nodes run");
+        let at = leader as usize % 2;
         write(cluster.node(1), "before").await;
         let image = cluster.computers[at].disk.image();
         write(cluster.node(1), "after").await;
@@ -72,7 +73,23 @@ fn failure_53_an_old_copy_of_a_data_directory_is_named_with_its_cure() {
         cluster.crash(at);
         cluster.computers[at].disk = image;
         cluster.start(at).await;
-        let other = cluster.node((at as u64 + 1) % 3 + 1).clone();
-        is_named(&other, &["lacks entries", "an old copy of its data directory", "willow cluster remove"]).await;
+        let words = ["lacks entries", "an old copy of its data directory", "WillowNodeInRepair"];
+        is_named(cluster.node(leader), &words).await;
+    });
+}
+
+#[test]
+fn a_wiped_first_node_does_not_serve_a_second_cluster() {
+    catches(&[Bug::SecondClusterServes], async || {
+        let mut cluster = Cluster::of(3).await;
+        cluster.crash(0);
+        cluster.computers[0].disk.wipe();
+        cluster.start(0).await;
+        if !within(20_000, || cluster.node(1).outage().is_some()).await {
+            return false;
+        }
+        is_named(cluster.node(1), &["has created a new cluster", "--join"]).await;
+        is_named(cluster.node(2), &["a node of another cluster answers at n1:1", "willow cluster remove 1"]).await;
+        !within(30_000, || cluster.node(1).outage().is_none()).await
     });
 }
