@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use willow_api::cluster::{Cluster as Status, HealthState, LeavingReply, Role};
 use willow_client::{Client, Options, RetryPolicy};
-use willow_harness::{Server, free_address};
+use willow_harness::{Damage, Server, free_address};
 
 use crate::net::Net;
 
@@ -184,6 +184,17 @@ impl Cluster {
     pub(crate) fn wipe(&self, node: usize) -> anyhow::Result<()> {
         let data = self.0.nodes[node].server.lock().dir().join("data");
         std::fs::remove_dir_all(&data).with_context(|| format!("remove {}", data.display()))
+    }
+
+    /// Damages the data of a node that is not running. See [`Damage::apply`].
+    pub(crate) fn damage(&self, node: usize, damage: Damage, random: u64) -> anyhow::Result<bool> {
+        let data = self.0.nodes[node].server.lock().dir().join("data");
+        tokio::task::block_in_place(|| damage.apply(&data, random))
+    }
+
+    /// How often a node has found that it needs a repair.
+    pub(crate) fn repairs(&self, node: usize) -> usize {
+        self.0.nodes[node].server.lock().log().matches("until the others have repaired it").count()
     }
 
     /// The memory that all nodes use now.

@@ -6,6 +6,7 @@ use anyhow::Context;
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
+use willow_harness::Damage;
 use willow_sim::history::Micros;
 
 use crate::{
@@ -54,14 +55,17 @@ pub enum Kind {
     ReadOnlyDisk,
     /// A node is killed, its disk is wiped, and it is removed from the cluster. Then it joins again with an empty disk.
     Replace,
+    /// A node is killed, and its log or its snapshots are damaged. Sometimes it is the only follower with the last
+    /// writes, and restarts before the leader. It must vote again without help.
+    Damage,
     /// `kill -9` of a node, which restarts with another address for its peers.
     Move,
     /// `kill -9` of all nodes, which restart with other addresses.
     MoveAll,
 }
 
-/// The weight of each fault in percent.
-const WEIGHTS: [(Kind, u32); 16] = [
+/// The weight of each fault.
+const WEIGHTS: [(Kind, u32); 17] = [
     (Kind::KillLeader, 26),
     (Kind::KillFollower, 8),
     (Kind::KillAll, 3),
@@ -78,6 +82,7 @@ const WEIGHTS: [(Kind, u32); 16] = [
     (Kind::Replace, 3),
     (Kind::Move, 3),
     (Kind::MoveAll, 1),
+    (Kind::Damage, 5),
 ];
 
 /// A fault that happened.
@@ -93,11 +98,22 @@ pub struct Fault {
     pub node: usize,
 }
 
+/// A damaged data directory, and how its node came back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recovery {
+    pub(crate) damage: Damage,
+    /// False if the node has not needed the others: for example, it had an older snapshot.
+    pub(crate) was_repaired: bool,
+    /// From the start of the last node until all are ready and vote.
+    pub(crate) ms: f64,
+}
+
 /// All faults so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Done {
     pub(crate) faults: Vec<Fault>,
     pub(crate) fail_overs: Vec<FailOver>,
+    pub(crate) recoveries: Vec<Recovery>,
 }
 
 /// Makes faults.
@@ -123,11 +139,10 @@ impl Nemesis<'_> {
             let kind = self.draw(done.faults.len());
             let at_us = self.recorder.now_us();
             self.recorder.facts(|facts| facts.leaders_us.push(at_us));
-            let made = self.make(kind).await.with_context(|| format!("fault {kind:?}"))?;
+            let made = self.make(kind, done).await.with_context(|| format!("fault {kind:?}"))?;
             // A fault may also end with another leader.
             self.recorder.facts(|facts| facts.leaders_us.push(self.recorder.now_us()));
-            let Some((node, fail_over)) = made else { continue };
-            done.fail_overs.extend(fail_over);
+            let Some(node) = made else { continue };
             done.faults.push(Fault { at_us, until_us: self.recorder.now_us(), kind, node });
         }
     }
@@ -153,8 +168,8 @@ impl Nemesis<'_> {
         self.cluster.await_whole(WHOLE).await
     }
 
-    /// Makes one fault and ends it. Returns `None` if it is not possible now.
-    async fn make(&mut self, kind: Kind) -> anyhow::Result<Option<(usize, Option<FailOver>)>> {
+    /// Makes one fault and ends it. Returns the node, or `None` if the fault is not possible now. Measurements go to `done`.
+    async fn make(&mut self, kind: Kind, done: &mut Done) -> anyhow::Result<Option<usize>> {
         let Some(leader) = self.cluster.leader().await else { return Ok(None) };
         let other = (leader + self.rng.random_range(1..NODES)) % NODES;
         let any = self.rng.random_range(0..NODES);
@@ -167,12 +182,12 @@ impl Nemesis<'_> {
             | Kind::Deaf
             | Kind::Slow
             | Kind::Replace
+            | Kind::Damage
             | Kind::Move
             | Kind::MoveAll => any,
         };
-        let mut fail_over = None;
         match kind {
-            Kind::KillLeader => fail_over = Some(self.kill_leader(node).await?),
+            Kind::KillLeader => done.fail_overs.push(self.kill_leader(node).await?),
             Kind::KillFollower => self.kill(&[node], false).await?,
             Kind::KillAll => self.kill(&[0, 1, 2], false).await?,
             Kind::Move => self.kill(&[node], true).await?,
@@ -205,8 +220,9 @@ impl Nemesis<'_> {
                 self.kill(&[node], false).await?;
             }
             Kind::Replace => self.replace(node).await?,
+            Kind::Damage => done.recoveries.push(self.damage(node, leader).await?),
         }
-        Ok(Some((node, fail_over)))
+        Ok(Some(node))
     }
 
     /// Waits for a random time.
@@ -266,6 +282,38 @@ impl Nemesis<'_> {
         self.last(0..2500).await;
         self.cluster.relaunch(leader)?;
         Ok(fail_over)
+    }
+
+    async fn damage(&mut self, node: usize, leader: usize) -> anyhow::Result<Recovery> {
+        // Only a minority can be repaired.
+        self.cluster.await_whole(WHOLE).await?;
+        let lagging = (node != leader && self.rng.random()).then(|| NODES - node - leader);
+        if let Some(lagging) = lagging {
+            self.end_life(lagging)?;
+            self.last(200..600).await;
+            self.end_life(leader)?;
+        }
+        self.end_life(node)?;
+        let repairs = self.cluster.repairs(node);
+        let damage = loop {
+            let damage = Damage::ALL[self.rng.random_range(0..Damage::ALL.len())];
+            if self.cluster.damage(node, damage, self.rng.random())? {
+                break damage;
+            }
+        };
+        self.cluster.relaunch(node)?;
+        if let Some(lagging) = lagging {
+            // These two are a majority, and lack acknowledged writes.
+            self.cluster.relaunch(lagging)?;
+            self.cluster.listens(node).await?;
+            self.last(2000..3000).await;
+            self.cluster.relaunch(leader)?;
+        }
+        let began = Instant::now();
+        self.cluster.listens(node).await.with_context(|| format!("{damage:?}"))?;
+        self.cluster.await_whole(WHOLE).await.with_context(|| format!("{damage:?} on node {node}"))?;
+        let ms = began.elapsed().as_secs_f64() * 1000.0;
+        Ok(Recovery { damage, was_repaired: self.cluster.repairs(node) > repairs, ms })
     }
 
     /// Only possible if the other two nodes have all data, because acknowledged data is on two disks and one is wiped.

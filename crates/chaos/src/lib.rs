@@ -1,4 +1,4 @@
-//! Chaos test: runs three real `willow server` processes under load, and kills, pauses, isolates and replaces them.
+//! Chaos test: runs three real `willow server` processes under load, and kills, pauses, isolates, damages and replaces them.
 //!
 //! ```text
 //!   scripts (locks, limits, queue, reads, floods) ─► Caller ─► willow-client ─► three processes
@@ -79,7 +79,7 @@ pub struct Options {
     #[arg(long, default_value_t = 3600)]
     pub most_seconds: u64,
     /// Let all clients use a space that moves between the nodes, at least until spaces have moved this often. Nodes are not
-    /// replaced then, because some groups have only one
+    /// replaced or damaged then, because some groups have only one
     #[arg(long, default_value_t = 0)]
     pub moves: u64,
     /// Duration of the faults in each round, in seconds
@@ -164,9 +164,11 @@ async fn rounds(
     let began = Instant::now();
     let moves = AtomicU64::new(0);
     let only: Vec<Kind> = match &*options.only {
-        [] if options.moves > 0 => {
-            Kind::value_variants().iter().filter(|kind| **kind != Kind::Replace).copied().collect()
-        }
+        [] if options.moves > 0 => Kind::value_variants()
+            .iter()
+            .filter(|kind| ![Kind::Replace, Kind::Damage].contains(kind))
+            .copied()
+            .collect(),
         only => only.to_vec(),
     };
     let mut checking: Option<JoinHandle<anyhow::Result<Verdict>>> = None;
@@ -224,6 +226,7 @@ async fn rounds(
         checking.await??.add_to(&mut report);
     }
     report.moves = moves.load(Ordering::Relaxed);
+    report.add_recoveries(&all.recoveries);
     report.add_faults(all.faults, &all.fail_overs);
     Ok(report)
 }

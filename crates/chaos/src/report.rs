@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use comfy_table::{Table, presets};
 use serde::Serialize;
+use willow_harness::Damage;
 use willow_sim::check::{CHECKERS, Violation};
 
 use crate::{
     failover::FailOver,
-    faults::Fault,
+    faults::{Fault, Recovery},
     recorder::{Figures, STEP_US, Tally},
 };
 
@@ -33,6 +34,8 @@ pub struct Report {
     pub faults_by_kind: BTreeMap<String, u64>,
     /// Times from the death of a leader to the next grant.
     pub fail_over: Vec<Delay>,
+    /// Times from the restart with a damaged data directory until all nodes are ready and vote.
+    pub repair: Vec<Delay>,
     /// Number of violations for each checker.
     pub checkers: BTreeMap<&'static str, u64>,
     /// Number of acknowledged operations that were lost.
@@ -134,6 +137,24 @@ impl Report {
         ];
     }
 
+    pub(crate) fn add_recoveries(&mut self, recoveries: &[Recovery]) {
+        let delay = |seen, is_one: &dyn Fn(&&Recovery) -> bool| {
+            Delay::new(seen, recoveries.iter().filter(is_one).map(|recovery| recovery.ms).collect())
+        };
+        let name = |damage| match damage {
+            Damage::LostTail => "lost tail",
+            Damage::LostSegment => "lost segment",
+            Damage::LostLog => "lost log",
+            Damage::LogBit => "flipped bit in the log",
+            Damage::SnapshotBit => "flipped bit in the newest snapshot",
+            Damage::AllSnapshots => "flipped bits in all snapshots",
+        };
+        self.repair = Damage::ALL.map(|damage| delay(name(damage), &|it| it.damage == damage)).into();
+        self.repair.push(delay("all that the others repaired", &|it| it.was_repaired));
+        self.repair.push(delay("all that needed no repair", &|it| !it.was_repaired));
+        self.repair.retain(|delay| delay.count > 0);
+    }
+
     /// Number of faults.
     #[must_use]
     pub fn fault_count(&self) -> u64 {
@@ -157,16 +178,13 @@ impl Report {
         for (kind, often) in &self.faults_by_kind {
             faults.add_row([kind.clone(), count(*often)]);
         }
-        let mut delays = table(["leader's death to next grant, ms", "samples", "p50", "p90", "p99", "max"]);
-        for Delay { seen, count, p50_ms, p90_ms, p99_ms, max_ms } in &self.fail_over {
-            let ms = |ms: &f64| format!("{ms:.0}");
-            delays.add_row([(*seen).to_owned(), count.to_string(), ms(p50_ms), ms(p90_ms), ms(p99_ms), ms(max_ms)]);
-        }
+        let delays = delay_table("leader's death to next grant, ms", &self.fail_over)
+            + &delay_table("restart with damage to voting again, ms", &self.repair);
         let mut checkers = table(["checker", "violations"]);
         for (checker, found) in &self.checkers {
             checkers.add_row([(*checker).to_owned(), count(*found)]);
         }
-        let mut text = format!("{calls}\n{faults}\n{delays}\n{checkers}\n");
+        let mut text = format!("{calls}\n{faults}\n{delays}{checkers}\n");
         for line in self.violations.iter().chain(&self.odd_answers) {
             text.push_str(line);
             text.push('\n');
@@ -212,6 +230,16 @@ impl Delay {
 /// The name of a fault, as in JSON.
 pub(crate) fn word(fault: &Fault) -> String {
     serde_json::to_value(fault.kind).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
+}
+
+/// Empty if nothing was measured.
+fn delay_table(title: &str, delays: &[Delay]) -> String {
+    let mut rows = table([title, "samples", "p50", "p90", "p99", "max"]);
+    for Delay { seen, count, p50_ms, p90_ms, p99_ms, max_ms } in delays {
+        let ms = |ms: &f64| format!("{ms:.0}");
+        rows.add_row([(*seen).to_owned(), count.to_string(), ms(p50_ms), ms(p90_ms), ms(p99_ms), ms(max_ms)]);
+    }
+    if delays.iter().any(|delay| delay.count > 0) { format!("{rows}\n") } else { String::new() }
 }
 
 fn table<const N: usize>(header: [&str; N]) -> Table {

@@ -10,11 +10,13 @@
 #![warn(missing_docs)]
 
 mod cluster;
+mod damage;
 mod http;
 mod postgres;
 pub mod promises;
 
 pub use cluster::{Cluster, ClusterOptions, NodeState};
+pub use damage::Damage;
 pub use http::Connection;
 pub use postgres::Postgres;
 
@@ -173,6 +175,26 @@ impl Server {
         let argument = place.and_then(|place| self.arguments.get_mut(place + 1));
         *argument.with_context(|| format!("the server was started without {option}"))? = value;
         Ok(())
+    }
+
+    /// The arguments of the next start.
+    pub fn arguments(&mut self) -> &mut Vec<String> {
+        &mut self.arguments
+    }
+
+    /// Waits until the process has ended by itself, and returns whether it was successful.
+    ///
+    /// # Errors
+    /// If it goes on.
+    pub fn wait_until_it_ends(&mut self) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while Instant::now() < deadline {
+            if let Some(status) = self.child.try_wait()? {
+                return Ok(status.success());
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        bail!("{} still runs after {START_TIMEOUT:?}:\n{}", self.program.display(), self.log())
     }
 
     /// Stops the server, and starts another program with the same data, address and arguments. Does not wait until it listens.
