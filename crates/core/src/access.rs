@@ -17,6 +17,7 @@ mod permission;
 mod scope;
 mod token;
 mod token_uses;
+mod validate;
 
 pub use directory::Directory;
 pub(crate) use fence::Fences;

@@ -280,7 +280,7 @@ impl Space {
             Command::Catalogue(command) => Ok(Outcome::Catalogue(self.catalogue.apply(command)?)),
             Command::SpaceList(command) => self.change_spaces(command),
             Command::Group(command) => Ok(Outcome::Group(self.change_groups(command)?)),
-            Command::Access(command) => self.access.apply(*command, self.cx.now_ms),
+            Command::Access(command) => self.access.apply(*command, self.cx.now_ms, self.cx.version),
         }
     }
 

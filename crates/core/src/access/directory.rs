@@ -135,6 +135,7 @@ impl Directory {
 mod tests {
     use super::super::{Command, CreateIdentity, Grant, NewToken, Quotas};
     use super::*;
+    use crate::LogVersion;
 
     #[test]
     fn each_proof_leads_to_its_identity() {
@@ -149,7 +150,7 @@ mod tests {
         ] {
             let (grants, quotas, by) = (vec![Grant::everything()], Quotas::default(), "".into());
             let create = CreateIdentity { name: name.into(), grants, proofs, token, quotas, by, is_first: false };
-            access.apply(Command::Create(create), 0).unwrap();
+            access.apply(Command::Create(create), 0, LogVersion::NEWEST).unwrap();
         }
         let directory = Directory::of(&access);
         let name = |found: Option<&Arc<Identity>>| found.map(|identity| identity.name.to_string());

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use super::{Grant, Issuer, LogIn, NewToken, NotAllowed, Person, Token, TokenHash, TokenUse};
+use super::{Grant, Issuer, LogIn, NewToken, NotAllowed, Person, Token, TokenHash, TokenUse, validate::check};
 use crate::{
     LogVersion, Outcome, Refusal, Reply,
     table::{Row, Table},
@@ -22,14 +22,12 @@ const IDENTITIES: usize = 10_000;
 pub const GRANTS: usize = 32;
 /// Most certificates of an identity, and most sets of claims.
 pub const PROOFS: usize = 30;
-/// Most claims in a set.
-const CLAIMS: usize = 32;
 /// Most bytes in the name of an identity or an issuer.
 pub(super) const NAME_BYTES: usize = 128;
 /// Most bytes in a name, a URL or a claim.
 pub(super) const TEXT_BYTES: usize = 512;
 /// Valid tokens that an identity may have: the one that is in use, and the one that replaces it.
-const TOKENS: usize = 2;
+pub(super) const TOKENS: usize = 2;
 
 /// The number of an identity. It is never used again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -386,12 +384,12 @@ impl AccessControl {
         self.state = u64::from_le_bytes(state);
     }
 
-    pub(crate) fn apply(&mut self, command: Command, now_ms: u64) -> Reply {
+    pub(crate) fn apply(&mut self, command: Command, now_ms: u64, version: LogVersion) -> Reply {
         // Each node makes a new directory then. The uses of tokens are not worth one.
         self.state = self.state.wrapping_add(u64::from(!matches!(command, Command::NoteUses(_))));
         let identity = match command {
             Command::Create(create) => self.create(create, now_ms)?,
-            Command::Update(update) => self.update(update, now_ms)?,
+            Command::Update(update) => self.update(update, now_ms, version)?,
             Command::AddToken { name, token, others_end_in_ms, by } => {
                 let others_end_ms = now_ms.saturating_add(others_end_in_ms);
                 self.add_token(name, token.made_at(now_ms), others_end_ms, Change { by, at_ms: now_ms })?
@@ -401,6 +399,7 @@ impl AccessControl {
                 self.check_administrators(slot.doc(), None)?;
                 let deleted = self.identities.remove(slot).ok_or(Error::NoSuchIdentity { name })?;
                 self.update_members(&deleted.name, true);
+                self.delete_aliases(&deleted, version);
                 deleted
             }
             Command::PutIssuer(issuer) => {
@@ -416,11 +415,11 @@ impl AccessControl {
                 return Ok(Outcome::Done);
             }
             Command::LogIn(log_in) => {
-                self.log_in(log_in, now_ms)?;
+                self.log_in(log_in, now_ms, version)?;
                 return Ok(Outcome::Done);
             }
             Command::LogOut { name, token } => {
-                self.log_out(name, token);
+                self.log_out(&name, token, version);
                 return Ok(Outcome::Done);
             }
         };
@@ -461,7 +460,7 @@ impl AccessControl {
         Ok(Right { identity: number, epoch: 0 })
     }
 
-    fn update(&mut self, update: UpdateIdentity, now_ms: u64) -> Result<Identity, Error> {
+    fn update(&mut self, update: UpdateIdentity, now_ms: u64, version: LogVersion) -> Result<Identity, Error> {
         let UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by } = update;
         if grants.is_some() || other_proofs.is_some() || quotas.is_some() {
             self.refuse_person(&name)?;
@@ -484,6 +483,9 @@ impl AccessControl {
             identity.changed = Change { by, at_ms: now_ms };
         })?;
         self.update_members(&identity.name, loses_members);
+        if revoke_tokens {
+            self.revoke_aliases(&identity, version);
+        }
         Ok(identity)
     }
 
@@ -547,31 +549,6 @@ impl Identity {
         };
         self.proofs.iter().any(lasts) && Grant::allow_everything(&self.grants)
     }
-}
-
-fn check(identity: &Identity) -> Result<(), Error> {
-    let Identity { grants, proofs, .. } = identity;
-    if grants.len() > GRANTS || proofs.len() > 2 * PROOFS + TOKENS {
-        return Err(too_much(format!("an identity can have up to {GRANTS} grants, and {PROOFS} proofs of a kind")));
-    }
-    grants.iter().try_for_each(Grant::check)?;
-    let fits = |text: &str| (1..=TEXT_BYTES).contains(&text.len());
-    let is_fine = |proof: &Proof| match proof {
-        Proof::Token(_) => true,
-        Proof::Certificate(name) => fits(name),
-        Proof::Claims { issuer, claims } => {
-            let are_fine = claims.iter().all(|(claim, value)| fits(claim) && fits(value) && &**value != "*");
-            fits(issuer) && (1..=CLAIMS).contains(&claims.len()) && are_fine
-        }
-    };
-    if proofs.iter().all(is_fine) {
-        return Ok(());
-    }
-    let what = format!(
-        "names of certificates and claims need 1 to {TEXT_BYTES} bytes; an issuer needs 1 to {CLAIMS} claims, and `*` alone is no \
-         value"
-    );
-    Err(too_much(what))
 }
 
 pub(super) fn too_much(what: String) -> Error {

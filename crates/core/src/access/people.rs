@@ -6,6 +6,12 @@
 //!                                 └── a group changes ── the grants of all their groups ───┘
 //! ```
 //! A person is an identity like any other for the rest of Willow. But only their groups decide what they may do.
+//!
+//! Only the provider and the claim `sub` identify a person (OpenID Connect Core 1.0, 5.7). Their name is a label: the identity
+//! takes the name of the latest login, and keeps its number and its logins.
+//!
+//! Version 7 of the log finds a person by name, so each new name makes another identity. These *aliases* stay valid. They are
+//! revoked and deleted together, and the next login merges them.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,7 +21,10 @@ use super::{
     AccessControl, Change, Error, GRANTS, Grant, Identity, NewToken, Proof, Quotas, TokenHash,
     identities::{NAME_BYTES, TEXT_BYTES, too_much},
 };
+use crate::{LogVersion, table::Slot};
 
+/// From this version on, a person is found by provider and subject.
+const BY_SUBJECT: LogVersion = LogVersion(8);
 /// Most people that a cluster remembers. They count as identities, and must leave room for others.
 const PEOPLE: usize = 5_000;
 /// Most groups of a person that have grants.
@@ -81,6 +90,12 @@ impl Identity {
         self.claims_of(provider).any(|wanted| wanted.iter().all(|(name, wanted)| has(name, wanted)))
     }
 
+    /// Whether it is the person with this `sub` at this provider.
+    #[must_use]
+    pub fn is_person(&self, provider: &str, subject: &str) -> bool {
+        self.person.as_ref().is_some_and(|person| *person.subject == *subject && *person.provider == *provider)
+    }
+
     fn is_logged_in(&self, now_ms: u64) -> bool {
         self.tokens().any(|token| token.ends_ms > Some(now_ms))
     }
@@ -97,7 +112,7 @@ impl Identity {
 }
 
 impl AccessControl {
-    pub(super) fn log_in(&mut self, log_in: LogIn, now_ms: u64) -> Result<(), Error> {
+    pub(super) fn log_in(&mut self, log_in: LogIn, now_ms: u64, version: LogVersion) -> Result<(), Error> {
         let LogIn { provider, subject, name, claims, token } = log_in;
         let settings = self.issuers.by_key(&provider).and_then(|issuer| issuer.provider.as_ref());
         let lifetime_ms = settings.ok_or_else(|| Error::NoSuchIssuer { name: provider.clone() })?.lifetime_ms;
@@ -114,7 +129,20 @@ impl AccessControl {
                  administrator to merge some grants of the groups of {name}"
             ))
         })?;
-        let known = self.known_person(&name, &provider, &subject, now_ms)?;
+        let known = if version >= BY_SUBJECT {
+            let is_free = self.is_name_free(&name, &provider, &subject, now_ms);
+            // A conflict of names must not keep a person without grants from being logged out.
+            if !is_free && !rights.grants.is_empty() {
+                return Err(Error::NameOfAnother { name });
+            }
+            let mut known = self.remove_person(&provider, &subject);
+            if let Some(known) = known.as_mut().filter(|_| is_free) {
+                known.name.clone_from(&name);
+            }
+            known
+        } else {
+            self.person_by_name(&name, &provider, &subject, now_ms)?
+        };
         if rights.grants.is_empty() && known.is_none() {
             return Ok(());
         }
@@ -134,21 +162,75 @@ impl AccessControl {
     }
 
     /// Ends one login. Other logins of the person go on, and so do their calls.
-    pub(super) fn log_out(&mut self, name: Box<str>, token: TokenHash) {
-        let identity = self.identities.slot(&name).and_then(|slot| self.identities.get_mut(slot));
+    pub(super) fn log_out(&mut self, name: &str, token: TokenHash, version: LogVersion) {
+        let slot = if version >= BY_SUBJECT {
+            // Another login may have renamed the person since the node looked them up.
+            self.identities.iter().find(|(_, one)| one.tokens().any(|one| one.hash == token)).map(|(slot, _)| slot)
+        } else {
+            self.identities.slot(&name.into())
+        };
+        let identity = slot.and_then(|slot| self.identities.get_mut(slot));
         if let Some(identity) = identity.filter(|identity| identity.person.is_some()) {
             identity.proofs.retain(|proof| !matches!(proof, Proof::Token(old) if old.hash == token));
         }
     }
 
-    /// The identity of this person, if they have one. The name of another person is free when that one is logged out.
-    fn known_person(&self, name: &str, provider: &str, subject: &str, now_ms: u64) -> Result<Option<Identity>, Error> {
-        let Some(identity) = self.identity(name) else { return Ok(None) };
-        match &identity.person {
-            Some(person) if *person.provider == *provider && *person.subject == *subject => Ok(Some(identity.clone())),
-            Some(_) if !identity.is_logged_in(now_ms) => Ok(None),
-            _ => Err(Error::NameOfAnother { name: name.into() }),
+    /// Ends the logins that a revoked person has under other names.
+    pub(super) fn revoke_aliases(&mut self, revoked: &Identity, version: LogVersion) {
+        for slot in self.aliases(revoked, version) {
+            let Some(alias) = self.identities.get_mut(slot) else { continue };
+            alias.proofs.clear();
+            alias.right.epoch += 1;
+            alias.changed = revoked.changed.clone();
         }
+    }
+
+    /// Deletes the identities that a deleted person has under other names.
+    pub(super) fn delete_aliases(&mut self, deleted: &Identity, version: LogVersion) {
+        for slot in self.aliases(deleted, version) {
+            self.identities.remove(slot);
+        }
+    }
+
+    fn aliases(&self, of: &Identity, version: LogVersion) -> Vec<Slot<Identity>> {
+        let Some(person) = of.person.as_ref().filter(|_| version >= BY_SUBJECT) else { return Vec::new() };
+        let is_alias = |one: &Identity| one.is_person(&person.provider, &person.subject) && one.name != of.name;
+        self.slots_where(is_alias)
+    }
+
+    fn slots_where(&self, matches: impl Fn(&Identity) -> bool) -> Vec<Slot<Identity>> {
+        self.identities.iter().filter(|(_, one)| matches(one)).map(|(slot, _)| slot).collect()
+    }
+
+    /// Whether this person can have the name. That of another person is free when that one is logged out.
+    fn is_name_free(&self, name: &str, provider: &str, subject: &str, now_ms: u64) -> bool {
+        self.identity(name)
+            .is_none_or(|one| one.is_person(provider, subject) || one.person.is_some() && !one.is_logged_in(now_ms))
+    }
+
+    /// Takes a person out of the table. Aliases are merged into the newest identity, which gets the newest of their logins.
+    fn remove_person(&mut self, provider: &str, subject: &str) -> Option<Identity> {
+        let slots = self.slots_where(|one| one.is_person(provider, subject));
+        let mut aliases: Vec<_> = slots.into_iter().filter_map(|slot| self.identities.remove(slot)).collect();
+        aliases.sort_unstable_by_key(|alias| alias.right);
+        let mut person = aliases.pop()?;
+        person.proofs.extend(aliases.into_iter().rev().take(LOGINS).flat_map(|alias| alias.proofs));
+        person.proofs.sort_by_key(|proof| if let Proof::Token(token) = proof { token.made_ms } else { 0 });
+        Some(person)
+    }
+
+    /// The identity of this person in version 7 of the log, if they have one under this name.
+    fn person_by_name(
+        &self,
+        name: &str,
+        provider: &str,
+        subject: &str,
+        now_ms: u64,
+    ) -> Result<Option<Identity>, Error> {
+        if !self.is_name_free(name, provider, subject, now_ms) {
+            return Err(Error::NameOfAnother { name: name.into() });
+        }
+        Ok(self.identity(name).filter(|one| one.is_person(provider, subject)).cloned())
     }
 
     /// An identity without rights. If there is no room, whoever has logged in longest ago is forgotten.
@@ -182,8 +264,7 @@ impl AccessControl {
     /// Deletes the identities of all people who log in at this provider.
     pub(super) fn forget_people(&mut self, provider: &str) {
         let is_of_it = |identity: &Identity| identity.person.as_ref().is_some_and(|one| *one.provider == *provider);
-        let slots: Vec<_> = self.identities.iter().filter(|(_, one)| is_of_it(one)).map(|(slot, _)| slot).collect();
-        for slot in slots {
+        for slot in self.slots_where(is_of_it) {
             self.identities.remove(slot);
         }
     }
@@ -191,7 +272,7 @@ impl AccessControl {
     /// Gives the members of a group what it has now. With `ends`, they are no members any more.
     pub(super) fn update_members(&mut self, group: &str, ends: bool) {
         let is_member = |one: &Identity| one.person.iter().flat_map(|one| &one.groups).any(|name| **name == *group);
-        let slots: Vec<_> = self.identities.iter().filter(|(_, one)| is_member(one)).map(|(slot, _)| slot).collect();
+        let slots = self.slots_where(is_member);
         // Many people are in the same groups.
         let mut known: BTreeMap<Vec<Box<str>>, Rights> = BTreeMap::new();
         for slot in slots {

@@ -58,6 +58,7 @@ mod tests {
         super::{Command, CreateIdentity, Directory, Grant, NewToken, Quotas},
         *,
     };
+    use crate::LogVersion;
 
     const HOUR_MS: u64 = KNOWN_FOR_MS;
 
@@ -67,7 +68,7 @@ mod tests {
         let (proofs, quotas) = (Vec::new(), Quotas::default());
         let create = CreateIdentity { name: "a".into(), grants, proofs, token, quotas, by: "".into(), is_first: false };
         let mut access = AccessControl::default();
-        access.apply(Command::Create(create), 0).unwrap();
+        access.apply(Command::Create(create), 0, LogVersion::NEWEST).unwrap();
         access
     }
 
@@ -90,7 +91,7 @@ mod tests {
         assert_eq!(news(&here, &access), [5 * HOUR_MS]);
 
         let state = access.state();
-        access.apply(Command::NoteUses(here.uses()), 9 * HOUR_MS).unwrap();
+        access.apply(Command::NoteUses(here.uses()), 9 * HOUR_MS, LogVersion::NEWEST).unwrap();
         let used_ms =
             |access: &AccessControl| access.identity("a").unwrap().tokens().next().and_then(|one| one.used_ms);
         assert_eq!((used_ms(&access), access.state()), (Some(5 * HOUR_MS), state), "no node makes a new directory");
@@ -99,11 +100,11 @@ mod tests {
         assert_eq!(news(&here, &access), [6 * HOUR_MS]);
 
         // A late message changes nothing, and a wrong clock does not reach into the future.
-        access.apply(Command::NoteUses(here.uses()), 6 * HOUR_MS).unwrap();
-        access.apply(Command::NoteUses(there.uses()), 6 * HOUR_MS).unwrap();
+        access.apply(Command::NoteUses(here.uses()), 6 * HOUR_MS, LogVersion::NEWEST).unwrap();
+        access.apply(Command::NoteUses(there.uses()), 6 * HOUR_MS, LogVersion::NEWEST).unwrap();
         assert_eq!(used_ms(&access), Some(6 * HOUR_MS));
         use_at(&here, 99 * HOUR_MS);
-        access.apply(Command::NoteUses(here.uses()), 7 * HOUR_MS).unwrap();
+        access.apply(Command::NoteUses(here.uses()), 7 * HOUR_MS, LogVersion::NEWEST).unwrap();
         assert_eq!(used_ms(&access), Some(7 * HOUR_MS));
     }
 
@@ -121,7 +122,7 @@ mod tests {
         new.keep_uses(&old);
         assert_eq!((news(&new, &other), news(&old, &other)), (vec![], vec![]));
         let mut other = other;
-        other.apply(Command::NoteUses(old.uses()), 9 * HOUR_MS).unwrap();
+        other.apply(Command::NoteUses(old.uses()), 9 * HOUR_MS, LogVersion::NEWEST).unwrap();
         assert!(other.identity("a").unwrap().tokens().all(|token| token.used_ms.is_none()));
     }
 }

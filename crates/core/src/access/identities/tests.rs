@@ -30,8 +30,8 @@ fn update(name: &str) -> UpdateIdentity {
 /// Access control with the administrator `root` and the worker `ci`.
 fn with_two() -> AccessControl {
     let mut access = AccessControl::default();
-    access.apply(create("root", Role::Admin, token("1", None)), 0).unwrap();
-    access.apply(create("ci", Role::Worker, token("2", Some(5))), 0).unwrap();
+    access.apply(create("root", Role::Admin, token("1", None)), 0, LogVersion::NEWEST).unwrap();
+    access.apply(create("ci", Role::Worker, token("2", Some(5))), 0, LogVersion::NEWEST).unwrap();
     access
 }
 
@@ -40,15 +40,23 @@ fn there_is_always_an_administrator() {
     let mut access = AccessControl::default();
     let refused = Err(Error::NoAdministrator.into());
     for (role, ends_ms) in [(Role::Operator, None), (Role::Admin, Some(5))] {
-        assert_eq!(access.apply(create("a", role, token("1", ends_ms)), 0), refused);
+        assert_eq!(access.apply(create("a", role, token("1", ends_ms)), 0, LogVersion::NEWEST), refused);
     }
     assert!(!access.is_on());
     let mut access = with_two();
-    assert_eq!(access.apply(Command::Delete { name: "root".into() }, 0), refused);
-    assert_eq!(access.apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("root") }), 0), refused);
-    assert_eq!(access.apply(Command::Update(UpdateIdentity { grants: Some(vec![]), ..update("root") }), 0), refused);
-    access.apply(create_with("other", Role::Admin, vec![Proof::Certificate("ops".into())], None), 0).unwrap();
-    access.apply(Command::Delete { name: "root".into() }, 0).unwrap();
+    assert_eq!(access.apply(Command::Delete { name: "root".into() }, 0, LogVersion::NEWEST), refused);
+    assert_eq!(
+        access.apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("root") }), 0, LogVersion::NEWEST),
+        refused
+    );
+    assert_eq!(
+        access.apply(Command::Update(UpdateIdentity { grants: Some(vec![]), ..update("root") }), 0, LogVersion::NEWEST),
+        refused
+    );
+    access
+        .apply(create_with("other", Role::Admin, vec![Proof::Certificate("ops".into())], None), 0, LogVersion::NEWEST)
+        .unwrap();
+    access.apply(Command::Delete { name: "root".into() }, 0, LogVersion::NEWEST).unwrap();
     assert!(access.identity("root").is_none());
 }
 
@@ -58,12 +66,14 @@ fn the_epoch_rises_with_lost_rights_and_numbers_do_not_return() {
     let right = |access: &AccessControl, name: &str| access.identity(name).unwrap().right;
     assert_eq!(right(&access, "ci"), Right { identity: IdentityNumber(2), epoch: 0 });
     let quotas = Some(Quotas { calls_at_once: Some(1), ..Quotas::default() });
-    access.apply(Command::Update(UpdateIdentity { quotas, ..update("ci") }), 0).unwrap();
+    access.apply(Command::Update(UpdateIdentity { quotas, ..update("ci") }), 0, LogVersion::NEWEST).unwrap();
     assert_eq!(right(&access, "ci").epoch, 0);
-    access.apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("ci") }), 0).unwrap();
+    access
+        .apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("ci") }), 0, LogVersion::NEWEST)
+        .unwrap();
     assert_eq!((right(&access, "ci").epoch, access.identity("ci").unwrap().tokens().count()), (1, 0));
-    access.apply(Command::Delete { name: "ci".into() }, 0).unwrap();
-    access.apply(create("ci", Role::Reader, token("3", None)), 0).unwrap();
+    access.apply(Command::Delete { name: "ci".into() }, 0, LogVersion::NEWEST).unwrap();
+    access.apply(create("ci", Role::Reader, token("3", None)), 0, LogVersion::NEWEST).unwrap();
     assert_eq!(right(&access, "ci"), Right { identity: IdentityNumber(3), epoch: 0 });
 }
 
@@ -72,7 +82,9 @@ fn a_new_token_replaces_the_old_one_after_a_while() {
     let mut access = with_two();
     let mut add = |text: &str, now_ms, others_end_in_ms| {
         let (name, token) = ("ci".into(), token(text, None));
-        access.apply(Command::AddToken { name, token, others_end_in_ms, by: "".into() }, now_ms).unwrap();
+        access
+            .apply(Command::AddToken { name, token, others_end_in_ms, by: "".into() }, now_ms, LogVersion::NEWEST)
+            .unwrap();
         access.identity("ci").unwrap().tokens().map(|token| (token.hash, token.ends_ms)).collect::<Vec<_>>()
     };
     assert_eq!(add("3", 1, 9), [(TokenHash::of("2"), Some(5)), (TokenHash::of("3"), None)]);
@@ -84,15 +96,15 @@ fn a_new_token_replaces_the_old_one_after_a_while() {
 fn names_and_proofs_are_checked() {
     let mut access = with_two();
     for name in ["", "..", "a/b", "a b", &"x".repeat(129)] {
-        let refused = access.apply(create(name, Role::Reader, token("9", None)), 0);
+        let refused = access.apply(create(name, Role::Reader, token("9", None)), 0, LogVersion::NEWEST);
         assert_eq!(refused, Err(Error::BadName.into()), "{name}");
     }
     let claims = |value: &str| Proof::Claims { issuer: "ci".into(), claims: [("repo".into(), value.into())].into() };
     assert!(
-        access.apply(create_with("all", Role::Reader, vec![claims("*")], None), 0).is_err(),
+        access.apply(create_with("all", Role::Reader, vec![claims("*")], None), 0, LogVersion::NEWEST).is_err(),
         "everybody would be this identity"
     );
-    access.apply(create_with("shop", Role::Reader, vec![claims("shop/*")], None), 0).unwrap();
+    access.apply(create_with("shop", Role::Reader, vec![claims("shop/*")], None), 0, LogVersion::NEWEST).unwrap();
     let issuer = |url: &str| {
         Command::PutIssuer(Issuer {
             name: "ci".into(),
@@ -102,10 +114,10 @@ fn names_and_proofs_are_checked() {
             keys: Keys::Url("https://ci.example/keys".into()),
         })
     };
-    assert!(access.apply(issuer(""), 0).is_err());
-    access.apply(issuer("https://old.example"), 0).unwrap();
-    access.apply(issuer("https://ci.example"), 0).unwrap();
+    assert!(access.apply(issuer(""), 0, LogVersion::NEWEST).is_err());
+    access.apply(issuer("https://old.example"), 0, LogVersion::NEWEST).unwrap();
+    access.apply(issuer("https://ci.example"), 0, LogVersion::NEWEST).unwrap();
     assert_eq!(access.issuers().map(|issuer| &*issuer.url).collect::<Vec<_>>(), ["https://ci.example"]);
-    access.apply(Command::DeleteIssuer { name: "ci".into() }, 0).unwrap();
+    access.apply(Command::DeleteIssuer { name: "ci".into() }, 0, LogVersion::NEWEST).unwrap();
     assert_eq!(access.issuers().count(), 0);
 }

@@ -43,10 +43,10 @@ fn update(name: &str) -> UpdateIdentity {
 /// A provider, and groups with the names of their roles.
 fn with_groups() -> AccessControl {
     let mut access = AccessControl::default();
-    access.apply(company("https://id.example"), 0).unwrap();
+    access.apply(company("https://id.example"), 0, LogVersion::NEWEST).unwrap();
     for (role, most) in [(Role::Admin, None), (Role::Reader, Some(5)), (Role::Worker, Some(9))] {
         let quotas = Quotas { calls_per_second: most, calls_at_once: None };
-        access.apply(group(role.as_str(), vec![grant(role)], quotas), 0).unwrap();
+        access.apply(group(role.as_str(), vec![grant(role)], quotas), 0, LogVersion::NEWEST).unwrap();
     }
     access
 }
@@ -57,7 +57,7 @@ fn log_in(name: &str, groups: &[&str], token: &str) -> LogIn {
 }
 
 fn enter(access: &mut AccessControl, name: &str, groups: &[&str], token: &str) {
-    access.apply(Command::LogIn(log_in(name, groups, token)), 0).unwrap();
+    access.apply(Command::LogIn(log_in(name, groups, token)), 0, LogVersion::NEWEST).unwrap();
 }
 
 fn by_token(access: &AccessControl, token: &str) -> Option<Arc<Identity>> {
@@ -75,7 +75,7 @@ fn a_person_has_the_rights_of_all_their_groups_until_the_login_ends() {
     enter(&mut access, "ann", &["reader", "admin"], "a");
     let ann = by_token(&access, "a").unwrap();
     assert_eq!((&*ann.grants, ann.quotas), (&[grant(Role::Admin)][..], Quotas::default()));
-    let last = access.apply(Command::Delete { name: "admin".into() }, 0);
+    let last = access.apply(Command::Delete { name: "admin".into() }, 0, LogVersion::NEWEST);
     assert_eq!(last, Err(Refusal::Access(Error::NoAdministrator)), "a login ends, so ann does not count");
     let restored = AccessControl::restore(&access.save()).unwrap();
     assert_eq!(by_token(&restored, "a"), Some(ann));
@@ -86,7 +86,7 @@ fn what_a_group_loses_its_members_lose() {
     let mut access = with_groups();
     enter(&mut access, "ann", &["worker", "reader"], "t");
     let mut after = |command| {
-        access.apply(command, 0).unwrap();
+        access.apply(command, 0, LogVersion::NEWEST).unwrap();
         let ann = access.identity("ann").unwrap();
         (ann.right.epoch, ann.grants.to_vec(), ann.tokens().count())
     };
@@ -118,7 +118,7 @@ fn logging_out_ends_one_login_and_too_many_end_the_oldest() {
     for number in 0..=LOGINS {
         enter(&mut access, "ann", &["reader"], &number.to_string());
     }
-    access.apply(Command::LogOut { name: "ann".into(), token: TokenHash::of("2") }, 0).unwrap();
+    access.apply(Command::LogOut { name: "ann".into(), token: TokenHash::of("2") }, 0, LogVersion::NEWEST).unwrap();
     assert_eq!(["0", "1", "2", "3"].map(|token| by_token(&access, token).is_some()), [false, true, false, true]);
 }
 
@@ -129,11 +129,14 @@ fn nobody_takes_over_the_identity_of_another() {
     let first = access.identity("ann").unwrap().right.identity;
     let other = |name| Command::LogIn(LogIn { subject: "other".into(), ..log_in(name, &["reader"], "2") });
     for name in ["admin", "ann"] {
-        assert_eq!(access.apply(other(name), 0), Err(Error::NameOfAnother { name: name.into() }.into()));
+        assert_eq!(
+            access.apply(other(name), 0, LogVersion::NEWEST),
+            Err(Error::NameOfAnother { name: name.into() }.into())
+        );
     }
-    access.apply(other("ann"), LIFETIME_MS).unwrap();
+    access.apply(other("ann"), LIFETIME_MS, LogVersion::NEWEST).unwrap();
     assert_ne!(access.identity("ann").unwrap().right.identity, first);
-    assert!(access.apply(other("a\nb"), 0).is_err());
+    assert!(access.apply(other("a\nb"), 0, LogVersion::NEWEST).is_err());
 }
 
 #[test]
@@ -146,9 +149,11 @@ fn only_groups_decide_what_a_person_may_do() {
         Command::Update(UpdateIdentity { other_proofs: Some(vec![members("x")]), ..update("ann") }),
         Command::AddToken { name: "ann".into(), token, others_end_in_ms: 0, by: "".into() },
     ] {
-        assert_eq!(access.apply(change, 0), Err(Error::IsPerson { name: "ann".into() }.into()));
+        assert_eq!(access.apply(change, 0, LogVersion::NEWEST), Err(Error::IsPerson { name: "ann".into() }.into()));
     }
-    access.apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("ann") }), 0).unwrap();
+    access
+        .apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("ann") }), 0, LogVersion::NEWEST)
+        .unwrap();
     assert_eq!(by_token(&access, "1"), None);
 }
 
@@ -161,7 +166,7 @@ fn people_are_forgotten_with_their_provider() {
     ] {
         let mut access = with_groups();
         enter(&mut access, "ann", &["reader"], "t");
-        access.apply(change, 0).unwrap();
+        access.apply(change, 0, LogVersion::NEWEST).unwrap();
         assert_eq!((by_token(&access, "t").is_some(), access.fences().count() == 0), (stays, stays));
     }
 }
@@ -173,9 +178,10 @@ fn too_many_grants_are_refused_and_not_left_out() {
         space: Some(format!("s{number}").into()),
         ..Grant::of([Permission::LocksUse].into_iter().collect())
     };
-    access.apply(group("many", (0..GRANTS).map(in_space).collect(), Quotas::default()), 0).unwrap();
+    access.apply(group("many", (0..GRANTS).map(in_space).collect(), Quotas::default()), 0, LogVersion::NEWEST).unwrap();
     enter(&mut access, "ann", &["many"], "t");
-    let refused = access.apply(Command::LogIn(log_in("ann", &["many", "reader"], "u")), 0).unwrap_err();
+    let refused =
+        access.apply(Command::LogIn(log_in("ann", &["many", "reader"], "u")), 0, LogVersion::NEWEST).unwrap_err();
     assert!(refused.to_string().contains("up to 32 different grants"), "{refused}");
 }
 
@@ -189,8 +195,8 @@ fn a_full_cluster_forgets_somebody_who_is_logged_out() {
         access.identities.insert(Identity { name: number.to_string().into(), right, ..ann.clone() });
     }
     let bob = || Command::LogIn(log_in("bob", &["reader"], "b"));
-    assert!(access.apply(bob(), 0).is_err());
-    access.apply(bob(), LIFETIME_MS).unwrap();
+    assert!(access.apply(bob(), 0, LogVersion::NEWEST).is_err());
+    access.apply(bob(), LIFETIME_MS, LogVersion::NEWEST).unwrap();
     assert_eq!(["ann", "1", "bob"].map(|name| access.identity(name).is_some()), [false, true, true]);
 }
 
@@ -205,4 +211,92 @@ fn nothing_of_this_reaches_an_older_log() {
     let plain = crate::Command::from(Command::PutIssuer(Issuer { provider: None, ..issuer }));
     let written = willow_encoding::write_marked(Layout::Growing, Vec::new(), &plain).unwrap();
     assert_eq!((plain.since(), written.since), (LogVersion(2), 0));
+}
+
+/// A login of the person whose `sub` is `ann`.
+fn ann_as(name: &str, groups: &[&str], token: &str) -> Command {
+    Command::LogIn(LogIn { subject: "ann".into(), ..log_in(name, groups, token) })
+}
+
+/// Ann has the login `1` as `old`, and the login `2` as `new`.
+fn renamed_in(version: LogVersion) -> AccessControl {
+    let mut access = with_groups();
+    access.apply(ann_as("old", &["reader", "worker"], "1"), 0, version).unwrap();
+    access.apply(ann_as("new", &["reader"], "2"), 1, version).unwrap();
+    access
+}
+
+fn names_by_token<const N: usize>(access: &AccessControl, tokens: [&str; N]) -> [String; N] {
+    tokens.map(|token| by_token(access, token).map_or_else(|| "-".to_owned(), |one| one.name.to_string()))
+}
+
+#[test]
+fn a_renamed_person_keeps_their_number_and_their_logins() {
+    let mut access = with_groups();
+    access.apply(ann_as("old", &["reader", "worker"], "1"), 0, BY_SUBJECT).unwrap();
+    let before = access.identity("old").unwrap().right;
+    access.apply(ann_as("new", &["reader"], "2"), 0, BY_SUBJECT).unwrap();
+    let ann = by_token(&access, "1").unwrap();
+    assert_eq!((&*ann.name, ann.right.identity, &*ann.grants), ("new", before.identity, &[grant(Role::Reader)][..]));
+    assert_eq!((access.identity("old"), access.check(before)), (None, Err(Refusal::RightsChanged)));
+    // A node that has not heard of the new name yet.
+    access.apply(Command::LogOut { name: "old".into(), token: TokenHash::of("1") }, 0, BY_SUBJECT).unwrap();
+    assert_eq!(names_by_token(&access, ["1", "2"]), ["-", "new"]);
+}
+
+#[test]
+fn from_version_8_on_all_logins_of_a_person_end_together_whatever_their_name() {
+    let ends = [
+        Command::Update(UpdateIdentity { revoke_tokens: true, ..update("new") }),
+        Command::Delete { name: "new".into() },
+        ann_as("new", &[], "3"),
+    ];
+    let seven = LogVersion(7);
+    for end in ends {
+        for (stored_in, ended_in, first) in
+            [(seven, seven, "old"), (seven, BY_SUBJECT, "-"), (BY_SUBJECT, BY_SUBJECT, "-")]
+        {
+            let mut access = AccessControl::restore(&renamed_in(stored_in).save()).unwrap();
+            enter(&mut access, "bob", &["reader"], "b");
+            let right = by_token(&access, "1").unwrap().right;
+            access.apply(end.clone(), 2, ended_in).unwrap();
+            let case = format!("{end:?}, stored in {stored_in}, ended in {ended_in}");
+            assert_eq!(names_by_token(&access, ["1", "2", "b"]), [first, "-", "bob"], "{case}");
+            let is_fenced = access.fences().any(|fence| fence.identity == right.identity && fence.epoch > right.epoch);
+            assert_eq!(is_fenced, first == "-", "{case}");
+        }
+    }
+}
+
+#[test]
+fn the_next_login_merges_the_aliases_of_version_7() {
+    let mut access = renamed_in(LogVersion(7));
+    assert_eq!(names_by_token(&access, ["1", "2"]), ["old", "new"]);
+    access.apply(ann_as("new", &["reader"], "3"), 2, BY_SUBJECT).unwrap();
+    assert_eq!(names_by_token(&access, ["1", "2", "3"]), ["new"; 3]);
+    assert_eq!((access.identity("old"), &*by_token(&access, "1").unwrap().grants), (None, &[grant(Role::Reader)][..]));
+}
+
+#[test]
+fn a_name_that_passes_to_another_subject_brings_nothing_with_it() {
+    let mut access = renamed_in(BY_SUBJECT);
+    enter(&mut access, "old", &["worker"], "3");
+    let (ann, other) = (by_token(&access, "1").unwrap(), by_token(&access, "3").unwrap());
+    assert_ne!(ann.right.identity, other.right.identity);
+    assert_eq!((&*other.grants, other.tokens().count()), (&[grant(Role::Worker)][..], 1));
+    access.apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("old") }), 2, BY_SUBJECT).unwrap();
+    assert_eq!(names_by_token(&access, ["1", "2", "3"]), ["new", "new", "-"]);
+}
+
+#[test]
+fn a_name_in_use_is_refused_but_does_not_protect_a_person_without_grants() {
+    let mut access = renamed_in(BY_SUBJECT);
+    enter(&mut access, "bob", &["reader"], "b");
+    for name in ["bob", "admin"] {
+        let refused = access.apply(ann_as(name, &["reader"], "3"), 2, BY_SUBJECT);
+        assert_eq!(refused, Err(Error::NameOfAnother { name: name.into() }.into()));
+    }
+    assert_eq!(names_by_token(&access, ["1", "3", "b"]), ["new", "-", "bob"]);
+    access.apply(ann_as("bob", &[], "3"), 2, BY_SUBJECT).unwrap();
+    assert_eq!(names_by_token(&access, ["1", "3", "b"]), ["-", "-", "bob"]);
 }
