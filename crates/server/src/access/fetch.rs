@@ -1,9 +1,16 @@
 //! Calls issuers over HTTPS: for their keys, and for logins. It trusts the CAs that this machine trusts, and those in the file `ca`.
-//! It goes through the proxy that `HTTPS_PROXY` and `NO_PROXY` name. All calls block the thread.
+//! It uses the proxy that curl would use. All calls block the thread.
 
-use std::{net::IpAddr, path::Path, sync::Arc, time::Duration};
+mod proxy;
 
-use http::{Request, StatusCode, Uri, header};
+use std::{
+    net::IpAddr,
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use http::{Request, Response, StatusCode, Uri, header};
 use rustls::crypto::ring;
 use ureq::{
     Agent,
@@ -11,6 +18,9 @@ use ureq::{
 };
 use willow_peer::pem::PemFile;
 
+use proxy::{Proxy, ProxySettings};
+
+/// For a call with all its redirects.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A set of keys has some KiB.
 const MOST_BYTES: u64 = 256 * 1024;
@@ -46,37 +56,93 @@ pub(super) fn fetch(url: &str, ca: Option<&Path>) -> Result<Vec<u8>, String> {
 
 /// Makes a call, and returns the status and the body of its answer.
 pub(super) fn send(call: &Call, ca: Option<&Path>) -> Result<(StatusCode, Vec<u8>), String> {
-    let agent = agent(call, ca)?;
-    let mut request = Request::builder().uri(&call.url).header(header::ACCEPT, "application/json");
+    send_through(call, ca, &ProxySettings::from_env())
+}
+
+/// Follows redirects itself, because each host may need another route.
+fn send_through(call: &Call, ca: Option<&Path>, proxies: &ProxySettings) -> Result<(StatusCode, Vec<u8>), String> {
+    // Without TLS, nothing must leave this machine: no proxy, and no redirect.
+    let tls = if is_plain_loopback(&call.url) { None } else { Some(tls(ca)?) };
+    let follows_redirects = tls.is_some() && call.authorization.is_none() && call.form.is_none();
+    let (mut url, deadline) = (call.url.clone(), Instant::now() + TIMEOUT);
+    for _ in 0..=MOST_REDIRECTS {
+        let uri: Uri = url.parse().map_err(|error| format!("{url:.300} is not a valid URL: {error}"))?;
+        let host = uri.host().unwrap_or_default();
+        let proxy = if tls.is_some() { proxies.proxy_for(host)? } else { None };
+        let config = Agent::config_builder()
+            .timeout_global(Some(deadline.saturating_duration_since(Instant::now())))
+            .http_status_as_error(false)
+            .max_redirects(0)
+            .proxy(proxy.as_ref().map(|proxy| proxy.config.clone()))
+            .https_only(tls.is_some())
+            .tls_config(tls.clone().unwrap_or_default());
+        let answer = request(&config.build().new_agent(), call, &uri);
+        let answer = answer.map_err(|error| explain(&error, host, proxy.as_ref()))?;
+        let location = answer.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+        match location.filter(|_| follows_redirects && answer.status().is_redirection()) {
+            Some(location) => url = resolve(&uri, location),
+            None => return Ok((answer.status(), answer.into_body())),
+        }
+    }
+    Err(format!("it redirects more than {MOST_REDIRECTS} times"))
+}
+
+fn request(agent: &Agent, call: &Call, uri: &Uri) -> Result<Response<Vec<u8>>, ureq::Error> {
+    let mut request = Request::builder().uri(uri).header(header::ACCEPT, "application/json");
     if let Some(authorization) = &call.authorization {
         request = request.header(header::AUTHORIZATION, authorization);
     }
     let answer = match &call.form {
         Some(form) => {
             let request = request.method("POST").header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-            request.body(form.as_str()).map(|request| agent.run(request))
+            agent.run(request.body(form.as_str())?)
         }
-        None => request.body(()).map(|request| agent.run(request)),
+        None => agent.run(request.body(())?),
     };
-    let read = answer
-        .map_err(|error| error.to_string())?
-        .and_then(|mut answer| Ok((answer.status(), answer.body_mut().with_config().limit(MOST_BYTES).read_to_vec()?)));
-    read.map_err(|error| match error.to_string() {
+    let (head, body) = answer?.into_parts();
+    Ok(Response::from_parts(head, body.into_with_config().limit(MOST_BYTES).read_to_vec()?))
+}
+
+/// Why a call to this host has failed, and what an operator can do.
+fn explain(error: &ureq::Error, host: &str, proxy: Option<&Proxy>) -> String {
+    let reason = match error.to_string() {
         error if error.contains("CaUsedAsEndEntity") => {
             "its certificate is marked as a CA; make one with `openssl req -x509 -addext basicConstraints=CA:FALSE`"
                 .to_owned()
         }
         error if error.contains("UnknownIssuer") => format!("{error}; start the servers with --issuer-ca FILE"),
         error => error,
-    })
+    };
+    let Some(proxy) = proxy else { return reason };
+    format!("{reason}; the call went through {proxy}; to connect directly, add {host} to {}", proxy.no_proxy_variable)
 }
 
-fn agent(call: &Call, ca: Option<&Path>) -> Result<Agent, String> {
-    let settings = Agent::config_builder().timeout_global(Some(TIMEOUT)).http_status_as_error(false);
-    if is_plain_loopback(&call.url) {
-        // Without TLS, nothing must leave this machine.
-        return Ok(settings.proxy(None).max_redirects(0).build().new_agent());
+/// The URL that a `Location` header in the answer from `base` means (RFC 3986, 5.2).
+fn resolve(base: &Uri, location: &str) -> String {
+    let location = location.split('#').next().unwrap_or_default();
+    let (path, query) = location.split_at(location.find('?').unwrap_or(location.len()));
+    if path.starts_with("//") {
+        return format!("https:{location}");
     }
+    if path.split('/').next().is_some_and(|first| first.contains(':')) {
+        return location.to_owned();
+    }
+    let mut segments: Vec<&str> = base.path().split('/').skip(1).collect();
+    if !path.is_empty() {
+        segments.truncate(if path.starts_with('/') { 0 } else { segments.len().saturating_sub(1) });
+        for segment in path.strip_prefix('/').unwrap_or(path).split('/') {
+            match segment {
+                "." => {}
+                ".." => segments.truncate(segments.len().saturating_sub(1)),
+                name => segments.push(name),
+            }
+        }
+        segments.extend(matches!(path.rsplit('/').next(), Some("." | "..")).then_some(""));
+    }
+    format!("https://{}/{}{query}", base.authority().map_or("", |authority| authority.as_str()), segments.join("/"))
+}
+
+fn tls(ca: Option<&Path>) -> Result<TlsConfig, String> {
     // Read each time, because somebody may have replaced them.
     let mut cas = rustls_native_certs::load_native_certs().certs;
     if let Some(file) = ca {
@@ -84,11 +150,9 @@ fn agent(call: &Call, ca: Option<&Path>) -> Result<Agent, String> {
         cas.extend(own.map_err(|error| error.to_string())?);
     }
     let cas = cas.iter().map(|ca| Certificate::from_der(ca).to_owned());
-    let tls = TlsConfig::builder()
-        .root_certs(RootCerts::from(cas))
-        .unversioned_rustls_crypto_provider(Arc::new(ring::default_provider()))
-        .build();
-    let has_secrets = call.authorization.is_some() || call.form.is_some();
-    let redirects = if has_secrets { 0 } else { MOST_REDIRECTS };
-    Ok(settings.tls_config(tls).https_only(true).max_redirects(redirects).build().new_agent())
+    let tls = TlsConfig::builder().root_certs(RootCerts::from(cas));
+    Ok(tls.unversioned_rustls_crypto_provider(Arc::new(ring::default_provider())).build())
 }
+
+#[cfg(test)]
+mod tests;
