@@ -2082,6 +2082,9 @@ type Person struct {
 	Groups []string `json:"groups"`
 	// The name of the provider.
 	Provider string `json:"provider"`
+	// The claim sub, which identifies the person at the provider even if their name changes. Older servers do not send
+	// it.
+	Subject string `json:"subject,omitzero"`
 }
 
 // Plan says how a query was answered.

@@ -2365,6 +2365,11 @@ export interface Person {
   groups: string[];
   /** The name of the provider. */
   provider: string;
+  /**
+   * The claim `sub`, which identifies the person at the provider even if their name changes. Older servers do not
+   * send it.
+   */
+  subject?: string;
 }
 
 /** One after the other. The cursor remembers the last one. */

@@ -91,6 +91,10 @@ pub struct ProviderName {
 pub struct Person {
     /// The name of the provider.
     pub provider: String,
+    /// The claim `sub`, which identifies the person at the provider even if their name changes. Older servers do not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub subject: Option<String>,
     /// The identities whose grants they have.
     pub groups: Vec<String>,
 }

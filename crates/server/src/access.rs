@@ -9,6 +9,7 @@
 //! then does in a space is kept to what its caller may see.
 
 mod credentials;
+mod email;
 mod fetch;
 mod issuer_keys;
 mod limits;

@@ -2914,6 +2914,11 @@ class Person(TypedDict):
     provider: str
     """The name of the provider."""
 
+    subject: NotRequired[str]
+    """The claim `sub`, which identifies the person at the provider even if their name changes. Older servers do not send
+    it.
+    """
+
 
 class PickRoundRobin(TypedDict):
     """One after the other. The cursor remembers the last one."""

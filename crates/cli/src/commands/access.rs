@@ -415,7 +415,10 @@ impl<'a> Line<'a> {
         let Identity { name, grants, tokens, certificates, claims, quotas, changed_by, changed_ago_ms, .. } = identity;
         let certificates = certificates.iter().map(|name| format!("certificate {name}"));
         let proofs = match &identity.person {
-            Some(person) => vec![person_text(person, tokens)],
+            Some(person) => {
+                let subject = person.subject.iter().map(|subject| format!("sub={subject}"));
+                [person_text(person, tokens)].into_iter().chain(subject).collect()
+            }
             None => tokens.iter().map(token_text).chain(certificates).chain(claims.iter().map(claims_text)).collect(),
         };
         Self {
@@ -498,7 +501,7 @@ fn token_text(token: &TokenInfo) -> String {
     }
 }
 
-fn person_text(Person { provider, groups }: &Person, logins: &[TokenInfo]) -> String {
+fn person_text(Person { provider, groups, .. }: &Person, logins: &[TokenInfo]) -> String {
     match logins.iter().filter_map(|login| login.expires_in_ms).max() {
         Some(ms) => format!(
             "in {}; logged in at {provider} for {} more",

@@ -20,7 +20,7 @@ pub(crate) struct Login {
     #[arg(long, value_parser = contexts::name)]
     name: Option<String>,
     /// Ask for a token, even if people can log in there with their accounts
-    #[arg(long, conflicts_with_all = ["provider", "no_browser", "other_account", "port"])]
+    #[arg(long, conflicts_with_all = ["provider", "no_browser", "other_account", "port", "localhost"])]
     with_token: bool,
     /// Log in with your account at this provider [default: the only one that the server has]
     #[arg(long, value_name = "NAME")]

@@ -15,7 +15,10 @@ mod discovery;
 
 use std::time::Duration;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use willow_api::{ErrorCode, Problem};
@@ -23,7 +26,7 @@ use willow_core::access::{Directory, Issuer, Provider};
 
 pub(crate) use account::Account;
 pub(crate) use attempt::Attempt;
-pub(crate) use discovery::discover;
+pub(crate) use discovery::{discover, prompt_for_other_account};
 
 use super::fetch::{self, Call};
 use crate::{
@@ -46,6 +49,11 @@ impl Default for ProviderCalls {
     fn default() -> Self {
         Self(Semaphore::new(CALLS_AT_ONCE).into())
     }
+}
+
+/// A token for a login.
+pub(crate) fn new_token() -> String {
+    format!("{TOKEN_START}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()))
 }
 
 /// The provider with this name.
@@ -88,7 +96,7 @@ pub(crate) async fn account(
             claims.note_missing_userinfo(reason);
         }
     }
-    claims.account().map_err(failed)
+    Ok(claims.account())
 }
 
 /// RFC 6749, 4.1.3 and 2.3.1.
@@ -136,7 +144,11 @@ async fn call(app: &App, call: Call) -> Result<Result<Value, String>, Failure> {
 fn refusal(error: &str, description: Option<&str>) -> String {
     let advice = match error {
         "invalid_client" | "unauthorized_client" => "; ask an administrator to check the client id and its secret",
-        "invalid_scope" => "; ask an administrator to check the scopes",
+        // Keycloak offers the scopes of the whole realm, and refuses those that the client does not have.
+        "invalid_scope" => {
+            "; ask an administrator to allow these scopes for the client, or to name others, as in `willow access provider put \
+             --scope email,profile`"
+        }
         "invalid_grant" => "; a login can be finished only once, and only for some minutes, so begin again",
         _ => "",
     };

@@ -14,7 +14,10 @@ use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPubli
 use serde_json::Value;
 use willow_core::access::{Directory, Identity, Issuer, Keys, TokenHash};
 
-use super::issuer_keys::{PublishedKeys, key_set};
+use super::{
+    email::{EMAIL, Verification},
+    issuer_keys::{PublishedKeys, key_set},
+};
 use crate::app::App;
 
 /// How often the keys of issuers are read again, even if no token asks for it. Keys that an issuer has withdrawn count until then.
@@ -214,9 +217,12 @@ fn proved_by(
 ) -> Result<(u64, Arc<Identity>), String> {
     let ends_ms = valid_until(claims, issuer, now_ms)?;
     let sub = claims["sub"].as_str().unwrap_or_default();
-    let identity = directory.by_claims(&issuer.name, |name: &str| text(&claims[name]));
-    let identity = identity.cloned().ok_or_else(|| {
-        format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200})", issuer.name)
+    let is_verified = Verification::of(claims) == Verification::Verified;
+    let claim = |name: &str| text(&claims[name]).filter(|_| name != EMAIL || is_verified);
+    let identity = directory.by_claims(&issuer.name, claim).cloned().ok_or_else(|| {
+        let is_ignored = !is_verified && !claims[EMAIL].is_null();
+        let note = if is_ignored { "; its `email` does not count, because `email_verified` is not true" } else { "" };
+        format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200}){note}", issuer.name)
     })?;
     Ok((ends_ms, identity))
 }
@@ -325,6 +331,10 @@ mod tests {
     const NOW_MS: u64 = 1_800_000_000_000;
 
     fn directory() -> Directory {
+        directory_with("repository", "shop/web")
+    }
+
+    fn directory_with(claim: &str, value: &str) -> Directory {
         let keys = json!({"keys": [public_key(1)]}).to_string();
         let issuer = Issuer {
             name: "ci".into(),
@@ -333,7 +343,7 @@ mod tests {
             keys: Keys::Set(keys.into()),
             provider: None,
         };
-        let claims = [("repository".into(), "shop/web".into())].into();
+        let claims = [(claim.into(), value.into())].into();
         let identity = Identity {
             name: "shop".into(),
             right: Right { identity: IdentityNumber(1), epoch: 0 },
@@ -361,6 +371,20 @@ mod tests {
         assert_eq!(tokens.checked.lock().len(), 1);
         let ended = "the token has ended; get a new one".to_owned();
         assert_eq!(name(NOW_MS + 60_000 + CLOCK_SKEW_MS), Err(ended.into()));
+    }
+
+    #[test]
+    fn an_email_proves_an_identity_only_if_it_is_verified() {
+        let directory = directory_with("email", "ci@example.com");
+        let identify = |verified: Value| {
+            let mut claims = good();
+            (claims["email"], claims["email_verified"]) = (json!("ci@example.com"), verified);
+            SignedTokens::default().identify(&directory, &signed(1, &json!({"alg": "EdDSA"}), &claims), NOW_MS)
+        };
+        assert!(identify(json!(true)).is_ok() && identify(json!("true")).is_ok());
+        for verified in [json!(false), json!("False"), json!(0), Value::Null] {
+            assert!(identify(verified).unwrap_err().reason.contains("`email_verified` is not true"));
+        }
     }
 
     #[test]

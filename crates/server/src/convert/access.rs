@@ -132,6 +132,7 @@ pub(crate) fn identity(identity: &Identity, now_ms: u64) -> api::Identity {
         pending_groups: Vec::new(),
         person: identity.person.as_ref().map(|person| login::Person {
             provider: person.provider.to_string(),
+            subject: Some(person.subject.to_string()),
             groups: person.groups.iter().map(ToString::to_string).collect(),
         }),
     }

@@ -1,6 +1,5 @@
 //! People log in at a provider, and log out.
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use http::HeaderMap;
 use willow_api::{
     login::{
@@ -8,13 +7,14 @@ use willow_api::{
     },
     queue::DoneReply,
 };
-use willow_core::access::{Command, Issuer, TokenHash};
+use willow_core::access::{Command, Directory, Issuer, TokenHash};
+use willow_node::ProposeError;
 
 use super::access::{changed, check_administrator};
 use crate::{
     access::{
         self, AccessManage, Allowed, InCluster, Nothing, Public, Who,
-        login::{self, Attempt},
+        login::{self, Account, Attempt},
     },
     app::App,
     audit,
@@ -62,18 +62,17 @@ pub(crate) async fn list_providers(Public(app): Public) -> Answer {
 pub(crate) async fn begin_login(Public(app): Public, body: Body<BeginLoginRequest>) -> Answer {
     let BeginLoginRequest { provider, redirect_uri, ask_again } = body.value;
     let directory = app.backend.directory();
-    Ok(reply::json(&Attempt::begin(login::provider(&directory, &provider)?, redirect_uri, ask_again)?))
+    let (issuer, provider) = login::provider(&directory, &provider)?;
+    let prompt = if ask_again { Some(login::prompt_for_other_account(&app, issuer, provider).await) } else { None };
+    Ok(reply::json(&Attempt::begin((issuer, provider), redirect_uri, prompt)?))
 }
 
 pub(crate) async fn finish_login(Public(app): Public, body: Body<FinishLoginRequest>) -> Answer {
     let attempt = Attempt::read(&body.value.attempt)?;
     let directory = app.backend.directory();
     let account = login::account(&app, &directory, &attempt, &body.value.answer).await?;
-    if account.is_stranger(&directory) {
-        return Err(account.without_rights());
-    }
-    let token = format!("{}{}", login::TOKEN_START, BASE64.encode(rand::random::<[u8; 32]>()));
-    change(&app, Command::LogIn(account.log_in(&token))).await?;
+    let token = login::new_token();
+    admit(&app, &directory, &account, &token).await?;
     let (directory, now_ms) = (app.backend.directory(), app.backend.now_ms());
     let identity = directory.by_token(&token, now_ms).ok_or_else(|| account.without_rights())?;
     let ends_ms = identity.tokens().find(|one| one.hash == TokenHash::of(&token)).and_then(|one| one.ends_ms);
@@ -82,6 +81,23 @@ pub(crate) async fn finish_login(Public(app): Public, body: Body<FinishLoginRequ
     note(&app, &body.caller, &identity.name, &about);
     let expires_in_ms = ends_ms.unwrap_or(now_ms).saturating_sub(now_ms);
     Ok(reply::json(&Login { name: identity.name.to_string(), groups, token, expires_in_ms }))
+}
+
+/// Gives the person this token. If they are refused, for whatever reason, their older logins end: those would otherwise keep
+/// rights that the provider may have taken away.
+async fn admit(app: &App, directory: &Directory, account: &Account, token: &str) -> Result<(), Failure> {
+    let refused = match account.log_in(directory, token) {
+        Ok(log_in) => match app.backend.change_access(Command::LogIn(log_in), None, None).await {
+            Ok(_) => return Ok(()),
+            Err(ProposeError::Refused(reason)) => refusal::problem(reason).into(),
+            Err(error) => return Err(refusal::propose_error(error, false).into()),
+        },
+        Err(refused) => refused,
+    };
+    for end in account.end_logins(&app.backend.directory()) {
+        change(app, Command::LogIn(end)).await?;
+    }
+    Err(refused)
 }
 
 pub(crate) async fn log_out(app: Allowed<Nothing, InCluster>, headers: HeaderMap, caller: Caller) -> Answer {

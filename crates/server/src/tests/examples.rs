@@ -131,7 +131,8 @@ async fn login(walk: &mut Walk) {
     let members = json!([{"issuer": "acme", "claims": {"groups": "ops"}}]);
     walk.call("create_identity", &[], |body| (body["name"], body["claims"]) = (json!("people"), members)).await;
     let begun = walk.call("begin_login", &[], as_it_is).await;
-    let answer = provider.log_in(&text(&begun["url"]), &json!({"email": "ann@example.com", "groups": ["ops"]}));
+    let claims = json!({"email": "ann@example.com", "email_verified": true, "groups": ["ops"]});
+    let answer = provider.log_in(&text(&begun["url"]), &claims);
     walk.call("finish_login", &[], |body| *body = json!({"attempt": begun["attempt"], "answer": answer})).await;
     walk.call("log_out", &[], as_it_is).await;
     walk.call("delete_provider", &["acme"], as_it_is).await;

@@ -1,5 +1,7 @@
 //! People log in at a provider.
 
+mod people;
+
 use std::time::{Duration, Instant};
 
 use http::Method;
@@ -78,7 +80,7 @@ impl Company {
 }
 
 fn ann(groups: &[&str]) -> Value {
-    json!({"email": "ann@example.com", "groups": groups})
+    json!({"email": "ann@example.com", "email_verified": true, "groups": groups})
 }
 
 #[track_caller]
@@ -181,6 +183,7 @@ async fn somebody_without_a_group_is_told_why() {
             "you are ann@example.com, but may do nothing here: none of your groups (football, chess) has",
         ),
         (ann(&[]), "you are in no group"),
+        (json!({"email": "ann@example.com"}), "(your `sub` is 1)"),
         (json!({"email": "ann@example.com"}), "the provider sends no claim `groups`"),
         (json!({"email": "ann@example.com", "_claim_names": {"groups": "src1"}}), "too many groups"),
     ] {
@@ -210,7 +213,7 @@ async fn claims_can_have_other_names_and_come_from_the_userinfo() {
     let revoked = company.as_admin(Method::PATCH, &format!("{IDENTITIES}/Ann%20O%27Neil"), revoke).await.ok(200);
     assert_eq!(
         (&revoked["person"], &revoked["tokens"]),
-        (&json!({"provider": "acme", "groups": ["ops"]}), &Value::Null)
+        (&json!({"provider": "acme", "subject": "1", "groups": ["ops"]}), &Value::Null)
     );
     says(&with_userinfo(about("2", true)).await, ErrorCode::Forbidden, "about somebody else");
     says(&with_userinfo(Value::Null).await, ErrorCode::Forbidden, "userinfo cannot be read");
@@ -277,6 +280,34 @@ async fn the_client_secret_goes_only_to_the_provider_and_as_it_wants_it() {
     // willow:s3cret+%2B
     assert_eq!(sent_with(json!([])).await, (Some("Basic d2lsbG93OnMzY3JldCslMkI=".to_owned()), None));
     assert_eq!(sent_with(json!(["client_secret_post"])).await, (None, Some("s3cret +".to_owned())));
+}
+
+#[tokio::test]
+async fn a_refused_scope_names_the_option() {
+    let company = Company::start().await;
+    let begun = company.begin().await;
+    let answer = format!("error=invalid_scope&state={}", begun["state"].as_str().unwrap());
+    says(&company.finish(&begun, &answer).await, ErrorCode::Unauthenticated, "--scope email,profile");
+}
+
+#[tokio::test]
+async fn another_account_is_asked_for_with_a_prompt_that_the_provider_supports() {
+    let company = Company::start().await;
+    let prompt = async |ask_again: bool| {
+        let request = json!({"provider": "acme", "redirect_uri": "https://ops.example/", "ask_again": ask_again});
+        let begun = company.guarded.server.post("/v1/access/login/begin", &request).await.ok(200);
+        parameters(begun["url"].as_str().unwrap().split_once('?').unwrap().1).remove("prompt")
+    };
+    for (supported, expected) in [
+        (Value::Null, "login"),
+        (json!(["none", "login"]), "login"),
+        (json!(["login", "select_account"]), "select_account"),
+    ] {
+        company.provider.state.lock().unwrap().document["prompt_values_supported"] = supported;
+        assert_eq!((prompt(true).await.as_deref(), prompt(false).await), (Some(expected), None));
+    }
+    company.provider.state.lock().unwrap().document = Value::Null;
+    assert_eq!(prompt(true).await.as_deref(), Some("login"));
 }
 
 #[tokio::test]

@@ -30,6 +30,12 @@ impl Proofs {
     /// The sets of claims. Each is enough.
     pub(super) fn claims(&self, access: &AccessList) -> Result<Vec<Claims>, Failure> {
         let claims = BTreeMap::from_iter(self.claims.clone());
+        if claims.contains_key("email") {
+            eprintln!(
+                "note: an email address counts only if the issuer has verified it, and it can pass to another user; prefer \
+                 --claim sub=…, or --claim oid=… at Microsoft Entra ID"
+            );
+        }
         if self.groups.is_empty() {
             return Ok(self.issuer.clone().map(|issuer| Claims { issuer, claims }).into_iter().collect());
         }

@@ -7,7 +7,7 @@
 
 use std::{
     io::ErrorKind,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, Ipv6Addr},
     process::{Command, Stdio},
     time::Duration,
 };
@@ -43,11 +43,14 @@ pub(super) struct Arguments {
     /// The port of this machine to which the browser comes back; 0 for any [default: 7077]
     #[arg(long)]
     port: Option<u16>,
+    /// Use localhost instead of 127.0.0.1 in the redirect URI, for providers that accept only this name
+    #[arg(long)]
+    localhost: bool,
 }
 
 impl Arguments {
     pub(super) fn are_given(&self) -> bool {
-        self.no_browser || self.other_account || self.port.is_some()
+        self.no_browser || self.other_account || self.port.is_some() || self.localhost
     }
 }
 
@@ -59,8 +62,7 @@ struct Answer {
 
 /// Returns the token.
 pub(super) async fn log_in(client: &Client, provider: ProviderName, arguments: Arguments) -> Result<String, Failure> {
-    let listener = listen(arguments.port).await?;
-    let redirect_uri = format!("http://{}/callback", listener.local_addr().map_err(anyhow::Error::from)?);
+    let (listeners, redirect_uri) = callback(arguments.port, arguments.localhost).await?;
     let request = BeginLoginRequest { provider: provider.name, redirect_uri, ask_again: arguments.other_account };
     let begun = client.begin_login(&request).await?;
     // Programs that open addresses would also start files.
@@ -73,9 +75,16 @@ pub(super) async fn log_in(client: &Client, provider: ProviderName, arguments: A
     eprintln!(
         "If the browser is on another machine, it ends at a page that does not load. Paste the address of that page here."
     );
+    if arguments.other_account && begun.url.contains("prompt=login") {
+        eprintln!(
+            "If the page asks only for the password of the same account, restart the login there, or use a private window."
+        );
+    }
     let (answers, mut answered) = mpsc::unbounded_channel();
-    read_pasted(begun.state.clone(), answers.clone());
-    tokio::spawn(serve(listener, begun.state, answers));
+    for listener in listeners {
+        tokio::spawn(serve(listener, begun.state.clone(), answers.clone()));
+    }
+    read_pasted(begun.state, request.redirect_uri, answers);
     let Ok(Some(Answer { query, browser })) = timeout(PATIENCE, answered.recv()).await else {
         return Err(anyhow::anyhow!("nobody has logged in for 10 minutes; run `willow login` again").into());
     };
@@ -93,6 +102,24 @@ pub(super) async fn log_in(client: &Client, provider: ProviderName, arguments: A
     let lasts = human_ms(login.expires_in_ms.div_ceil(60_000) * 60_000);
     eprintln!("you are {}, with the grants of {}; the login ends in {lasts}", login.name, login.groups.join(", "));
     Ok(login.token)
+}
+
+/// Where the browser comes back: the listeners, and the redirect URI.
+async fn callback(port: Option<u16>, localhost: bool) -> anyhow::Result<(Vec<TcpListener>, String)> {
+    let listener = listen(port).await?;
+    let port = listener.local_addr()?.port();
+    let mut listeners = vec![listener];
+    if localhost {
+        // Browsers try IPv6 first for this name. Without IPv6, they fall back.
+        match TcpListener::bind((Ipv6Addr::LOCALHOST, port)).await {
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                anyhow::bail!("another program listens on [::1]:{port}; choose another port with --port")
+            }
+            listener => listeners.extend(listener),
+        }
+    }
+    let host = if localhost { "localhost" } else { "127.0.0.1" };
+    Ok((listeners, format!("http://{host}:{port}/callback")))
 }
 
 async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
@@ -127,14 +154,14 @@ fn query<'a>(address: &'a str, state: &str) -> Option<&'a str> {
 }
 
 /// A thread of its own, because nothing can interrupt it. It ends with the program.
-fn read_pasted(state: String, answers: mpsc::UnboundedSender<Answer>) {
+fn read_pasted(state: String, redirect_uri: String, answers: mpsc::UnboundedSender<Answer>) {
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok).filter(|line| !line.trim().is_empty()) {
             // The address at which the login begins has the state, too.
             match query(&line, &state).filter(|query| !query.contains("code_challenge=")) {
                 Some(query) => return drop(answers.send(Answer { query: query.to_owned(), browser: None })),
                 None => eprintln!(
-                    "this is not the end of this login; paste the whole address that begins with http://127.0.0.1"
+                    "this is not the end of this login; paste the whole address that begins with {redirect_uri}"
                 ),
             }
         }
@@ -186,6 +213,16 @@ async fn show(mut browser: TcpStream, status: &str, title: &str, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_redirect_uri_can_name_localhost() {
+        for (localhost, host) in [(false, "127.0.0.1"), (true, "localhost")] {
+            let (listeners, redirect_uri) = callback(Some(0), localhost).await.unwrap();
+            let port = listeners[0].local_addr().unwrap().port();
+            assert_eq!(redirect_uri, format!("http://{host}:{port}/callback"));
+            TcpStream::connect((host, port)).await.unwrap();
+        }
+    }
 
     #[test]
     fn only_an_address_with_the_state_is_the_answer() {

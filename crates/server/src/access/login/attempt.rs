@@ -28,7 +28,7 @@ impl Attempt {
     pub(crate) fn begin(
         (issuer, provider): (&Issuer, &Provider),
         redirect_uri: String,
-        ask_again: bool,
+        prompt: Option<&str>,
     ) -> Result<BeginLoginReply, Failure> {
         let is_url = ["http://", "https://"].iter().any(|scheme| redirect_uri.starts_with(scheme));
         if !is_url || redirect_uri.contains('#') || redirect_uri.len() > REDIRECT_BYTES {
@@ -48,7 +48,7 @@ impl Attempt {
             ("code_challenge", &BASE64.encode(digest(&SHA256, attempt.secret.as_bytes()))),
             ("code_challenge_method", "S256"),
         ]);
-        query.extend_pairs(ask_again.then_some(("prompt", "login")));
+        query.extend_pairs(prompt.map(|prompt| ("prompt", prompt)));
         let joint = if provider.authorization_url.contains('?') { '&' } else { '?' };
         let url = format!("{}{joint}{}", provider.authorization_url, query.finish());
         Ok(BeginLoginReply { url, state: attempt.state(), attempt: BASE64.encode(attempt.bytes()) })

@@ -17,6 +17,8 @@ use crate::{
 const DOCUMENT: &str = "/.well-known/openid-configuration";
 /// A long day of work.
 const LIFETIME_MS: u64 = 12 * 3600 * 1000;
+/// Google and Entra ID support `prompt=select_account`, but their discovery documents do not say so.
+const SELECT_ACCOUNT_AT: [&str; 2] = ["https://accounts.google.com/", "https://login.microsoftonline.com/"];
 
 #[derive(Deserialize)]
 struct Document {
@@ -29,6 +31,7 @@ struct Document {
     scopes_supported: Vec<String>,
     #[serde(default)]
     token_endpoint_auth_methods_supported: Vec<String>,
+    prompt_values_supported: Option<Vec<String>>,
 }
 
 /// The provider that a request describes.
@@ -58,6 +61,22 @@ pub(crate) async fn discover(app: &App, name: String, request: PutProviderReques
     Ok(Issuer { name: name.into(), url, audience: client_id.into(), keys, provider: Some(Box::new(provider)) })
 }
 
+/// The `prompt` that lets a person choose another account (OpenID Connect Core 1.0, 3.1.2.1).
+///
+/// That is `select_account`. But some providers refuse it, others ignore it and let the same person in, and Entra ID refuses a
+/// list of both values. So the fallback is `login`, which at least shows the login page.
+pub(crate) async fn prompt_for_other_account(app: &App, issuer: &Issuer, provider: &Provider) -> &'static str {
+    let is_listed =
+        |document: Document| document.prompt_values_supported.iter().flatten().any(|one| one == "select_account");
+    let can_select = is_known_to_select_accounts(&provider.authorization_url)
+        || read(app, issuer.url.trim_end_matches('/')).await.is_ok_and(is_listed);
+    if can_select { "select_account" } else { "login" }
+}
+
+fn is_known_to_select_accounts(authorization_url: &str) -> bool {
+    SELECT_ACCOUNT_AT.iter().any(|start| authorization_url.starts_with(start))
+}
+
 async fn read(app: &App, url: &str) -> Result<Document, Failure> {
     let refused = |detail: String| Failure::from(Problem::new(ErrorCode::InvalidField, detail).at("url"));
     if !is_protected(url) {
@@ -66,8 +85,11 @@ async fn read(app: &App, url: &str) -> Result<Document, Failure> {
         ));
     }
     let place = format!("{url}{DOCUMENT}");
-    let unread =
-        |reason: String| refused(format!("the server cannot read {place:.300}: {reason}; check the URL of the issuer"));
+    let unread = |reason: String| {
+        // A reason with advice of its own is about a proxy or a certificate.
+        let advice = if reason.contains("; ") { "" } else { "; check the URL of the issuer" };
+        refused(format!("the server cannot read {place:.300}: {reason}{advice}"))
+    };
     let json = super::call(app, Call { url: place.clone(), authorization: None, form: None }).await?.map_err(unread)?;
     let document: Document = serde_json::from_value(json).map_err(|error| unread(error.to_string()))?;
     // Section 4.3. Otherwise, one provider could speak for another.
@@ -95,4 +117,16 @@ fn with_defaults(given: &[String], offered: &[String]) -> String {
     scopes.retain(|scope| *scope != "openid");
     scopes.insert(0, "openid");
     scopes.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn google_and_entra_id_let_people_select_an_account() {
+        assert!(is_known_to_select_accounts("https://accounts.google.com/o/oauth2/v2/auth"));
+        assert!(is_known_to_select_accounts("https://login.microsoftonline.com/tenant/oauth2/v2.0/authorize"));
+        assert!(!is_known_to_select_accounts("https://accounts.google.com.example/auth"));
+    }
 }
