@@ -11,6 +11,7 @@ mod fuzz_http;
 mod go;
 mod installs;
 mod instructions;
+mod keycloak;
 mod kubernetes;
 mod packages;
 #[cfg(test)]
@@ -68,6 +69,8 @@ enum Task {
     Chaos(chaos::Arguments),
     /// Run HAProxy, nginx, Apache and Caddy in front of Willow, and look whether callers notice. Run `cargo build` before
     Proxies(proxies::Arguments),
+    /// Run the recipe of docs/login.md against a real Keycloak, and log in. Needs Java, Maven and curl. Run `cargo build` before
+    Keycloak(keycloak::Arguments),
     /// Walk through pages for minutes, while a tenth of the resources changes per (simulated) second
     SoakPages,
     /// Build the console anew, and test it in a browser. Run `cargo build` before
@@ -129,6 +132,7 @@ fn main() -> anyhow::Result<()> {
         Task::Simulate(arguments) => simulate::run(&sh, &arguments),
         Task::Chaos(arguments) => chaos::run(&sh, &arguments),
         Task::Proxies(arguments) => proxies::run(&sh, &arguments),
+        Task::Keycloak(arguments) => keycloak::run(&sh, &arguments),
         Task::Console => console::test(&sh),
         Task::Go => go::test(&sh),
         Task::Kubernetes(arguments) => kubernetes::run(&sh, &arguments),
