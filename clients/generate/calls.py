@@ -27,6 +27,7 @@ PARTS = {
     "enqueue=enqueue_item enqueue_batch=enqueue_items dequeue=dequeue_items settle=settle_items ack=ack_item ack_batch=ack_items "
     "nack=nack_item release=release_item extend=extend_item get_item=get_item explain_item=explain_item cancel_item=cancel_item "
     "find=query_items follow=follow_items cancel=cancel_items reschedule=reschedule_items "
+    "resolve_sources=resolve_sources "
     "change_items=change_items facets=find_item_facets consumers=query_consumers when=estimate_start when_batch=estimate_starts "
     "item_chain=get_item_chain",
     "Channels": "prepare=prepare_channel get=get_channel explain=explain_channel patch_metadata=patch_channel_metadata "

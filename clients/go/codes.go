@@ -118,6 +118,8 @@ const (
 	ErrAlreadyAdded Code = "ALREADY_ADDED"
 	// ErrEarlierItemRefused: an earlier item of the call was refused.
 	ErrEarlierItemRefused Code = "EARLIER_ITEM_REFUSED"
+	// ErrPositionPassed: the source has passed the position of this item.
+	ErrPositionPassed Code = "POSITION_PASSED"
 	// ErrTooManySources: the queue has items of too many sources.
 	ErrTooManySources Code = "TOO_MANY_SOURCES"
 	// ErrItemNotFound: there is no such item.

@@ -39,6 +39,12 @@ func (q *Queue) EnqueueBatch(ctx context.Context, request EnqueueBatchRequest) (
 	return change[EnqueueBatchReply](ctx, q.client, call, request.RequestID)
 }
 
+// ResolveSources says which items of a source were added, and closes the positions of the others.
+func (q *Queue) ResolveSources(ctx context.Context, request ResolveSourcesRequest) (*ResolveSourcesReply, error) {
+	call := q.call("POST /v1/queues/{queue}/sources/resolve").json(request)
+	return change[ResolveSourcesReply](ctx, q.client, call, request.RequestID)
+}
+
 // Dequeue takes items. The answer is empty if there is none within request.Wait. A [Worker] is simpler.
 //
 // If ctx ends while you wait, the items that you may have been given return to the queue at once.

@@ -915,7 +915,7 @@ type EnqueueRequest struct {
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 	// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
 	// item does not stand after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
-	// another reason, those after it in the same call are not added either.
+	// another reason, those after it in the same call are not added either. A source with id changes both.
 	Source *ItemSource `json:"source,omitzero"`
 }
 
@@ -1445,6 +1445,12 @@ type ItemSource struct {
 	Name string `json:"name"`
 	// The place of the item in it. Later items have higher positions, and there can be gaps.
 	Position uint64 `json:"position"`
+	// When the item was created in the source, such as 2026-12-24T08:00:00Z. delay_ms, expires_in_ms and once_per count
+	// from then. An item that has expired already becomes a dead letter.
+	CreatedAt string `json:"created_at,omitzero"`
+	// Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, ALREADY_ADDED
+	// means that this very item was added, and a refusal holds back only the later items of its channel.
+	ID string `json:"id,omitzero"`
 }
 
 // ItemStart when an item begins. It has either estimate or unknown.
@@ -1822,7 +1828,7 @@ type NewItem struct {
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 	// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
 	// item does not stand after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
-	// another reason, those after it in the same call are not added either.
+	// another reason, those after it in the same call are not added either. A source with id changes both.
 	Source *ItemSource `json:"source,omitzero"`
 }
 
@@ -2433,6 +2439,20 @@ const (
 	RescheduleToNow   RescheduleTo = "now"
 )
 
+// ResolveSourcesReply says what became of items of a source.
+type ResolveSourcesReply struct {
+	// One result for each item, in order.
+	Results []SourceResult `json:"results"`
+}
+
+// ResolveSourcesRequest asks which items of a source were added, and closes the positions of the others.
+type ResolveSourcesRequest struct {
+	// The source of 1 to 1000 items, as it was sent.
+	Items []ItemSource `json:"items"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
 // RoundRobin is a named cursor.
 type RoundRobin struct {
 	// Its name. Each queue has its own cursors. 1 to 128 bytes.
@@ -2674,6 +2694,24 @@ type Settlement struct {
 	// With extend: how far the work is, as a text for people, such as 40%, or a link to its log. At most 256 bytes.
 	Progress string `json:"progress,omitzero"`
 }
+
+// SourceResult says what became of one item of a source.
+type SourceResult struct {
+	// The last position of its source. New items need higher ones.
+	LastPosition uint64 `json:"last_position"`
+	// Whether it was added.
+	Status SourceStatus `json:"status"`
+}
+
+// SourceStatus says whether an item of a source was added.
+type SourceStatus string
+
+// The values of SourceStatus.
+const (
+	SourceStatusAdded     SourceStatus = "added"
+	SourceStatusNotAdded  SourceStatus = "not_added"
+	SourceStatusForgotten SourceStatus = "forgotten"
+)
 
 // Space is a part of the data that has nothing in common with other spaces.
 type Space struct {

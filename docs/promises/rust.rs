@@ -494,3 +494,5 @@ fn _of_lock(it: &Locks, lock: api::Id, query: api::page::Query) { let _ = it.cha
 fn _within(lock: &LockGuard, hold: &HoldGuard, item: &DeliveryGuard) { let _ = within([holdings(), lock.holdings(), hold.holdings(), item.holdings()].concat(), async {}); }
 fn _watch(it: &Items, request: &api::item::WatchRequest, reply: &api::item::WatchReply) { let _ = (it.watch(request), &request.items, &request.wait_ms, &reply.ended, &reply.cancelled); }
 fn _prefetch(worker: Worker) { let _: Worker = worker.prefetch(32_usize); }
+fn _resolve_sources(it: &Items, request: &api::item::ResolveSourcesRequest, reply: &api::item::ResolveSourcesReply) { let _ = (it.resolve_sources(request), &request.items, &request.request_id, &reply.results); }
+fn _source(it: &api::item::ItemSource, result: &api::item::SourceResult) { let _ = (&it.name, &it.position, &it.id, &it.created_at, &result.last_position, matches!(result.status, api::item::SourceStatus::Added | api::item::SourceStatus::NotAdded | api::item::SourceStatus::Forgotten), api::ErrorCode::PositionPassed); }

@@ -587,6 +587,15 @@ export class Queue extends Part {
   }
 
   /**
+   * Says for up to 1000 items of a source whether they were added. The answer is final: the queue accepts nothing
+   * more at these positions, or below them. So you can send an item that was not added again, with a new position,
+   * even if an earlier call is still on its way. The queue keeps receipts for the last 1000 items of each source.
+   */
+  resolveSources(request: t.ResolveSourcesRequest, options: CallOptions = {}): Promise<t.ResolveSourcesReply> {
+    return this.core.change("POST /v1/queues/{queue}/sources/resolve", [...this.scope], request, options);
+  }
+
+  /**
    * Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items that
    * a consumer has stay as they are, and so do items that would expire before they are due.
    */

@@ -959,7 +959,7 @@ export interface EnqueueRequest {
   /**
    * Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
    * item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-   * for another reason, those after it in the same call are not added either.
+   * for another reason, those after it in the same call are not added either. A source with `id` changes both.
    */
   source?: ItemSource;
   /** The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`. */
@@ -1042,6 +1042,7 @@ export type ErrorCode =
   | "TOO_MANY_SCHEDULES"
   | "ALREADY_ADDED"
   | "EARLIER_ITEM_REFUSED"
+  | "POSITION_PASSED"
   | "TOO_MANY_SOURCES"
   | "ITEM_NOT_FOUND"
   | "STALE_LEASE"
@@ -1702,6 +1703,16 @@ export interface ItemResult {
  * however often and however late it is sent again.
  */
 export interface ItemSource {
+  /**
+   * When the item was created in the source, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+   * `once_per` count from then. An item that has expired already becomes a dead letter.
+   */
+  created_at?: string;
+  /**
+   * Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, `ALREADY_ADDED`
+   * means that this very item was added, and a refusal holds back only the later items of its channel.
+   */
+  id?: string;
   /** The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources. */
   name: string;
   /** The place of the item in it. Later items have higher positions, and there can be gaps. */
@@ -2106,7 +2117,7 @@ export interface NewItem {
   /**
    * Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
    * item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-   * for another reason, those after it in the same call are not added either.
+   * for another reason, those after it in the same call are not added either. A source with `id` changes both.
    */
   source?: ItemSource;
   /** The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`. */
@@ -2823,6 +2834,22 @@ export interface RescheduleRequest {
 /** Where items are brought forward to. */
 export type RescheduleTo = "front" | "now";
 
+/** What became of items of a source. */
+export interface ResolveSourcesReply {
+  /** One result for each item, in order. */
+  results: SourceResult[];
+}
+
+/** Asks which items of a source were added, and closes the positions of the others. */
+export interface ResolveSourcesRequest {
+  /** The `source` of 1 to 1000 items, as it was sent. */
+  items: ItemSource[];
+  /**
+   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   */
+  request_id?: string;
+}
+
 /** What a node does in a group. */
 export type NodeRole = "leader" | "follower" | "candidate" | "learner";
 
@@ -3068,6 +3095,17 @@ export interface Settlement {
   /** With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
 }
+
+/** What became of one item of a source. */
+export interface SourceResult {
+  /** The last position of its source. New items need higher ones. */
+  last_position: number;
+  /** Whether it was added. */
+  status: SourceStatus;
+}
+
+/** Whether an item of a source was added. */
+export type SourceStatus = "added" | "not_added" | "forgotten";
 
 /** A space. */
 export interface Space {

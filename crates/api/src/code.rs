@@ -152,6 +152,7 @@ error_codes! {
     TooManySchedules "TOO_MANY_SCHEDULES" 409 Never "The queue has too many schedules";
     AlreadyAdded "ALREADY_ADDED" 409 Never "The queue has had this item before";
     EarlierItemRefused "EARLIER_ITEM_REFUSED" 409 ByCaller "An earlier item of the call was refused";
+    PositionPassed "POSITION_PASSED" 409 Never "The source has passed the position of this item";
     TooManySources "TOO_MANY_SOURCES" 409 Never "The queue has items of too many sources";
     ItemNotFound "ITEM_NOT_FOUND" 404 Never "There is no such item";
     StaleLease "STALE_LEASE" 409 Never "The lease token is stale";

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
-pub use crate::{delivery::*, fair::*, new_item::*, upkeep::*};
+pub use crate::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
 use crate::{
     keys::{Id, IdSchema, KeyValues, KeyValuesSchema, LeaseToken, Revision},
     limiter::Limit,

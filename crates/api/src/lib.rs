@@ -43,6 +43,7 @@ pub mod query_text;
 pub mod queue;
 pub mod request;
 pub mod schedule;
+mod source;
 pub mod space;
 mod upkeep;
 

@@ -16,6 +16,7 @@ use crate::{
     object::present,
     options::with_item_options,
     queue::{Backoff, ItemDefaults, Position},
+    source::ItemSource,
 };
 
 /// JSON that is passed on exactly as it was written. Two values are equal if their text is.
@@ -82,20 +83,6 @@ pub enum IfFailed {
     GiveUp,
     /// It is delivered all the same, when the others have ended.
     Continue,
-}
-
-/// The place of an item in the system from which it comes, such as a table or a log. So nothing is added twice, however often and
-/// however late it is sent again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"name": "orders/0", "position": 17}))]
-pub struct ItemSource {
-    /// The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources.
-    #[schema(min_length = 1, max_length = 128)]
-    pub name: String,
-    /// The place of the item in it. Later items have higher positions, and there can be gaps.
-    #[schema(maximum = 9007199254740991_i64)]
-    pub position: u64,
 }
 
 /// The fields of an item to add, alone or with those of the whole call.
@@ -165,7 +152,7 @@ macro_rules! new_item {
                 pub traceparent: Option<String>,
                 /// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
                 /// item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-                /// for another reason, those after it in the same call are not added either.
+                /// for another reason, those after it in the same call are not added either. A source with `id` changes both.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub source: Option<ItemSource>,
                 $($extra)*
@@ -332,7 +319,6 @@ impl EnqueueRequest {
 
 crate::object::object! {
     Earlier,
-    ItemSource,
     NewItem,
     EnqueueRequest,
 }

@@ -128,6 +128,7 @@ impl Command {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(LogVersion(2)),
             Self::Access(command) => command.since(),
             Self::Machine(machine::Command::Digest) => LogVersion(8),
+            Self::Queue(queue::Command::ResolveSources(_)) => LogVersion(8),
             Self::AddEntry(_)
             | Self::Machine(machine::Command::Fence(_))
             | Self::Queue(
@@ -279,6 +280,7 @@ impl Command {
                 settle.settlements.len() + settle.next.as_ref().map_or(0, |next| 3 * next.max_items as usize)
             }
             Self::Queue(queue::Command::Ack(ack)) => ack.items.len(),
+            Self::Queue(queue::Command::ResolveSources(resolve)) => resolve.items.len(),
             _ => 1,
         };
         things.clamp(1, limits::BATCH_ITEMS)

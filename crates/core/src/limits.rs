@@ -183,6 +183,10 @@ pub const PAUSE_ROWS_PER_QUEUE: usize = 64;
 pub const SCHEDULES_PER_QUEUE: usize = in_tests(20, 10_000);
 /// Sources from which the items of one queue come. Each needs up to 200 bytes for as long as the queue exists.
 pub const SOURCES_PER_QUEUE: usize = in_tests(20, 1000);
+/// Latest items of a source for which a queue keeps a receipt: those of a whole call, whose answer the producer may have lost.
+pub const RECEIPTS_PER_SOURCE: usize = BATCH_ITEMS;
+/// Receipts of all sources of a queue. Each needs 24 bytes, and a snapshot copies them in one step.
+pub const RECEIPTS_PER_QUEUE: usize = 32 * RECEIPTS_PER_SOURCE;
 /// Cron expressions of a schedule.
 pub const CRON_EXPRESSIONS: usize = 8;
 /// Keys by which one queue sorts its channels, so that their values can take turns. By further keys, each dequeue has to

@@ -45,6 +45,7 @@ impl LogVersion {
     /// Version 8 is not released yet. Each change that it brings has a line here:
     /// - An entry can ask all replicas for a digest of their state.
     /// - A person is found by provider and `sub`, not by name. Revoking or deleting them covers the names they had before.
+    /// - Queues keep receipts for the items of a source. Such items can have an id, and a time of creation.
     pub const NEWEST: Self = Self(8);
 
     /// How commands, rows and answers are written in this version.

@@ -72,5 +72,8 @@ pub const IDEMPOTENCY_KEY_BYTES: usize = 256;
 /// Bytes in the name of a source of items. A queue remembers each for good.
 pub const SOURCE_NAME_BYTES: usize = 128;
 
+/// Bytes in the id of an item in its source.
+pub const SOURCE_ID_BYTES: usize = 128;
+
 /// The highest position in a source of items. Up to here, JavaScript can tell all whole numbers apart.
 pub const SOURCE_POSITION_MAX: u64 = (1 << 53) - 1;

@@ -125,7 +125,7 @@ fn new_item(row: &OutboxRow, source: &str) -> Result<NewItem, String> {
         text.split(" at line ").next().unwrap_or_default().to_owned()
     })?;
     let position = u64::try_from(row.position).map_err(|_| "its position is negative".to_owned())?;
-    Ok(NewItem { source: Some(ItemSource { name: source.to_owned(), position }), ..item })
+    Ok(NewItem { source: Some(ItemSource { name: source.to_owned(), position, ..Default::default() }), ..item })
 }
 
 /// The item of a call that an error is about: 3 for `items[3].key_values`.
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_row_becomes_an_item_with_its_options() {
-        let source = Some(ItemSource { name: "s".to_owned(), position: 7 });
+        let source = Some(ItemSource { name: "s".to_owned(), position: 7, ..Default::default() });
         for options in [None, Some("{}")] {
             let item = new_item(&row(options), "s").unwrap();
             assert_eq!((item.source, item.priority), (source.clone(), None));

@@ -322,6 +322,8 @@ fn queue(error: queue::Error, detail: String) -> Problem {
             .advise("find schedules with `POST /v1/queues/{queue}/schedules/query`"),
         E::TooManySchedules => plain(ErrorCode::TooManySchedules),
         E::AlreadyAdded { .. } => plain(ErrorCode::AlreadyAdded),
+        E::PositionPassed { .. } => plain(ErrorCode::PositionPassed)
+            .advise("ask what became of it with `POST /v1/queues/{queue}/sources/resolve`"),
         E::EarlierItemRefused => plain(ErrorCode::EarlierItemRefused),
         E::TooManySources => plain(ErrorCode::TooManySources),
         E::NoSuchQueryTaints => Problem::new(ErrorCode::TaintNotFound, "the queue has no taints for this query")

@@ -842,6 +842,18 @@ class Queue(Part[R]):
         return await self._core.change("POST /v1/queues/{queue}/reschedule", *self._scope, body=request)
 
     @both
+    async def resolve_sources(self, **request: Unpack[t.ResolveSourcesRequest]) -> t.ResolveSourcesReply:
+        """Says for up to 1000 items of a source whether they were added. The answer is final: the queue accepts nothing
+        more at these positions, or below them. So you can send an item that was not added again, with a new position,
+        even if an earlier call is still on its way. The queue keeps receipts for the last 1000 items of each source.
+
+        Arguments:
+            items (list[ItemSource], required): The `source` of 1 to 1000 items, as it was sent.
+            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+        """
+        return await self._core.change("POST /v1/queues/{queue}/sources/resolve", *self._scope, body=request)
+
+    @both
     async def change_items(self, **request: Unpack[t.ChangeItemsRequest]) -> t.RescheduleReply:
         """Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items
         that a consumer has stay as they are, and so do items that would expire before they are due.

@@ -1166,7 +1166,7 @@ class EnqueueRequest(TypedDict):
     source: NotRequired[ItemSource]
     """Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
     item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-    for another reason, those after it in the same call are not added either.
+    for another reason, those after it in the same call are not added either. A source with `id` changes both.
     """
 
     time_zone: NotRequired[str]
@@ -1250,6 +1250,7 @@ ErrorCode: TypeAlias = Literal[
     "TOO_MANY_SCHEDULES",
     "ALREADY_ADDED",
     "EARLIER_ITEM_REFUSED",
+    "POSITION_PASSED",
     "TOO_MANY_SOURCES",
     "ITEM_NOT_FOUND",
     "STALE_LEASE",
@@ -2074,6 +2075,16 @@ class ItemSource(TypedDict):
     however often and however late it is sent again.
     """
 
+    created_at: NotRequired[str]
+    """When the item was created in the source, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+    `once_per` count from then. An item that has expired already becomes a dead letter.
+    """
+
+    id: NotRequired[str]
+    """Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, `ALREADY_ADDED`
+    means that this very item was added, and a refusal holds back only the later items of its channel.
+    """
+
     name: str
     """The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources."""
 
@@ -2589,7 +2600,7 @@ class NewItem(TypedDict):
     source: NotRequired[ItemSource]
     """Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
     item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-    for another reason, those after it in the same call are not added either.
+    for another reason, those after it in the same call are not added either. A source with `id` changes both.
     """
 
     time_zone: NotRequired[str]
@@ -3465,6 +3476,23 @@ RescheduleTo: TypeAlias = Literal["front", "now"]
 """Where items are brought forward to."""
 
 
+class ResolveSourcesReply(TypedDict):
+    """What became of items of a source."""
+
+    results: list[SourceResult]
+    """One result for each item, in order."""
+
+
+class ResolveSourcesRequest(TypedDict):
+    """Asks which items of a source were added, and closes the positions of the others."""
+
+    items: list[ItemSource]
+    """The `source` of 1 to 1000 items, as it was sent."""
+
+    request_id: NotRequired[str]
+    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+
+
 NodeRole: TypeAlias = Literal["leader", "follower", "candidate", "learner"]
 """What a node does in a group."""
 
@@ -3771,6 +3799,20 @@ class Settlement(TypedDict):
 
     reason: NotRequired[str]
     """With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes."""
+
+
+class SourceResult(TypedDict):
+    """What became of one item of a source."""
+
+    last_position: int
+    """The last position of its source. New items need higher ones."""
+
+    status: SourceStatus
+    """Whether it was added."""
+
+
+SourceStatus: TypeAlias = Literal["added", "not_added", "forgotten"]
+"""Whether an item of a source was added."""
 
 
 class Space(TypedDict):

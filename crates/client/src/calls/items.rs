@@ -14,6 +14,8 @@ impl Items {
         enqueue POST (self) format!("/v1/queues/{}/items", self.queue), item::EnqueueRequest => item::EnqueueReply;
         /// Adds several items. Each has its own result.
         enqueue_batch POST (self) format!("/v1/queues/{}/items/batch", self.queue), item::EnqueueBatchRequest => item::EnqueueBatchReply;
+        /// Says which items of a source were added, and closes the positions of the others.
+        resolve_sources POST (self) format!("/v1/queues/{}/sources/resolve", self.queue), item::ResolveSourcesRequest => item::ResolveSourcesReply;
         /// Acknowledges several items. Each has its own result.
         ack_batch POST (self) format!("/v1/queues/{}/items/ack", self.queue), item::AckBatchRequest => item::AckBatchReply;
         /// Acknowledges an item: the work is done.

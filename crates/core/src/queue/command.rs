@@ -8,7 +8,8 @@ use super::{
     Ack, AddDueItem, Cancel, CancelItem, ChannelView, ConfigureQueue, CreateQueue, DeleteChannel, DeleteQueue,
     DeleteSchedule, Delivery, Dequeue, Enqueue, Enqueued, Error, Extend, ItemCancelled, Nack, Nacked, PatchMetadata,
     PatchQueue, Pause, PrepareChannel, Purge, PurgeDeadLetters, QueueView, Redrive, Redriven, Release, Removed,
-    Reschedule, Rescheduled, Resume, SetSchedule, Settle, SettleReply, TaintChannels, UpdateQueue, id_of, queue_id,
+    Reschedule, Rescheduled, ResolveSources, Resolved, Resume, SetSchedule, Settle, SettleReply, TaintChannels,
+    UpdateQueue, id_of, queue_id,
 };
 
 /// Queue commands.
@@ -68,6 +69,8 @@ pub enum Command {
     ConfigureQueue(ConfigureQueue),
     /// Taints all channels that match a query.
     TaintChannels(TaintChannels),
+    /// Settles positions of a source that are in doubt.
+    ResolveSources(ResolveSources),
 }
 
 impl Command {
@@ -102,6 +105,7 @@ impl Command {
             Self::Reschedule(command) => id_of(&command.queue),
             Self::ConfigureQueue(command) => command.queue(),
             Self::TaintChannels(command) => id_of(&command.queue),
+            Self::ResolveSources(command) => id_of(&command.queue),
         }
     }
 
@@ -162,6 +166,8 @@ pub enum Outcome {
     Rescheduled(Rescheduled),
     /// The taints for a query were changed.
     ChannelsTainted,
+    /// A result for each item, in order.
+    SourcesResolved(Vec<Resolved>),
 }
 
 impl From<Outcome> for crate::Outcome {

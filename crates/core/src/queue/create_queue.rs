@@ -63,6 +63,7 @@ impl Queues {
             sweep: None,
             has_job: false,
             sources: BTreeMap::new(),
+            receipts: BTreeMap::new(),
         });
         self.link_queue(slot, cx);
         Ok(Outcome::Queue(self.queue_view(slot)).into())

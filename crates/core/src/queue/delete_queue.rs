@@ -40,6 +40,7 @@ impl Queues {
         row.purges.clear();
         row.sweep = None;
         row.sources.clear();
+        row.receipts.clear();
         self.forget_fair_keys(slot, cx);
         self.set_query_taints(slot, vec![]);
         self.continue_opening(slot, limiter, cx);

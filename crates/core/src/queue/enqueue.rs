@@ -113,6 +113,18 @@ impl NewItem {
         }
     }
 
+    /// Makes its delay and its expiry count from its creation in its source.
+    fn subtract_age(&mut self, cx: &Context) {
+        let Some(created_ms) = self.source.as_ref().and_then(|source| source.created_ms) else { return };
+        let age_ms = cx.after(0).saturating_sub(created_ms);
+        self.delay_ms = self.delay_ms.saturating_sub(age_ms);
+        self.expires_in_ms = self.expires_in_ms.map(|ms| ms.saturating_sub(age_ms));
+        if self.expires_in_ms == Some(0) {
+            // Its timer makes it a dead letter. Until then, no consumer may get it.
+            self.delay_ms = 1;
+        }
+    }
+
     /// Whether it is added once in a period.
     fn has_period(&self) -> bool {
         self.idempotency_key.as_deref().and_then(Period::of_key).is_some()
@@ -186,11 +198,12 @@ impl Queues {
     pub(super) fn enqueue_one(
         &mut self,
         queue: Slot<QueueRow>,
-        new: NewItem,
+        mut new: NewItem,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) -> Result<Enqueued, Error> {
         validate::item(&new, cx)?;
+        new.subtract_age(cx);
         if cx.version >= LogVersion(2) {
             validate::key_values(&new.key_values)?;
         }

@@ -118,6 +118,12 @@ pub enum Error {
         limits::SOURCES_PER_QUEUE
     )]
     TooManySources,
+    /// The source is beyond the position of the item, and there is no receipt for the item.
+    #[error("the source has reached position {last}, and the queue has no receipt for this item, so nothing was added")]
+    PositionPassed {
+        /// The last position of the source.
+        last: u64,
+    },
 }
 
 fn backlog_full(denied_by: &[Blocking]) -> String {

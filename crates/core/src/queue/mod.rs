@@ -83,11 +83,13 @@ mod query_consumers;
 mod query_history;
 mod query_taints;
 mod rebuild;
+mod receipts;
 mod recent_consumers;
 mod redrive;
 mod release;
 mod repeat;
 mod reschedule;
+mod resolve_sources;
 mod resume;
 pub(crate) mod rows;
 mod schedules;
@@ -149,10 +151,12 @@ pub use purge_dead_letters::PurgeDeadLetters;
 pub use query_consumers::{QueryConsumers, WaitingConsumer};
 pub use query_history::{CountHistory, HistoryCounts, HistoryGroup, HistoryView, QueryHistory};
 pub use query_taints::{GetQueryTaints, QueryTaints};
+pub use receipts::SourceStatus;
 pub use recent_consumers::{GetRecentConsumers, RecentConsumers, RecentRequest};
 pub use redrive::{Corrected, Redrive, Redriven};
 pub use release::Release;
 pub use reschedule::{ItemChange, Reschedule, RescheduleTo, Rescheduled};
+pub use resolve_sources::{ResolveSources, Resolved};
 pub use resume::Resume;
 pub use schedules::{DueSchedule, GetSchedule, IfMissed, LastDue, QuerySchedules, ScheduleView, Timetable};
 pub use set_schedule::SetSchedule;
@@ -373,6 +377,7 @@ impl Queues {
             Command::Reschedule(command) => self.reschedule(command, limiter, cx),
             Command::ConfigureQueue(command) => self.configure_queue(command, cx),
             Command::TaintChannels(command) => self.taint_channels(command, cx),
+            Command::ResolveSources(command) => self.resolve_sources(command, cx),
         }
     }
 

@@ -13,6 +13,7 @@ use super::{
     item_list::{ItemEntry, ItemList},
     pool::inverse,
     positions::{FRONT_OF_QUEUE_END, is_before_priorities},
+    receipts::Receipts,
 };
 use crate::{
     SpaceNumber, WaiterId,
@@ -46,6 +47,9 @@ pub(crate) struct QueueRow {
     /// The last position of each source: see [`super::sources`].
     #[serde(rename = "+6 sources")]
     pub(super) sources: BTreeMap<Box<str>, u64>,
+    /// The latest items of each source.
+    #[serde(rename = "+8 receipts")]
+    pub(super) receipts: BTreeMap<Box<str>, Receipts>,
 }
 
 /// A search for all waiting consumers, by age. See [`super::background_search`].

@@ -40,8 +40,7 @@ impl Run {
         self.data += 1;
         let idempotency_key = period.map(Period::idempotency_key).or_else(|| key.map(|key| key.to_string().into()));
         let from = from.filter(|_| self.version > 1).map(|(source, steps)| self.place_in_source(source, steps));
-        let source =
-            from.map(|(source, _, position)| Box::new(ItemSource { name: source.to_string().into(), position }));
+        let source = from.map(|(source, _, position)| Box::new(ItemSource::new(&source.to_string(), position)));
         let item = NewItem { idempotency_key, source, ..new_item(&New { in_order, ..new.clone() }, self.data) };
         let result = self.send(item, by);
         if let Some((_, Some(last), position)) = from

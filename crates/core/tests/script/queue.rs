@@ -5,9 +5,10 @@
 //! change                  the same options; keeps what is not given, and `--max none` takes the bound away
 //! put KEY=VALUE… --data TEXT [--priority N] [--weight N] [--delay MS] [--expires MS] [--attempts N|unlimited]
 //!         [--lease MS] [--updatable] [--in-order] [--at MS] [--postpone MS] [--after ITEM,… | --behind KEY=VALUE] [--anyway]
-//!         [--retry front|back] [--once KEY | --period START:END] [--from SOURCE/POSITION]
+//!         [--retry front|back] [--once KEY | --period START:END] [--from SOURCE/POSITION [--id ID] [--created MS]]
 //!         [+ KEY=VALUE… …]
 //!                         a period is given in ms since the beginning of the script
+//! resolve KEY=VALUE… --from SOURCE/POSITION [--id ID] [+ …]       whether these items were added
 //! take [QUERY] [--max N] [--wait MS] [--lease MS] [--tolerate KEY,…] [--consumer WHO] [--request ID]
 //!         [--order oldest|priority|idle|random|round:CURSOR|by:KEY[:desc]|fair:KEY[:VALUE=WEIGHT,…]]
 //!                         each delivery gets a name: d1, d2, …
@@ -64,7 +65,7 @@ use willow_query::{Filter, Query};
 
 use super::{
     Group, Words, queue_text,
-    queue_words::{change, channel, dequeue, new_item, patch, position, query, settings, small, taints},
+    queue_words::{change, channel, dequeue, new_item, patch, position, query, resolve, settings, small, taints},
 };
 use crate::support::{
     EPOCH_MS, Logged, kv, pattern,
@@ -145,6 +146,7 @@ impl Vocabulary {
                 let items = words.groups.iter().map(|group| self.new_item(group, logged)).collect::<Result<_, _>>()?;
                 queue::Command::Enqueue(Enqueue { queue, items })
             }
+            "resolve" => queue::Command::ResolveSources(resolve(words)?),
             "take" => queue::Command::Dequeue(dequeue(words)?),
             "ack" => {
                 let items = words.text().split(' ').map(|name| self.delivered(name)).collect::<Result<_, _>>()?;

@@ -1,8 +1,8 @@
 //! Reads the options of commands for the Queue.
 
 use willow_core::queue::{
-    Dequeue, ItemSource, NewItem, Order, PatchMetadata, PatchQueue, Period, Position, QueueConfig, SomeBackoff,
-    SomeItemOptions, Taint, TaintEffect, Timing, Toleration, TolerationOperator, UpdateQueue,
+    Dequeue, ItemSource, NewItem, Order, PatchMetadata, PatchQueue, Period, Position, QueueConfig, ResolveSources,
+    SomeBackoff, SomeItemOptions, Taint, TaintEffect, Timing, Toleration, TolerationOperator, UpdateQueue,
 };
 use willow_model::{Id, Key, Kind, Value};
 use willow_query::{Direction, Missing, OrderBy, Query};
@@ -95,7 +95,8 @@ pub(super) fn new_item(group: &Group) -> Result<NewItem, String> {
     let source = option("from").map(|place| {
         let (name, position) = place.split_once('/').ok_or("--from NAME/POSITION")?;
         let position = position.parse().map_err(|_| "--from NAME/POSITION")?;
-        Ok::<_, String>(Box::new(ItemSource { name: name.into(), position }))
+        let (id, created_ms) = (option("id").map(ItemSource::hash_id), number("created")?.map(|ms| EPOCH_MS + ms));
+        Ok::<_, String>(Box::new(ItemSource { id, created_ms, ..ItemSource::new(name, position) }))
     });
     let due_ms = number("at")?.map(|ms| EPOCH_MS + ms);
     let timing = Timing { due_ms, postpone_max_ms: number("postpone")?, after: None };
@@ -181,4 +182,9 @@ pub(super) fn patch(words: &Words) -> Result<PatchMetadata, String> {
 pub(super) fn channel(key_values: &str) -> Id {
     let queue = Id::derive(Kind::Queue, None, b"q");
     Id::derive(Kind::Channel, Some(queue), kv(key_values).as_bytes())
+}
+
+pub(super) fn resolve(words: &Words) -> Result<ResolveSources, String> {
+    let source = |group| Ok::<_, String>(*new_item(group)?.source.ok_or("resolve KEY=VALUE --from SOURCE/POSITION")?);
+    Ok(ResolveSources { queue: q(), items: words.groups.iter().map(source).collect::<Result<_, _>>()? })
 }

@@ -15,7 +15,7 @@ use willow_api::{
 use willow_core::{limiter::Selector, limits, queue as core};
 use willow_model::{
     Id, Origin,
-    limits::{ITEM_DATA_BYTES, OUTPUT_BYTES, SOURCE_NAME_BYTES, SOURCE_POSITION_MAX},
+    limits::{ITEM_DATA_BYTES, OUTPUT_BYTES, SOURCE_ID_BYTES, SOURCE_NAME_BYTES, SOURCE_POSITION_MAX},
 };
 use willow_query::OrderBy;
 
@@ -28,6 +28,8 @@ const REPLY_DEPTH: usize = JSON_DEPTH / 2;
 const JSON: &str = "application/json";
 /// The content type of `data_base64` by default.
 const BYTES: &str = "application/octet-stream";
+/// How far the clock of a source may be ahead of ours. An item that it creates at midnight then still belongs to the new day.
+const CLOCK_SKEW_MS: u64 = 60 * 60 * 1000;
 
 /// An item to add. `now_ms` is in ms since the Unix epoch.
 pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Failure> {
@@ -41,12 +43,15 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
     if let Some(key) = &item.idempotency_key {
         chosen_name(key, "idempotency_key")?;
     }
+    let source = item.source.map(|source| self::source(source, "source")).transpose()?;
+    let created_ms = source.as_ref().and_then(|source| source.created_ms);
+    let created_ms = created_ms.filter(|created_ms| *created_ms <= now_ms + CLOCK_SKEW_MS).unwrap_or(now_ms);
     let idempotency_key = match (item.once_per, item.time_zone, item.idempotency_key) {
         (Some(_), _, Some(_)) => {
             return Err(misplaced("idempotency_key", "give either `idempotency_key` or `once_per`, not both"));
         }
         (None, Some(_), _) => return Err(misplaced("time_zone", "`time_zone` belongs to `once_per`")),
-        (Some(period), time_zone, None) => Some(once_per(period, time_zone.as_deref(), now_ms)?),
+        (Some(period), time_zone, None) => Some(once_per(period, time_zone.as_deref(), created_ms)?),
         (None, None, key) => key.map(Into::into),
     };
     if item.traceparent.as_deref().is_some_and(|traceparent| !trace_context::is_valid(traceparent)) {
@@ -69,13 +74,13 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         idempotency_key,
         trace: item.traceparent.map(Into::into),
         timing: (timing != core::Timing::default()).then(|| timing.into()),
-        source: item.source.map(|source| self::source(source, "source")).transpose()?,
+        source: source.map(Box::new),
     })
 }
 
 /// Where an item comes from.
-fn source(source: ItemSource, field: &str) -> Result<Box<core::ItemSource>, Failure> {
-    let ItemSource { name, position } = source;
+pub(crate) fn source(source: ItemSource, field: &str) -> Result<core::ItemSource, Failure> {
+    let ItemSource { name, position, id, created_at } = source;
     let name_field = format!("{field}.name");
     if !(1..=SOURCE_NAME_BYTES).contains(&name.len()) {
         return Err(out_of_bounds(&name_field, &format!("1 to {SOURCE_NAME_BYTES} bytes")));
@@ -84,7 +89,11 @@ fn source(source: ItemSource, field: &str) -> Result<Box<core::ItemSource>, Fail
     if position > SOURCE_POSITION_MAX {
         return Err(out_of_bounds(&format!("{field}.position"), &format!("0 to {SOURCE_POSITION_MAX}")));
     }
-    Ok(Box::new(core::ItemSource { name: name.into(), position }))
+    if id.as_ref().is_some_and(|id| !(1..=SOURCE_ID_BYTES).contains(&id.len())) {
+        return Err(out_of_bounds(&format!("{field}.id"), &format!("1 to {SOURCE_ID_BYTES} bytes")));
+    }
+    let created_ms = due_at(created_at.as_deref(), &format!("{field}.created_at"))?;
+    Ok(core::ItemSource { name: name.into(), position, id: id.as_deref().map(core::ItemSource::hash_id), created_ms })
 }
 
 /// The same as the caller has given it.
@@ -163,9 +172,9 @@ pub(crate) fn result(found: core::ItemResult) -> ItemResult {
     }
 }
 
-/// The idempotency key of an item that is added once in the current hour, day, week or month.
-fn once_per(per: CalendarPeriod, zone: Option<&str>, now_ms: u64) -> Result<Box<str>, Failure> {
-    let period = willow_node::period(per, zone.unwrap_or(UTC), now_ms);
+/// The idempotency key of an item that is added once in the hour, day, week or month of this time.
+fn once_per(per: CalendarPeriod, zone: Option<&str>, time_ms: u64) -> Result<Box<str>, Failure> {
+    let period = willow_node::period(per, zone.unwrap_or(UTC), time_ms);
     let period = period.map_err(|error| misplaced("time_zone", &error.to_string()))?;
     Ok(period.idempotency_key())
 }

@@ -145,6 +145,9 @@ wire! {
     item::DequeueRequest {
         const MAX_BYTES: Option<usize> = Some(config::DEQUEUE_BYTES);
     };
+    item::ResolveSourcesRequest {
+        const MAX_BYTES: Option<usize> = Some(config::ENQUEUE_BYTES);
+    };
     item::LeaseRequest;
     item::AckBatchRequest;
     item::NackRequest;

@@ -26,6 +26,7 @@ pub(crate) mod requests;
 pub(crate) mod rules;
 pub(crate) mod schedules;
 pub(crate) mod sessions;
+mod sources;
 pub(crate) mod spaces;
 pub(crate) mod table;
 pub(crate) mod taints;

@@ -203,6 +203,7 @@ fn refusals(seen: &mut Seen) {
     seen.refused(queue::Error::TooManySchedules, C::TooManySchedules);
     seen.refused(queue::Error::TooManySources, C::TooManySources);
     seen.refused(queue::Error::AlreadyAdded { last: 4 }, C::AlreadyAdded);
+    seen.refused(queue::Error::PositionPassed { last: 4 }, C::PositionPassed);
     seen.refused(queue::Error::EarlierItemRefused, C::EarlierItemRefused);
     seen.refused(queue::Error::NoSuchSchedule, C::ScheduleNotFound);
     seen.refused(queue::Error::TooMuchMetadata, C::TooMuchMetadata);

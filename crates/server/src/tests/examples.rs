@@ -200,6 +200,7 @@ async fn queues(walk: &mut Walk) {
     let added = walk.call("enqueue_item", &["builds"], as_it_is).await;
     let (item, channel) = (text(&added["item"]), text(&added["channel"]));
     walk.call("enqueue_items", &["builds"], as_it_is).await;
+    walk.call("resolve_sources", &["builds"], as_it_is).await;
     walk.call("query_items", &["builds"], as_it_is).await;
     walk.call("get_item", &["builds", &item], as_it_is).await;
     walk.call("get_item_result", &["builds", &item], as_it_is).await;

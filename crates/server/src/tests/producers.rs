@@ -185,6 +185,26 @@ async fn an_item_of_a_source_is_added_once() {
     server.put("/v1/queues/q/schedules", &schedule).await.problem(ErrorCode::InvalidField);
 }
 
+#[tokio::test]
+async fn a_producer_finds_out_which_items_were_added() {
+    let server = with_queue(&json!({})).await;
+    let source = |position: u64, id: &str| json!({"name": "orders", "position": position, "id": id});
+    let item = |position, id| json!({"key_values": {"job": "a"}, "source": source(position, id)});
+    server.post("/v1/queues/q/items", &item(2, "two")).await.ok(201);
+    let asked = json!({"items": [source(1, "one"), source(2, "two"), source(2, "other"), source(3, "three")]});
+    let reply = server.post("/v1/queues/q/sources/resolve", &asked).await.ok(200);
+    let result = |status: &str, last: u64| json!({"status": status, "last_position": last});
+    let expected = [result("not_added", 2), result("added", 2), result("not_added", 2), result("not_added", 3)];
+    assert_eq!(reply["results"], json!(expected));
+    server.post("/v1/queues/q/items", &item(3, "three")).await.problem(ErrorCode::PositionPassed);
+    server.post("/v1/queues/q/items", &item(2, "two")).await.problem(ErrorCode::AlreadyAdded);
+    let problem = server.post("/v1/queues/q/items", &item(4, "")).await.problem(ErrorCode::OutOfBounds);
+    assert_eq!(problem.facts.field.as_deref(), Some("source.id"));
+    let undated = json!({"items": [{"name": "orders", "position": 4, "created_at": "yesterday"}]});
+    let problem = server.post("/v1/queues/q/sources/resolve", &undated).await.problem(ErrorCode::InvalidField);
+    assert_eq!(problem.facts.field.as_deref(), Some("items[0].created_at"));
+}
+
 /// A batch with more than a megabyte is added in several steps, and the last one must not overtake the first.
 #[tokio::test]
 async fn a_refused_item_of_a_source_stops_the_steps_after_it() {

@@ -10,7 +10,8 @@ use willow_api::{
     item::{
         AckBatchReply, AckBatchRequest, CancelReply, ChangeItemsRequest, CorrectItemRequest, DequeueReply,
         DequeueRequest, EnqueueBatchReply, EnqueueBatchRequest, EnqueueReply, EnqueueRequest, ExtendRequest, Item,
-        ItemResult, LeaseRequest, NackReply, NackRequest, SettleReply, SettleRequest, WatchReply, WatchRequest,
+        ItemResult, LeaseRequest, NackReply, NackRequest, ResolveSourcesReply, ResolveSourcesRequest, SettleReply,
+        SettleRequest, WatchReply, WatchRequest,
     },
     lock::RenewedReply,
     page::QuerySchema,
@@ -126,7 +127,7 @@ endpoints! { "queue"
             [200 "A waiting item was updated, or the item existed already" EnqueueReply],
         errors: [
             OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting, QueueDraining, QueueFull,
-            BacklogFull, AlreadyAdded, TooManySources,
+            BacklogFull, AlreadyAdded, PositionPassed, TooManySources,
         ],
     }
 
@@ -140,6 +141,18 @@ endpoints! { "queue"
         parameters: [], body: [EnqueueBatchRequest],
         answers: [200 "One answer for each item" EnqueueBatchReply],
         errors: [OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting],
+    }
+
+    /// Resolve items of a source
+    ///
+    /// Says for up to 1000 items of a source whether they were added. The answer is final: the queue accepts nothing more at these
+    /// positions, or below them. So you can send an item that was not added again, with a new position, even if an earlier call is
+    /// still on its way. The queue keeps receipts for the last 1000 items of each source.
+    post "/v1/queues/{queue}/sources/resolve" sources::resolve_sources {
+        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
+        parameters: [], body: [ResolveSourcesRequest],
+        answers: [200 "One answer for each item" ResolveSourcesReply],
+        errors: [OutOfBounds, QueueNotFound, QueueDeleting],
     }
 
     /// Dequeue items

@@ -1,0 +1,77 @@
+//! Where items come from. Part of [`crate::item`].
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The place of an item in the system from which it comes, such as a table or a log. So nothing is added twice, however often and
+/// however late it is sent again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[schema(example = json!({"name": "orders/0", "position": 17}))]
+pub struct ItemSource {
+    /// The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources.
+    #[schema(min_length = 1, max_length = 128)]
+    pub name: String,
+    /// The place of the item in it. Later items have higher positions, and there can be gaps.
+    #[schema(maximum = 9007199254740991_i64)]
+    pub position: u64,
+    /// Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, `ALREADY_ADDED` means that
+    /// this very item was added, and a refusal holds back only the later items of its channel.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 128)]
+    pub id: Option<String>,
+    /// When the item was created in the source, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and `once_per` count
+    /// from then. An item that has expired already becomes a dead letter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(max_length = 256)]
+    pub created_at: Option<String>,
+}
+
+/// Asks which items of a source were added, and closes the positions of the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[schema(example = json!({"items": [{"name": "orders/0", "position": 17, "id": "order-4711"}]}))]
+pub struct ResolveSourcesRequest {
+    /// The `source` of 1 to 1000 items, as it was sent.
+    #[schema(min_items = 1, max_items = 1000)]
+    pub items: Vec<ItemSource>,
+    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(min_length = 1, max_length = 128)]
+    pub request_id: Option<String>,
+}
+
+/// What became of items of a source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"results": [{"status": "added", "last_position": 20}]}))]
+pub struct ResolveSourcesReply {
+    /// One result for each item, in order.
+    pub results: Vec<SourceResult>,
+}
+
+/// What became of one item of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(example = json!({"status": "added", "last_position": 20}))]
+pub struct SourceResult {
+    /// Whether it was added.
+    pub status: SourceStatus,
+    /// The last position of its source. New items need higher ones.
+    pub last_position: u64,
+}
+
+/// Whether an item of a source was added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceStatus {
+    /// It was added at this position.
+    Added,
+    /// It was not added at this position, and never will be.
+    NotAdded,
+    /// The queue no longer knows, because it has added too many later items of the source.
+    Forgotten,
+}
+
+crate::object::object! {
+    ItemSource,
+    ResolveSourcesRequest,
+}

@@ -1,0 +1,44 @@
+//! Sources of items.
+
+use willow_api::item::{ResolveSourcesReply, ResolveSourcesRequest, SourceResult, SourceStatus};
+use willow_core::queue::{self, Enqueue, ResolveSources};
+
+use super::items::check_batch;
+use crate::{
+    access::{Allowed, ItemsAdd, Limited, Limits},
+    convert::item as to,
+    extract::{Args, Body, Named},
+    reply::{self, Answer, Failure},
+};
+
+pub(crate) async fn resolve_sources(
+    app: Allowed<ItemsAdd>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<ResolveSourcesRequest>,
+) -> Answer {
+    check_batch(body.value.items.len())?;
+    let sources = body.value.items.into_iter().enumerate();
+    let items = sources.map(|(at, source)| to::source(source, &format!("items[{at}]"))).collect::<Result<_, _>>()?;
+    let answers = app.propose(ResolveSources { queue, items }, body.caller).await?;
+    let result = |resolved: queue::Resolved| SourceResult {
+        status: match resolved.status {
+            queue::SourceStatus::Added => SourceStatus::Added,
+            queue::SourceStatus::NotAdded => SourceStatus::NotAdded,
+            queue::SourceStatus::Forgotten => SourceStatus::Forgotten,
+        },
+        last_position: resolved.last,
+    };
+    Ok(reply::json(&ResolveSourcesReply { results: answers.into_iter().map(result).collect() }))
+}
+
+/// The same queues and the same names of sources as for an enqueue.
+impl Limited for ResolveSources {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        for source in &mut self.items {
+            if let Some(own) = limits.who.own(&source.name) {
+                source.name = own.into();
+            }
+        }
+        Enqueue { queue: self.queue.clone(), items: Vec::new() }.limit(limits)
+    }
+}
