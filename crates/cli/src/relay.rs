@@ -1,11 +1,11 @@
 //! `willow relay`: the options, and where the address of the database comes from.
 
-use std::{net::SocketAddr, path::PathBuf, process::ExitCode};
+use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 
 use willow_client::{Client, stop_signal};
-use willow_relay::{Database, Error, TABLES};
+use willow_relay::{Database, Error, Settings, TABLES};
 
-use crate::{connection::variable, failure::Failure, output::Output};
+use crate::{args::duration, connection::variable, failure::Failure, output::Output};
 
 /// The address of the database, which usually has a password.
 const DATABASE: &str = "WILLOW_DATABASE";
@@ -20,9 +20,17 @@ pub(crate) struct Arguments {
     /// Serve metrics for Prometheus at this address, such as 127.0.0.1:9187
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics: Option<SocketAddr>,
+    /// How long a statement may take. If the database does not answer, the relay connects again
+    #[arg(long, value_name = "DURATION", value_parser = statement_timeout, default_value = "10s")]
+    statement_timeout: Duration,
     /// Only print the SQL that creates the tables
     #[arg(long)]
     print_sql: bool,
+}
+
+fn statement_timeout(text: &str) -> Result<Duration, String> {
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(3600);
+    Some(duration(text)?).filter(|time| allowed.contains(time)).ok_or_else(|| "it can be from 1s to 1h".to_owned())
 }
 
 impl Arguments {
@@ -37,7 +45,11 @@ impl Arguments {
                 let text = willow_input::text::read(file);
                 Some(text.map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?)
             }
-            (None, None) => variable(DATABASE)?,
+            // As for `psql`, the environment can say everything.
+            (None, None) => {
+                let has_host = ["PGHOST", "PGHOSTADDR"].iter().any(|name| std::env::var_os(name).is_some());
+                variable(DATABASE)?.or_else(|| has_host.then(String::new))
+            }
         };
         let missing = || {
             Failure::usage(format!(
@@ -62,8 +74,9 @@ pub(crate) fn print_sql(output: &Output) -> Result<(), Failure> {
 /// Works until somebody ends it.
 pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<ExitCode, Failure> {
     let database = arguments.database()?;
+    let settings = Settings { metrics_at: arguments.metrics, statement_timeout: arguments.statement_timeout };
     tokio::select! {
-        ended = willow_relay::run(&database, client, arguments.metrics) => {
+        ended = Box::pin(willow_relay::run(&database, client, settings)) => {
             ended.map_err(|error| match error {
                 Error::BadAddress(_) => Failure::usage(error),
                 error => Failure::Other(error.into()),

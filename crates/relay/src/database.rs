@@ -1,327 +1,281 @@
-//! The address of a database, as PostgreSQL users write it, and connections with or without TLS.
+//! Where the database is, as users of `psql` say it, and how to connect to it.
 
-use std::{path::PathBuf, str::FromStr, sync::Arc, time::Duration};
+mod address;
+mod failure;
+mod parameters;
+mod password_file;
+mod tls;
+mod verifier;
 
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, SignatureScheme,
-    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    pki_types::{CertificateDer, ServerName, UnixTime},
+use std::{ffi::OsString, net::IpAddr, path::PathBuf, str::FromStr, time::Duration};
+
+use rand::seq::SliceRandom as _;
+use tokio::time::timeout;
+use tokio_postgres::{
+    Client, Config, Socket,
+    config::{ChannelBinding, LoadBalanceHosts, SslMode, TargetSessionAttrs},
+    tls::MakeTlsConnect,
 };
-use tokio_postgres::{Client, Config, Connection, Socket, config::SslMode, error::SqlState, tls::MakeTlsConnect};
 use tokio_postgres_rustls::MakeRustlsConnect;
-use willow_client::{ClientCertificate, Pem, tls_config, tls_verifier};
+
+pub(crate) use failure::reason;
 
 use crate::Error;
+use failure::Failure;
+use parameters::Parameters;
+use password_file::PasswordFile;
+use tls::Tls;
 
-/// A dead network is noticed after this time and twice as long again.
-const SILENCE: Duration = Duration::from_secs(10);
-const CONNECT: Duration = Duration::from_secs(10);
+/// By default, TCP notices a dead network after three times this many seconds.
+const SILENCE_S: u64 = 10;
+const CONNECT_TIMEOUT_S: i64 = 10;
+/// `connect_timeout` holds for each IP address of a host. Together with the login, a host gets this many times as long.
+const TIMEOUTS_PER_HOST: u32 = 3;
+const DEFAULT_PORT: u16 = 5432;
+/// Where builds of libpq look for the socket by default. A password file calls them `localhost`.
+const DEFAULT_SOCKET_FOLDERS: [&str; 3] = ["/var/run/postgresql", "/run/postgresql", "/tmp"];
+const EXAMPLE: &str = "write it as postgresql://USER@HOST/DATABASE";
+
+type Connection = tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
 /// A PostgreSQL database.
 #[derive(Clone)]
 pub struct Database {
+    /// What is the same for all hosts.
     config: Config,
-    tls: MakeRustlsConnect,
+    hosts: Vec<Host>,
+    tls: Tls,
+    password_file: Option<PasswordFile>,
     has_password: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Host {
+    /// A name, an IP address, or the folder of a Unix socket.
+    name: String,
+    address: Option<IpAddr>,
+    port: u16,
 }
 
 /// Never shows the password.
 impl std::fmt::Debug for Database {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Database").field("config", &self.config).finish_non_exhaustive()
+        f.debug_struct("Database").field("hosts", &self.hosts).field("config", &self.config).finish_non_exhaustive()
     }
 }
 
-type TlsStream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
+impl FromStr for Database {
+    type Err = Error;
+
+    /// Reads `postgresql://user:password@host/database?sslmode=verify-full`, or `host=… user=… dbname=…`. What the address leaves out
+    /// comes from the environment variables of libpq, such as `PGSSLMODE`.
+    fn from_str(address: &str) -> Result<Self, Error> {
+        Self::new(address, &|name| std::env::var_os(name)).map_err(Error::BadAddress)
+    }
+}
 
 impl Database {
+    fn new(address: &str, variable: &dyn Fn(&str) -> Option<OsString>) -> Result<Self, String> {
+        let pairs = address::parse(address.trim()).map_err(|reason| format!("{reason}; {EXAMPLE}"))?;
+        let has_password = pairs.contains_key("password");
+        let parameters = Parameters::new(pairs, variable)?;
+        let named = parameters.text("passfile").map(|path| PasswordFile { path: PathBuf::from(path), is_named: true });
+        let usual = || parameters.in_home(".pgpass").map(|path| PasswordFile { path, is_named: false });
+        Ok(Self {
+            hosts: hosts(&parameters)?,
+            config: config(&parameters)?,
+            tls: Tls::new(&parameters)?,
+            password_file: named.or_else(usual).filter(|_| parameters.password().is_none()),
+            has_password,
+        })
+    }
+
     /// Whether the address itself has a password.
     #[must_use]
     pub fn has_password(&self) -> bool {
         self.has_password
     }
 
-    pub(crate) async fn connect(&self) -> Result<(Client, Connection<Socket, TlsStream>), Error> {
-        self.config.connect(self.tls.clone()).await.map_err(|error| match error.code() {
-            // These pass: it starts, stops, or has too many connections.
-            Some(code)
-                if [
-                    SqlState::CANNOT_CONNECT_NOW,
-                    SqlState::ADMIN_SHUTDOWN,
-                    SqlState::CRASH_SHUTDOWN,
-                    SqlState::TOO_MANY_CONNECTIONS,
-                ]
-                .contains(code) =>
-            {
-                error.into()
-            }
-            Some(_) => Error::Refused(reason(&error)),
-            None => match certificate_advice(&error) {
-                Some(advice) => Error::Refused(format!("{}; {advice}", reason(&error))),
-                None => error.into(),
-            },
-        })
-    }
-}
-
-/// What has failed. The error of the library alone is only `db error`.
-pub(crate) fn reason(error: &tokio_postgres::Error) -> String {
-    match (error.as_db_error(), std::error::Error::source(error)) {
-        (Some(error), _) => error.message().to_owned(),
-        (None, Some(source)) => {
-            format!("{error}: {source}").replace(&format!("{source}: {source}"), &source.to_string())
+    /// Connects to the first host that accepts. The error is permanent only if that of every host is.
+    pub(crate) async fn connect(&self) -> Result<(Client, Connection), Error> {
+        let mut hosts: Vec<_> = self.hosts.iter().collect();
+        if self.config.get_load_balance_hosts() == LoadBalanceHosts::Random {
+            hosts.shuffle(&mut rand::rng());
         }
-        (None, None) => error.to_string(),
-    }
-}
-
-/// What to do if the certificate of the server was refused.
-fn certificate_advice(error: &tokio_postgres::Error) -> Option<&'static str> {
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        let inner = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-        match inner.and_then(|inner| inner.downcast_ref()) {
-            Some(TlsError::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => return Some("write a name of the certificate in the address, or use `sslmode=verify-ca`"),
-            Some(TlsError::InvalidCertificate(_)) => {
-                return Some("name the CA of this certificate with `sslrootcert=FILE` in the address");
-            }
-            _ => cause = error.source(),
+        let (mut reasons, mut may_pass) = (Vec::new(), false);
+        for host in hosts {
+            let failure = match Box::pin(self.connect_to(host)).await {
+                Ok(connected) => return Ok(connected),
+                Err(failure) => failure,
+            };
+            may_pass |= matches!(failure, Failure::Unavailable(_));
+            let reason = match failure {
+                Failure::Unavailable(reason) | Failure::Refused(reason) | Failure::Untrusted(reason) => reason,
+                Failure::NoPassword => self.password(host).err().unwrap_or_else(|| {
+                    "it asks for a password; put it into the address, PGPASSWORD or the password file".to_owned()
+                }),
+            };
+            reasons.push(if self.hosts.len() == 1 { reason } else { format!("{}:{}: {reason}", host.name, host.port) });
         }
+        Err(if may_pass { Error::Unavailable(reasons.join("; ")) } else { Error::Refused(reasons.join("; ")) })
     }
-    None
-}
 
-const EXAMPLE: &str = "write it as postgresql://USER@HOST/DATABASE";
-
-impl FromStr for Database {
-    type Err = Error;
-
-    /// Reads `postgresql://user:password@host/database?sslmode=verify-full`, or `host=… user=… dbname=…`. The variable `PGPASSWORD`
-    /// can have the password.
-    fn from_str(address: &str) -> Result<Self, Error> {
-        let (rest, options) = split(address.trim())?;
-        let bad = |error: String| Error::BadAddress(error);
-        let mut config: Config = rest.parse().map_err(|error| bad(format!("{}; {EXAMPLE}", reason(&error))))?;
-        if config.get_hosts().is_empty() {
-            return Err(bad(format!("it names no host; {EXAMPLE}")));
+    async fn connect_to(&self, host: &Host) -> Result<(Client, Connection), Failure> {
+        let mut config = self.config.clone();
+        config.host(&host.name).port(host.port).ssl_negotiation(self.tls.negotiation);
+        if let Some(address) = host.address {
+            config.hostaddr(address);
         }
-        let has_password = config.get_password().is_some();
-        if !has_password && let Ok(password) = std::env::var("PGPASSWORD") {
+        // What is wrong with the file matters only if the server asks for a password.
+        if let Ok(Some(password)) = self.password(host) {
             config.password(password);
         }
-        if config.get_application_name().is_none() {
-            config.application_name("willow relay");
+        let longest = config.get_connect_timeout().map_or(Duration::MAX, |one| one.saturating_mul(TIMEOUTS_PER_HOST));
+        let is_socket = host.name.starts_with('/') && host.address.is_none();
+        let mut first_refusal = None;
+        for mode in if is_socket { &[SslMode::Disable] } else { self.tls.attempts } {
+            let connected = timeout(longest, config.ssl_mode(*mode).connect(self.tls.connector.clone())).await;
+            let silent = |_| Failure::Unavailable(format!("it has not accepted the connection within {longest:?}"));
+            match connected.map_err(silent)?.map_err(Failure::from) {
+                Ok(connected) => return Ok(connected),
+                Err(Failure::Refused(reason)) => drop(first_refusal.get_or_insert(reason)),
+                Err(failure) => return Err(failure),
+            }
         }
-        if config.get_connect_timeout().is_none() {
-            config.connect_timeout(CONNECT);
-        }
-        config
-            .keepalives_idle(SILENCE)
-            .keepalives_interval(SILENCE)
-            .keepalives_retries(2)
-            .tcp_user_timeout(3 * SILENCE);
-        let tls = options.tls(&mut config)?;
-        Ok(Self { config, tls: MakeRustlsConnect::new(tls), has_password })
+        Err(Failure::Refused(first_refusal.unwrap_or_default()))
+    }
+
+    fn password(&self, host: &Host) -> Result<Option<Vec<u8>>, String> {
+        let Some(file) = &self.password_file else { return Ok(None) };
+        let name = if DEFAULT_SOCKET_FOLDERS.contains(&&*host.name) { "localhost" } else { &host.name };
+        let user = self.config.get_user().unwrap_or_default();
+        file.find([name, &host.port.to_string(), self.config.get_dbname().unwrap_or(user), user])
     }
 }
 
-/// The options for TLS. The library knows only some of them.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct TlsOptions {
-    mode: Option<String>,
-    ca: Option<String>,
-    certificate: Option<String>,
-    key: Option<String>,
-}
-
-impl TlsOptions {
-    fn get(&mut self, name: &str) -> Option<&mut Option<String>> {
-        Some(match name {
-            "sslmode" => &mut self.mode,
-            "sslrootcert" => &mut self.ca,
-            "sslcert" => &mut self.certificate,
-            "sslkey" => &mut self.key,
-            _ => return None,
+fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
+    let [names, addresses, ports] = ["host", "hostaddr", "port"].map(|name| parameters.list(name));
+    let count = names.len().max(addresses.len());
+    if ![0, count].contains(&names.len()) || ![0, count].contains(&addresses.len()) {
+        return Err(parameters.invalid("hostaddr", "a list with one address for each host"));
+    }
+    if ![0, 1, count].contains(&ports.len()) {
+        return Err(parameters.invalid("port", "one port, or a list with one for each host"));
+    }
+    let host = |at: usize| {
+        let of = |list: &[&str], at: usize| list.get(at).filter(|value| !value.is_empty()).map(ToString::to_string);
+        let (address, port) = (of(&addresses, at), of(&ports, if ports.len() == 1 { 0 } else { at }));
+        let name = of(&names, at).or_else(|| address.clone());
+        let (address, port) = (address.map(|text| text.parse()).transpose(), port.map(|text| text.parse()).transpose());
+        Ok(Host {
+            name: name.ok_or_else(|| format!("it names no host, and PGHOST does not either; {EXAMPLE}"))?,
+            address: address.map_err(|_| parameters.invalid("hostaddr", "an IP address"))?,
+            port: port.map_err(|_| parameters.invalid("port", "a number up to 65535"))?.unwrap_or(DEFAULT_PORT),
         })
-    }
-
-    /// What the modes mean is the same as in PostgreSQL's own programs. But if no CA is named, those of the system count.
-    fn tls(self, config: &mut Config) -> Result<ClientConfig, Error> {
-        let bad = |error: willow_client::Error| Error::BadAddress(error.to_string());
-        let pem = |file: String| Pem::File(PathBuf::from(file));
-        let uses_system = self.ca.as_deref() == Some("system");
-        let ca = self.ca.filter(|_| !uses_system).map(pem);
-        let default = if uses_system { "verify-full" } else { "prefer" };
-        let mode = self.mode.as_deref().unwrap_or(default);
-        let (ssl_mode, checks) = match mode {
-            "disable" => (SslMode::Disable, Checks::Nothing),
-            "allow" | "prefer" => (SslMode::Prefer, Checks::Nothing),
-            "require" if ca.is_none() => (SslMode::Require, Checks::Nothing),
-            "require" | "verify-ca" => (SslMode::Require, Checks::Ca),
-            "verify-full" => (SslMode::Require, Checks::CaAndName),
-            other => {
-                let modes = "disable, allow, prefer, require, verify-ca or verify-full";
-                return Err(Error::BadAddress(format!("sslmode={other} is unknown; it can be {modes}")));
-            }
-        };
-        config.ssl_mode(ssl_mode);
-        let certificate = match (self.certificate, self.key) {
-            (Some(certificate), Some(key)) => Some(ClientCertificate { certificate: pem(certificate), key: pem(key) }),
-            (None, None) => None,
-            _ => return Err(Error::BadAddress("sslcert and sslkey belong together; give both".to_owned())),
-        };
-        let inner = if checks == Checks::Nothing { None } else { Some(tls_verifier(ca.as_ref()).map_err(bad)?) };
-        tls_config(Arc::new(Verifier { inner, checks }), certificate.as_ref()).map_err(bad)
-    }
+    };
+    (0..count.max(1)).map(host).collect()
 }
 
-/// Takes the options for TLS out of an address.
-fn split(address: &str) -> Result<(String, TlsOptions), Error> {
-    let mut options = TlsOptions::default();
-    if !address.starts_with("postgres://") && !address.starts_with("postgresql://") {
-        let mut others = Vec::new();
-        for part in address.split_whitespace() {
-            match part.split_once('=').and_then(|(name, value)| Some((options.get(name)?, value))) {
-                Some((option, value)) => *option = Some(value.trim_matches('\'').to_owned()),
-                None => others.push(part),
-            }
-        }
-        return Ok((others.join(" "), options));
+fn config(parameters: &Parameters) -> Result<Config, String> {
+    let mut config = Config::new();
+    match parameters.text("user") {
+        Some(user) => config.user(user),
+        None => config.user(whoami::username().map_err(|error| format!("it names no user ({error}); {EXAMPLE}"))?),
+    };
+    if let Some(password) = parameters.password() {
+        config.password(password);
     }
-    let Some((base, parameters)) = address.split_once('?') else { return Ok((address.to_owned(), options)) };
-    let mut others = Vec::new();
-    for part in parameters.split('&').filter(|part| !part.is_empty()) {
-        match part.split_once('=').and_then(|(name, value)| Some((options.get(name)?, value))) {
-            Some((option, value)) => *option = Some(decode(value)?),
-            None => others.push(part),
-        }
+    if let Some(dbname) = parameters.text("dbname") {
+        config.dbname(dbname);
     }
-    let rest = if others.is_empty() { base.to_owned() } else { format!("{base}?{}", others.join("&")) };
-    Ok((rest, options))
-}
-
-/// Replaces `%2F` by `/`, and so on.
-fn decode(value: &str) -> Result<String, Error> {
-    let mut parts = value.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let code = part.get(..2).and_then(|code| u8::from_str_radix(code, 16).ok());
-        let wrong = || Error::BadAddress(format!("{value:?} has a % without a code after it; write %25 for %"));
-        bytes.push(code.ok_or_else(wrong)?);
-        bytes.extend_from_slice(&part.as_bytes()[2..]);
+    if let Some(options) = Some(parameters.options()).filter(|options| !options.is_empty()) {
+        config.options(options);
     }
-    String::from_utf8(bytes).map_err(|_| Error::BadAddress(format!("{value:?} is not UTF-8")))
-}
-
-/// What is checked of the certificate of the server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Checks {
-    Nothing,
-    /// Who has signed it, but not for which name.
-    Ca,
-    CaAndName,
-}
-
-#[derive(Debug)]
-struct Verifier {
-    inner: Option<Arc<dyn ServerCertVerifier>>,
-    checks: Checks,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, TlsError> {
-        let Some(inner) = &self.inner else { return Ok(ServerCertVerified::assertion()) };
-        match inner.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            // The name is checked last.
-            Err(TlsError::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.checks == Checks::Ca => Ok(ServerCertVerified::assertion()),
-            verdict => verdict,
-        }
+    let name = parameters.text("application_name").or_else(|| parameters.text("fallback_application_name"));
+    config.application_name(name.unwrap_or("willow relay"));
+    if parameters.text("target_session_attrs").is_some_and(|wanted| wanted != "any") {
+        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
     }
+    let bindings = [
+        ("disable", ChannelBinding::Disable),
+        ("prefer", ChannelBinding::Prefer),
+        ("require", ChannelBinding::Require),
+    ];
+    config.channel_binding(parameters.choice("channel_binding", &bindings)?.unwrap_or(ChannelBinding::Prefer));
+    let orders = [("disable", LoadBalanceHosts::Disable), ("random", LoadBalanceHosts::Random)];
+    config.load_balance_hosts(parameters.choice("load_balance_hosts", &orders)?.unwrap_or(LoadBalanceHosts::Disable));
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        self.inner.as_ref().map_or_else(
-            || Ok(HandshakeSignatureValid::assertion()),
-            |inner| inner.verify_tls12_signature(message, cert, signed),
-        )
+    // Zero stands for no limit, or for the default of the system.
+    let connect_timeout_s = parameters.number("connect_timeout")?.unwrap_or(CONNECT_TIMEOUT_S);
+    if let Ok(seconds @ 1..) = u64::try_from(connect_timeout_s) {
+        config.connect_timeout(Duration::from_secs(seconds));
     }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        self.inner.as_ref().map_or_else(
-            || Ok(HandshakeSignatureValid::assertion()),
-            |inner| inner.verify_tls13_signature(message, cert, signed),
-        )
+    config.keepalives(parameters.number::<u32>("keepalives")? != Some(0));
+    if let seconds @ 1.. = parameters.number("keepalives_idle")?.unwrap_or(SILENCE_S) {
+        config.keepalives_idle(Duration::from_secs(seconds));
     }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        use SignatureScheme as S;
-        let all = || {
-            vec![
-                S::ECDSA_NISTP256_SHA256,
-                S::ECDSA_NISTP384_SHA384,
-                S::ED25519,
-                S::RSA_PSS_SHA256,
-                S::RSA_PSS_SHA384,
-                S::RSA_PSS_SHA512,
-                S::RSA_PKCS1_SHA256,
-                S::RSA_PKCS1_SHA384,
-                S::RSA_PKCS1_SHA512,
-            ]
-        };
-        self.inner.as_ref().map_or_else(all, |inner| inner.supported_verify_schemes())
+    if let seconds @ 1.. = parameters.number("keepalives_interval")?.unwrap_or(SILENCE_S) {
+        config.keepalives_interval(Duration::from_secs(seconds));
     }
+    if let count @ 1.. =
+        parameters.number("keepalives_count")?.or(parameters.number("keepalives_retries")?).unwrap_or(2)
+    {
+        config.keepalives_retries(count);
+    }
+    if let ms @ 1.. = parameters.number("tcp_user_timeout")?.unwrap_or(3000 * SILENCE_S) {
+        config.tcp_user_timeout(Duration::from_millis(ms));
+    }
+    Ok(config)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn options_for_tls_are_read_in_both_forms() {
-        let wanted = TlsOptions {
-            mode: Some("verify-full".to_owned()),
-            ca: Some("/etc/my ca.pem".to_owned()),
-            ..TlsOptions::default()
-        };
-        let url = "postgres://a:b%3F@db/shop?sslmode=verify-full&connect_timeout=3&sslrootcert=%2Fetc%2Fmy%20ca.pem";
-        assert_eq!(split(url).unwrap(), ("postgres://a:b%3F@db/shop?connect_timeout=3".to_owned(), wanted));
-        let (rest, options) = split("host=db sslmode=disable user=a").unwrap();
-        assert_eq!((rest.as_str(), options.mode.as_deref()), ("host=db user=a", Some("disable")));
+    fn database(address: &str, variables: &[(&str, &str)]) -> Result<Database, String> {
+        Database::new(address, &|name| {
+            variables.iter().find(|(known, _)| *known == name).map(|(_, value)| value.into())
+        })
     }
 
     #[test]
-    fn an_address_that_cannot_be_used_says_why() {
-        let error = |address: &str| address.parse::<Database>().unwrap_err().to_string();
-        assert!(error("postgres://db/shop?sslmode=full").contains("verify-full"));
-        assert!(error("postgres://db/shop?sslcert=a.pem").contains("give both"));
-        assert!(error("shop").contains("address"));
-        assert!(error("user=a").contains("names no host"));
-        assert!(error("postgres://db/shop?sslmode=verify-ca&sslrootcert=/no/such.pem").contains("/no/such.pem"));
+    fn the_environment_fills_in_what_the_address_leaves_out() {
+        let variables =
+            [("PGHOST", "other"), ("PGPORT", "6432"), ("PGUSER", "ann"), ("PGSSLMODE", "require"), ("PGTZ", "UTC")];
+        let found = database("postgres://one,two/shop?keepalives_count=7&tcp_user_timeout=500", &variables).unwrap();
+        let hosts: Vec<_> = found.hosts.iter().map(|host| (&*host.name, host.port)).collect();
+        assert_eq!(hosts, [("one", 6432), ("two", 6432)]);
+        assert_eq!((found.config.get_user(), found.config.get_options()), (Some("ann"), Some("-c timezone=UTC")));
+        assert_eq!(found.config.get_keepalives_retries(), Some(7));
+        assert_eq!(found.config.get_tcp_user_timeout(), Some(&Duration::from_millis(500)));
+        assert_eq!(found.tls.attempts, [SslMode::Require]);
+        assert_eq!(database("sslmode=disable", &variables).unwrap().tls.attempts, [SslMode::Disable]);
+    }
+
+    #[test]
+    fn what_cannot_be_honoured_is_refused_by_its_name() {
+        for (address, variable, expected) in [
+            ("postgres://db/shop?sslmode=full", ("", ""), "sslmode must be one of disable"),
+            ("host=db", ("PGSSLMODE", "full"), "PGSSLMODE must be one of"),
+            ("host=db", ("PGSSLCRL", "list.crl"), "does not support PGSSLCRL"),
+            ("host=db", ("PGSERVICE", "shop"), "does not support PGSERVICE"),
+            ("host=db", ("PGGSSENCMODE", "require"), "PGGSSENCMODE=require; it can be disable, prefer"),
+            ("host=db target_session_attrs=standby", ("", ""), "it can be any, read-write, primary"),
+            ("host=db sslpassword=secret", ("", ""), "the parameter `sslpassword`"),
+            ("host=db ssl_max_protocol_version=TLSv1.1", ("", ""), "at least TLSv1.2"),
+            ("host=a,b,c port=1,2", ("", ""), "one for each host"),
+            ("postgres://db/shop?sslcert=a.pem", ("", ""), "give both"),
+            ("user=a", ("", ""), "names no host"),
+            ("host=db sslmode=verify-ca", ("PGSSLROOTCERT", "/no/such.pem"), "/no/such.pem"),
+        ] {
+            let error = database(address, &[variable]).unwrap_err();
+            assert!(error.contains(expected) && !error.contains("secret"), "{address}: {error}");
+        }
     }
 
     #[test]
     fn nobody_sees_the_password() {
-        let database: Database = "postgres://a:secret@db/shop".parse().unwrap();
+        let database = database("postgres://a:secret@db/shop", &[]).unwrap();
         assert!(database.has_password() && !format!("{database:?}").contains("secret"));
     }
 }

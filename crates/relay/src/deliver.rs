@@ -1,131 +1,181 @@
-//! Adds rows to their queues, and finds out which of them can never be added.
+//! Sends a batch to its queue, and finds out what became of each row.
+//!
+//! A row is sent with one position only until a call leaves it in doubt. Every row that was sent and not confirmed is resolved, even
+//! after a refusal, because the client repeats calls, and an earlier attempt may still arrive.
 
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 
-use futures_util::{StreamExt as _, stream};
-use serde_json::from_str;
 use willow_api::{
     ErrorCode, Problem,
-    item::{EnqueueBatchRequest, EnqueueResult, ItemSource, NewItem},
+    item::{EnqueueBatchRequest, EnqueueResult, NewItem, ResolveSourcesRequest, SourceStatus},
 };
 use willow_client::{Client, Error};
 
-use crate::outbox::OutboxRow;
+use crate::{
+    batch::{Batch, Entry, Verdict},
+    item::source,
+    lanes::Lane,
+    outbox::ROWS,
+};
 
-/// Queues to which items are added at the same time.
-const QUEUES_AT_ONCE: usize = 8;
-
-/// What became of some rows.
-#[derive(Debug, Default)]
-pub(crate) struct Delivered {
-    /// The queues have these.
-    pub(crate) done: Vec<i64>,
-    /// These were refused for good, with the reason.
-    pub(crate) refused: Vec<(i64, String)>,
-    /// Each queue, and why it did not take the rest of its rows yet.
-    pub(crate) queues: Vec<(String, Option<Trouble>)>,
-}
-
-/// Why rows have to wait.
+/// Why rows are still in doubt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// No server answers.
+    /// Willow does not serve this relay. Another relay may fare better.
     Server(String),
-    /// The queue does not take them now.
+    /// Willow answers, but not for this queue.
     Queue(String),
 }
 
-/// Adds rows to their queues. Those of one queue are added in their order.
-pub(crate) async fn all(client: &Client, source: &str, rows: Vec<OutboxRow>) -> Delivered {
-    let mut queues: BTreeMap<String, Vec<OutboxRow>> = BTreeMap::new();
-    for row in rows {
-        queues.entry(row.queue.clone()).or_default().push(row);
-    }
-    let delivered = stream::iter(queues).map(async |(queue, rows)| to_queue(client, source, queue, rows).await);
-    let add = async |mut all: Delivered, one: Delivered| {
-        all.done.extend(one.done);
-        all.refused.extend(one.refused);
-        all.queues.extend(one.queues);
-        all
-    };
-    delivered.buffer_unordered(QUEUES_AT_ONCE).fold(Delivered::default(), add).await
+/// Sends the rows that have an item, and resolves those in doubt.
+pub(crate) async fn deliver(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), Trouble> {
+    let sent = send(client, source_name, batch).await;
+    batch.entries.iter_mut().for_each(|entry| entry.item = None);
+    sent?;
+    resolve(client, source_name, batch).await
 }
 
-/// Whether the queue has the item, from now or before.
-fn is_there(result: &EnqueueResult) -> bool {
-    match result {
-        EnqueueResult::Added(_) => true,
-        EnqueueResult::Refused(refused) => refused.error.code == ErrorCode::AlreadyAdded,
-    }
-}
-
-async fn to_queue(client: &Client, source: &str, queue: String, rows: Vec<OutboxRow>) -> Delivered {
-    let (mut delivered, mut rest) = (Delivered::default(), Vec::with_capacity(rows.len()));
-    for row in rows {
-        match new_item(&row, source) {
-            Ok(item) => rest.push((row.id, item)),
-            Err(reason) => delivered.refused.push((row.id, reason)),
+async fn send(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), Trouble> {
+    let items = client.queue(&batch.queue).items();
+    // A malformed item fails its whole call. Calls then get smaller, so that many of them do not cost quadratic time.
+    let mut at_once = ROWS;
+    loop {
+        let mut call = next_call(&mut batch.entries, at_once);
+        if call.is_empty() {
+            return Ok(());
         }
-    }
-    let items = client.queue(&queue).items();
-    let mut trouble = None;
-    // If a call is refused as a whole, and nobody knows for which item, they are sent one by one until it is found.
-    let mut at_once = usize::MAX;
-    while !rest.is_empty() && trouble.is_none() {
-        let sent = rest.len().min(at_once);
-        let call = rest[..sent].iter().map(|(_, item)| item.clone()).collect();
-        let refused = match items.enqueue_batch(&EnqueueBatchRequest { items: call, request_id: None }).await {
-            Ok(reply) => {
-                let added = reply.results.iter().take_while(|result| is_there(result)).count();
-                delivered.done.extend(rest.drain(..added).map(|(id, _)| id));
-                match reply.results.into_iter().nth(added) {
-                    Some(EnqueueResult::Refused(refused)) => Some((Some(0), *refused.error)),
-                    _ => None,
-                }
-            }
-            Err(Error::Refused(problem)) => Some((if sent == 1 { Some(0) } else { place(&problem) }, *problem)),
-            Err(error) => {
-                trouble = Some(Trouble::Server(error.to_string()));
-                None
-            }
+        let item = |entry: &mut &mut Entry| {
+            entry.is_in_doubt = true;
+            Some(NewItem { source: Some(source(source_name, &entry.row)), ..*entry.item.clone()? })
         };
-        match refused {
-            None => {}
-            Some((_, problem)) if is_server_too_old(&problem) => {
-                trouble = Some(Trouble::Queue(
-                    "the server is older than this relay; install the new version there, too".to_owned(),
-                ));
+        let request = EnqueueBatchRequest { items: call.iter_mut().filter_map(item).collect(), request_id: None };
+        match items.enqueue_batch(&request).await {
+            Ok(reply) if reply.results.len() == call.len() => {
+                for (at, (entry, result)) in call.into_iter().zip(reply.results).enumerate() {
+                    record(entry, at, result);
+                }
+                at_once = ROWS.min(2 * at_once);
             }
-            Some((_, problem)) if problem.code == ErrorCode::QueueNotFound => {
-                delivered.refused.extend(rest.drain(..).map(|(id, _)| (id, reason(&problem))));
+            Ok(_) => return Err(Trouble::Server(INCOMPLETE.to_owned())),
+            Err(Error::Refused(problem)) if !is_about_server(&problem) => {
+                at_once = call.len().div_ceil(2);
+                refuse_call(&mut call, &problem);
             }
-            Some((_, problem)) if !is_for_good(&problem) => trouble = Some(Trouble::Queue(problem.detail)),
-            Some((Some(at), problem)) if at < sent => {
-                delivered.refused.push((rest.remove(at).0, reason(&problem)));
-                at_once = usize::MAX;
-            }
-            Some(_) => at_once = 1,
+            Err(error) => return Err(Trouble::Server(error.to_string())),
         }
     }
-    delivered.queues.push((queue, trouble));
-    delivered
 }
 
-/// The item of a row.
-fn new_item(row: &OutboxRow, source: &str) -> Result<NewItem, String> {
-    let mut json = format!("{{\"key_values\": {}", row.key_values);
-    if let Some(data) = &row.data {
-        json += &format!(", \"data\": {data}");
+/// The first rows that are still to be sent, and that overtake no row of their own channel, or of one that they wait for.
+fn next_call(entries: &mut [Entry], most: usize) -> Vec<&mut Entry> {
+    if entries.iter().any(|entry| matches!(entry.verdict, Verdict::QueueHeld(_))) {
+        return Vec::new();
     }
-    // The database writes an object as `{"a": 1}`.
-    let options = row.options.as_deref().and_then(|options| options.strip_prefix('{'));
-    json += &options.filter(|options| *options != "}").map_or_else(|| "}".to_owned(), |options| format!(", {options}"));
-    let item: NewItem = from_str(&json).map_err(|error| {
-        let text = error.to_string();
-        text.split(" at line ").next().unwrap_or_default().to_owned()
-    })?;
-    let position = u64::try_from(row.position).map_err(|_| "its position is negative".to_owned())?;
-    Ok(NewItem { source: Some(ItemSource { name: source.to_owned(), position, ..Default::default() }), ..item })
+    let mut stopped = HashSet::<Lane>::new();
+    let is_next = |entry: &&mut Entry| {
+        if matches!(entry.verdict, Verdict::Added(_)) {
+            return false;
+        }
+        let is_next = entry.item.is_some() && !entry.row.depends_on().any(|channel| stopped.contains(&channel));
+        if !is_next {
+            stopped.insert(entry.row.channel);
+        }
+        is_next
+    };
+    entries.iter_mut().filter(is_next).take(most).collect()
+}
+
+/// Notes the answer for the item at this place of a call.
+fn record(entry: &mut Entry, at: usize, result: EnqueueResult) {
+    entry.item = None;
+    entry.was_answered =
+        matches!(&result, EnqueueResult::Refused(refused) if verdict(&refused.error) == Verdict::Untried);
+    entry.verdict = match result {
+        EnqueueResult::Added(reply) => Verdict::Added(Some(reply)),
+        // A large call is added in steps. If one fails, all its items get the error.
+        EnqueueResult::Refused(refused) if place(&refused.error).is_some_and(|place| place != at) => Verdict::Untried,
+        EnqueueResult::Refused(refused) => verdict(&refused.error),
+    };
+    entry.is_in_doubt = !matches!(entry.verdict, Verdict::Added(_));
+}
+
+/// Notes the refusal of a whole call. If it does not say which item is bad, a smaller call will.
+fn refuse_call(call: &mut [&mut Entry], problem: &Problem) {
+    let verdict = verdict(problem);
+    let is_about_all = matches!(verdict, Verdict::QueueHeld(_)) || is_no_queue(problem) || call.len() == 1;
+    let refused = match place(problem) {
+        _ if is_about_all => Some(call),
+        Some(at) => call.get_mut(at..=at),
+        None => None,
+    };
+    for entry in refused.into_iter().flatten() {
+        (entry.item, entry.verdict) = (None, verdict.clone());
+    }
+}
+
+async fn resolve(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), Trouble> {
+    let items = client.queue(&batch.queue).items();
+    let mut in_doubt: Vec<_> = batch.entries.iter_mut().filter(|entry| entry.is_in_doubt).collect();
+    for call in in_doubt.chunks_mut(ROWS) {
+        let sources = call.iter().map(|entry| source(source_name, &entry.row)).collect();
+        let results = match items.resolve_sources(&ResolveSourcesRequest { items: sources, request_id: None }).await {
+            Ok(reply) if reply.results.len() == call.len() => reply.results,
+            Ok(_) => return Err(Trouble::Server(INCOMPLETE.to_owned())),
+            // A queue that does not exist has none of them.
+            Err(Error::Refused(problem)) if is_no_queue(&problem) => Vec::new(),
+            Err(Error::Refused(problem)) if !is_about_server(&problem) => return Err(Trouble::Queue(detail(&problem))),
+            Err(error) => return Err(Trouble::Server(error.to_string())),
+        };
+        for (entry, result) in call.iter_mut().zip(results) {
+            batch.last_position = batch.last_position.max(result.last_position);
+            match result.status {
+                SourceStatus::Added => entry.verdict = Verdict::Added(None),
+                SourceStatus::NotAdded => {}
+                SourceStatus::Forgotten if entry.was_answered => {}
+                SourceStatus::Forgotten => entry.verdict = Verdict::Forgotten,
+            }
+        }
+        call.iter_mut().for_each(|entry| entry.is_in_doubt = false);
+    }
+    Ok(())
+}
+
+const INCOMPLETE: &str = "its reply does not have a result for each item";
+
+fn verdict(problem: &Problem) -> Verdict {
+    use ErrorCode as C;
+    match problem.code {
+        // The item has an id, so this is its receipt.
+        C::AlreadyAdded => Verdict::Added(None),
+        C::EarlierItemRefused | C::PositionPassed => Verdict::Untried,
+        C::BacklogFull | C::QueueDraining => Verdict::ChannelHeld(detail(problem)),
+        // The relay's grant may be for other key values.
+        C::Forbidden if place(problem).is_some() => Verdict::ChannelHeld(detail(problem)),
+        _ if is_about_source(problem) => Verdict::QueueHeld(detail(problem)),
+        C::InvalidJson
+        | C::InvalidField
+        | C::OutOfBounds
+        | C::JsonTooDeep
+        | C::InvalidKeyValues
+        | C::ReservedKey
+        | C::InvalidName
+        | C::InvalidId
+        | C::BodyTooLarge
+        | C::QueueNotFound => {
+            // The advice is for callers of the API.
+            Verdict::Refused(format!("{}: {}", problem.code, problem.facts.reason.as_ref().unwrap_or(&problem.detail)))
+        }
+        // Everything else may pass: the queue has room again, or an administrator gives the relay its permission.
+        _ => Verdict::QueueHeld(detail(problem)),
+    }
+}
+
+fn detail(problem: &Problem) -> String {
+    let is_unknown = problem.code == ErrorCode::InvalidField && is_about_source(problem);
+    if is_unknown || problem.code == ErrorCode::RouteNotFound {
+        return "the server is older than this relay; install the new version there, too".to_owned();
+    }
+    problem.detail.clone()
 }
 
 /// The item of a call that an error is about: 3 for `items[3].key_values`.
@@ -133,74 +183,43 @@ fn place(problem: &Problem) -> Option<usize> {
     problem.facts.field.as_ref()?.strip_prefix("items[")?.split_once(']')?.0.parse().ok()
 }
 
-/// Whether the server does not know sources. All rows would be refused.
-fn is_server_too_old(problem: &Problem) -> bool {
-    problem.code == ErrorCode::InvalidField
-        && problem.facts.field.as_ref().is_some_and(|field| field.ends_with("].source"))
+/// Whether it is about what the relay adds to each item. No row is to blame for that.
+fn is_about_source(problem: &Problem) -> bool {
+    let field = problem.facts.field.as_deref().unwrap_or_default();
+    let in_item = field.split_once("].").map_or(field, |(_, in_item)| in_item);
+    in_item == "source" || in_item.starts_with("source.")
 }
 
-fn reason(problem: &Problem) -> String {
-    // The advice is for callers of the API.
-    format!("{}: {}", problem.code, problem.facts.reason.as_ref().unwrap_or(&problem.detail))
+fn is_no_queue(problem: &Problem) -> bool {
+    let is_bad_path = matches!(problem.code, ErrorCode::InvalidName | ErrorCode::InvalidId);
+    problem.code == ErrorCode::QueueNotFound || (is_bad_path && place(problem).is_none())
 }
 
-/// Whether the same item would be refused again, because of what is in it. Everything else may pass: the queue has room again, or an
-/// administrator gives the relay its permission.
-fn is_for_good(problem: &Problem) -> bool {
+fn is_about_server(problem: &Problem) -> bool {
     use ErrorCode as C;
-    matches!(
-        problem.code,
-        C::InvalidJson
-            | C::InvalidField
-            | C::OutOfBounds
-            | C::JsonTooDeep
-            | C::InvalidKeyValues
-            | C::ReservedKey
-            | C::InvalidName
-            | C::InvalidId
-            | C::BodyTooLarge
-    )
+    problem.status >= 500 || matches!(problem.code, C::Unauthenticated | C::HttpsRequired | C::HostNotAllowed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn row(options: Option<&str>) -> OutboxRow {
-        OutboxRow {
-            id: 1,
-            position: 7,
-            queue: "mail".to_owned(),
-            key_values: r#"{"user": "ann"}"#.to_owned(),
-            data: Some(r#"{"to": "ann@example.com"}"#.to_owned()),
-            options: options.map(str::to_owned),
-        }
-    }
-
     #[test]
-    fn a_row_becomes_an_item_with_its_options() {
-        let source = Some(ItemSource { name: "s".to_owned(), position: 7, ..Default::default() });
-        for options in [None, Some("{}")] {
-            let item = new_item(&row(options), "s").unwrap();
-            assert_eq!((item.source, item.priority), (source.clone(), None));
+    fn a_refusal_holds_back_no_more_than_it_is_about() {
+        use ErrorCode as C;
+        for (code, field, expected) in [
+            (C::InvalidKeyValues, "items[0].key_values", "Refused"),
+            (C::InvalidKeyValues, "items[0].key_values.source", "Refused"),
+            (C::BacklogFull, "", "ChannelHeld"),
+            (C::Forbidden, "items[3].key_values", "ChannelHeld"),
+            (C::Forbidden, "", "QueueHeld"),
+            (C::QueueFull, "", "QueueHeld"),
+            (C::InvalidField, "items[0].source.id", "QueueHeld(\"the server is older"),
+            (C::OutOfBounds, "items[0].source.name", "QueueHeld"),
+            (C::PositionPassed, "", "Untried"),
+        ] {
+            let found = format!("{:?}", verdict(&Problem::new(code, "").at(field)));
+            assert!(found.starts_with(expected), "{code} at {field}: {found}");
         }
-        let item = new_item(&row(Some(r#"{"priority": 5, "delay_ms": 100}"#)), "s").unwrap();
-        assert_eq!((item.priority, item.delay_ms), (Some(5), Some(100)));
-        assert_eq!(item.data.unwrap().get(), r#"{"to": "ann@example.com"}"#);
-        let error = new_item(&row(Some(r#"{"prio": 5}"#)), "s").unwrap_err();
-        assert!(error.starts_with("unknown field `prio`") && !error.contains("line"), "{error}");
-    }
-
-    #[test]
-    fn only_what_is_wrong_with_an_item_sets_it_aside() {
-        let problem = |code| Problem::new(code, "");
-        assert!(is_for_good(&problem(ErrorCode::InvalidKeyValues)));
-        for code in [ErrorCode::QueueFull, ErrorCode::Forbidden, ErrorCode::NoLeader, ErrorCode::Overloaded] {
-            assert!(!is_for_good(&problem(code)), "{code}");
-        }
-        assert!(is_server_too_old(&problem(ErrorCode::InvalidField).at("items[0].source")));
-        assert!(!is_server_too_old(&problem(ErrorCode::InvalidField).at("items[0].prio")));
-        assert_eq!(place(&problem(ErrorCode::OutOfBounds).at("items[12].delay_ms")), Some(12));
-        assert_eq!(place(&problem(ErrorCode::BodyTooLarge)), None);
     }
 }

@@ -4,24 +4,34 @@
 //! ```text
 //!  your program                       relay                                             queue
 //!  BEGIN; …; INSERT INTO outbox ──►   1. gives each new row a position, and commits
-//!  COMMIT ── NOTIFY ──────────────►   2. adds the items with their positions ─────────► knows the last position,
-//!                                     3. deletes the rows                               and adds none again
+//!  COMMIT ── NOTIFY ──────────────►   2. adds the items with their positions ─────────► keeps a receipt for each item
+//!                                     3. resolves those that were not confirmed ──────► answers from its receipts,
+//!                                     4. deletes the rows that were added, and          and closes these positions
+//!                                        holds back or sets aside the others
 //! ```
 //! *Invariants:*
-//! - A row keeps its position until the queue has it or refuses it for good. So a relay that dies between two steps, or that loses its
-//!   connection, does the step again, and the queue recognizes what it has.
-//! - For each queue, positions are sent in order, beginning with the lowest that is still in the table. So even two relays that work at
-//!   the same time, because one does not know yet that it was replaced, add nothing twice and change no order.
-//! - Positions grow by the order of ids. A transaction that begins to write after another has committed gets higher ids. A row with a low
-//!   id that commits late gets its position late, and is not skipped.
+//! - A row is deleted only if its queue has confirmed this very row: by the reply to its enqueue, or by its receipt.
+//! - A row that was sent keeps its position until the queue has said that it was not added there, and never will be. So no row is added
+//!   twice, whichever process dies, and even if a relay goes on sending because it does not know yet that it was replaced.
+//! - If the queue can say neither, the row is set aside.
+//! - The rows of a channel are sent in the order of their ids. A transaction that begins to write after another has committed gets higher
+//!   ids. A row with a low id that commits late is sent late, and is not skipped.
+//!
+//! `active.rs` has the main loop, `outbox.rs` the states of a row, `deliver.rs` the calls to Willow, and `lanes.rs` the rows that wait.
 #![warn(missing_docs)]
 
+mod active;
+mod backoff;
+mod batch;
 mod database;
 mod deliver;
-mod messages;
+mod item;
+mod lanes;
+mod leadership;
 mod metrics;
 mod outbox;
-mod waits;
+mod report;
+mod session;
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -30,10 +40,11 @@ use willow_client::Client;
 
 pub use database::Database;
 
-use messages::Messages;
-use metrics::Metrics;
+use active::Active;
+use leadership::{Backend, Role};
 use outbox::Outbox;
-use waits::{Delay, Waits};
+use report::Report;
+use session::Session;
 
 /// The SQL that creates the tables.
 pub const TABLES: &str = include_str!("outbox.sql");
@@ -53,16 +64,20 @@ pub enum Error {
          you can run it with `psql` or add it to your migrations"
     )]
     NoTable(&'static str),
-    /// Each transaction gets another connection.
+    /// Each transaction gets another connection. The first one had this process of the database.
     #[error(
         "there is a connection pooler such as PgBouncer between the relay and the database, and it changes connections between \
-         transactions; connect the relay to the database directly, or to a pool in session mode"
+         transactions; connect the relay to the database directly, or to a pool in session mode. If the pooler has kept the \
+         relay's lock, `SELECT pg_terminate_backend({0})` releases it"
     )]
-    Pooler,
+    Pooler(i32),
     /// The address for metrics cannot be used.
     #[error("metrics cannot be served at {0}: {1}")]
     Metrics(SocketAddr, std::io::Error),
-    /// The connection has failed.
+    /// The database cannot be reached, or does not answer.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A statement or the connection has failed.
     #[error("{}", database::reason(.0))]
     Connection(#[from] tokio_postgres::Error),
 }
@@ -70,99 +85,70 @@ pub enum Error {
 impl Error {
     /// Whether it may help to connect again.
     fn may_pass(&self) -> bool {
-        matches!(self, Self::Connection(_))
+        matches!(self, Self::Connection(_) | Self::Unavailable(_))
     }
+}
+
+/// How a relay runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// Where it serves metrics.
+    pub metrics_at: Option<SocketAddr>,
+    /// How long a statement may take. After that, the relay connects again.
+    pub statement_timeout: Duration,
 }
 
 /// How often it looks for new rows if nothing wakes it, and for the end of another relay.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long a relay that has handed over stays away, so that another one finds the lock free.
+const AFTER_HANDOVER: Duration = Duration::from_secs(3);
 
 /// Brings rows over until it is dropped. That can be at any moment.
 ///
 /// # Errors
 /// If it cannot begin to work, or if something needs a person.
-pub async fn run(database: &Database, client: &Client, metrics_at: Option<SocketAddr>) -> Result<(), Error> {
-    let (metrics, mut messages, mut delay) = (Metrics::default(), Messages::default(), Delay::default());
-    let _serving = match metrics_at {
-        Some(address) => Some(metrics.serve(address).await.map_err(|error| Error::Metrics(address, error))?),
+pub async fn run(database: &Database, client: &Client, settings: Settings) -> Result<(), Error> {
+    let mut report = Report::new(settings.metrics_at.is_some());
+    let _serving = match settings.metrics_at {
+        Some(address) => Some(report.metrics.serve(address).await.map_err(|error| Error::Metrics(address, error))?),
         None => None,
     };
+    let mut last_active = None;
     loop {
-        let error = match Outbox::open(database).await {
-            Ok(outbox) => relay(outbox, client, &metrics, &mut messages, &mut delay).await,
-            Err(error) => error,
+        let work = async {
+            let mut outbox = Outbox::open(Session::open(database, settings.statement_timeout).await?).await?;
+            if let Some(backend) = last_active {
+                leadership::end_earlier_session(&outbox.session, backend).await?;
+            }
+            last_active = Some(stand_by(&mut outbox, &mut report).await?);
+            report.takes_over();
+            Active::new(outbox, client, &mut report).run().await
         };
-        metrics.is_active(false);
-        if !error.may_pass() {
-            return Err(error);
-        }
-        messages.begins("database", format!("the database cannot be used now, and the relay tries again: {error}"));
-        sleep(delay.next()).await;
+        let pause = match Box::pin(work).await {
+            Ok(()) => {
+                report.hands_over();
+                AFTER_HANDOVER
+            }
+            Err(error) if error.may_pass() => {
+                report.database_fails(&error);
+                report.backoff.next()
+            }
+            Err(error) => return Err(error),
+        };
+        sleep(pause).await;
     }
 }
 
-/// Works with one connection until it fails.
-async fn relay(
-    mut outbox: Outbox,
-    client: &Client,
-    metrics: &Metrics,
-    messages: &mut Messages,
-    delay: &mut Delay,
-) -> Error {
-    let work = async {
-        while let Some(process) = outbox.take_over().await? {
-            let text = format!(
-                "another relay works for this table (process {process} of the database); this one goes on when that one ends"
-            );
-            messages.begins("other", text);
-            metrics.measured(outbox.measure_if_due().await?);
-            works_again(messages, delay);
-            sleep(LOOK_EVERY).await;
+/// Waits until this relay is the one that works.
+async fn stand_by(outbox: &mut Outbox, report: &mut Report) -> Result<Backend, Error> {
+    loop {
+        match leadership::take_over(&outbox.session).await? {
+            Role::Active(backend) => return Ok(backend),
+            Role::Standby(Some(process)) => report.stands_by(process),
+            Role::Standby(None) => {}
         }
-        messages.ends("other", "the other relay has ended; this one works now");
-        messages.once("begins", "rows of willow_outbox are brought over as soon as they are committed");
-        metrics.is_active(true);
-        let mut waits = Waits::default();
-        loop {
-            metrics.measured(outbox.measure_if_due().await?);
-            let rows = outbox.next(&mut waits).await?;
-            works_again(messages, delay);
-            if rows.is_empty() {
-                outbox.wait(LOOK_EVERY.min(waits.next_end())).await;
-                continue;
-            }
-            let delivered = deliver::all(client, outbox.source(), rows).await;
-            if !delivered.refused.is_empty() {
-                outbox.set_aside(&delivered.refused).await?;
-                messages.refused(&delivered.refused);
-            }
-            metrics.brought_over(delivered.done.len(), delivered.refused.len());
-            messages.brought_over(delivered.done.len());
-            outbox.has(delivered.done);
-            for (queue, trouble) in delivered.queues {
-                match trouble {
-                    None => {
-                        waits.ends(&queue);
-                        messages.ends("server", "the server answers again");
-                        messages.ends(&format!("queue {queue}"), &format!("queue {queue}: items are added again"));
-                    }
-                    Some(trouble) => {
-                        waits.begins(&queue);
-                        messages.trouble(&queue, trouble);
-                    }
-                }
-            }
-        }
-    };
-    let ended: Result<std::convert::Infallible, Error> = work.await;
-    match ended {
-        Err(error) => error,
-        Ok(never) => match never {},
+        report.measure(outbox).await?;
+        report.database_works();
+        sleep(LOOK_EVERY).await;
     }
-}
-
-/// The database does what it should.
-fn works_again(messages: &mut Messages, delay: &mut Delay) {
-    messages.ends("database", "the database can be used again");
-    *delay = Delay::default();
 }

@@ -4,7 +4,7 @@ use std::{
     convert::Infallible,
     net::SocketAddr,
     sync::{Arc, atomic::AtomicU64},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use prometheus_client::{
 };
 use tokio::{net::TcpListener, task::JoinSet, time::sleep};
 
-use crate::outbox::Measures;
+use crate::{batch::Settled, outbox::Measures};
 
 const OPEN_METRICS: HeaderValue =
     HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
@@ -33,61 +33,86 @@ const CONNECTIONS: usize = 16;
 /// How long a connection may last.
 const LONGEST: Duration = Duration::from_secs(60);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Metrics {
-    registry: Arc<Registry>,
     waiting: Gauge,
+    held: Gauge,
     oldest: Gauge<f64, AtomicU64>,
     set_aside: Gauge,
+    measured_at: Gauge<f64, AtomicU64>,
     brought_over: Counter,
+    duplicates: Counter,
+    updates: Counter,
     refused: Counter,
     active: Gauge,
-}
-
-impl Default for Metrics {
-    fn default() -> Self {
-        let mut registry = Registry::with_prefix("willow_relay");
-        let (waiting, set_aside, active) = (Gauge::default(), Gauge::default(), Gauge::default());
-        let (oldest, brought_over, refused) = (Gauge::default(), Counter::default(), Counter::default());
-        registry.register(
-            "rows_waiting",
-            "Rows that no queue has yet; a million stands for all above",
-            Gauge::clone(&waiting),
-        );
-        registry.register_with_unit(
-            "oldest_row",
-            "How long ago the transaction of the oldest waiting row has begun",
-            Unit::Seconds,
-            Gauge::clone(&oldest),
-        );
-        registry.register("rows_set_aside", "Refused rows that stay in the table", set_aside.clone());
-        registry.register("rows_brought_over", "Rows that this relay has brought into queues", brought_over.clone());
-        registry.register("rows_refused", "Rows that were refused while this relay worked", refused.clone());
-        registry.register("active", "1 for the relay that works, 0 for those that would take over", active.clone());
-        Self { registry: Arc::new(registry), waiting, oldest, set_aside, brought_over, refused, active }
-    }
+    database_up: Gauge,
+    server_failures: Counter,
 }
 
 impl Metrics {
+    fn registry(&self) -> Registry {
+        let mut registry = Registry::with_prefix("willow_relay");
+        for (name, help, gauge) in [
+            ("rows_waiting", "Rows that no queue has yet; a million stands for all above", &self.waiting),
+            ("rows_held", "Those of them whose channel or queue is held back", &self.held),
+            ("rows_set_aside", "Refused rows that stay in the table", &self.set_aside),
+            ("active", "1 for the relay that works, 0 for those that would take over", &self.active),
+            ("database_up", "1 while the database answers", &self.database_up),
+        ] {
+            registry.register(name, help, gauge.clone());
+        }
+        for (name, help, gauge) in [
+            ("oldest_row", "How long ago the transaction of the oldest waiting row has begun", &self.oldest),
+            ("measured_timestamp", "When the rows were last counted, since the Unix epoch", &self.measured_at),
+        ] {
+            registry.register_with_unit(name, help, Unit::Seconds, gauge.clone());
+        }
+        for (name, help, counter) in [
+            ("rows_brought_over", "Rows that this relay has brought into queues", &self.brought_over),
+            (
+                "rows_duplicate",
+                "Those of them that added no item, by `once_per` or `idempotency_key`",
+                &self.duplicates,
+            ),
+            ("rows_updating", "Those of them that replaced the data of an updatable item", &self.updates),
+            ("rows_refused", "Rows that were refused while this relay worked", &self.refused),
+            ("server_failures", "Calls that Willow did not serve", &self.server_failures),
+        ] {
+            registry.register(name, help, counter.clone());
+        }
+        registry
+    }
+
     pub(crate) fn is_active(&self, is_active: bool) {
         self.active.set(i64::from(is_active));
     }
 
-    pub(crate) fn measured(&self, measures: Option<Measures>) {
-        let Some(Measures { waiting, oldest_seconds, set_aside }) = measures else { return };
-        self.waiting.set(waiting);
-        self.oldest.set(oldest_seconds);
-        self.set_aside.set(set_aside);
+    pub(crate) fn is_database_up(&self, is_up: bool) {
+        self.database_up.set(i64::from(is_up));
     }
 
-    pub(crate) fn brought_over(&self, rows: usize, refused: usize) {
-        self.brought_over.inc_by(rows as u64);
-        self.refused.inc_by(refused as u64);
+    pub(crate) fn server_failed(&self) {
+        self.server_failures.inc();
+    }
+
+    pub(crate) fn measured(&self, Measures { waiting, held, oldest_seconds, set_aside }: Measures) {
+        self.waiting.set(waiting);
+        self.held.set(held);
+        self.oldest.set(oldest_seconds);
+        self.set_aside.set(set_aside);
+        self.measured_at.set(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64());
+    }
+
+    pub(crate) fn settled(&self, settled: &Settled) {
+        self.brought_over.inc_by(settled.added.len() as u64);
+        self.duplicates.inc_by(settled.duplicates.len() as u64);
+        self.updates.inc_by(settled.updates as u64);
+        self.refused.inc_by(settled.refused.len() as u64);
     }
 
     /// Serves `/metrics` until the result is dropped.
     pub(crate) async fn serve(&self, address: SocketAddr) -> std::io::Result<JoinSet<()>> {
-        let (listener, registry) = (TcpListener::bind(address).await?, Arc::clone(&self.registry));
+        let (listener, registry) = (TcpListener::bind(address).await?, Arc::new(self.registry()));
         let mut serving = JoinSet::new();
         serving.spawn(async move {
             let mut connections = JoinSet::new();
@@ -137,10 +162,10 @@ mod tests {
     #[test]
     fn the_lag_is_in_the_metrics() {
         let metrics = Metrics::default();
-        metrics.measured(Some(Measures { waiting: 3, oldest_seconds: 1.5, set_aside: 1 }));
-        metrics.brought_over(7, 0);
+        metrics.measured(Measures { waiting: 3, held: 2, oldest_seconds: 1.5, set_aside: 1 });
+        metrics.settled(&Settled { added: vec![(1, 1); 7], ..Settled::default() });
         let mut out = String::new();
-        text::encode(&mut out, &metrics.registry).unwrap();
+        text::encode(&mut out, &metrics.registry()).unwrap();
         for line in [
             "willow_relay_rows_waiting 3",
             "willow_relay_oldest_row_seconds 1.5",
@@ -149,6 +174,6 @@ mod tests {
         ] {
             assert!(out.lines().any(|found| found == line), "{line} in\n{out}");
         }
-        assert_eq!(response(&metrics.registry, "/").status(), StatusCode::NOT_FOUND);
+        assert_eq!(response(&metrics.registry(), "/").status(), StatusCode::NOT_FOUND);
     }
 }

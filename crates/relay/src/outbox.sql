@@ -7,9 +7,9 @@ CREATE TABLE willow_outbox (
     -- Other fields of a new item, as in Willow's REST API: {"priority": 5, "delay_ms": 60000}
     options jsonb CHECK (jsonb_typeof(options) = 'object' AND options - 'key_values' - 'data' - 'source' = options),
     created_at timestamptz NOT NULL DEFAULT now(),
-    -- Only for the relay: the place of the row in the order of all rows
+    -- Only for the relay: positive while the row is sent, negative while it is held back
     position bigint,
-    -- Why Willow has refused the item. Set it to NULL to try the row again.
+    -- Why the row was set aside. Later rows of its channel wait until you delete it, or set this to NULL to try it again.
     refused text
 );
 
@@ -25,6 +25,7 @@ CREATE TABLE willow_relay (
 INSERT INTO willow_relay DEFAULT VALUES;
 
 -- Wakes the relay at once. Without this, it looks for new rows every second.
+-- Drop the trigger if you use two-phase commit: PostgreSQL cannot prepare a transaction that notifies.
 CREATE FUNCTION willow_outbox_notify() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM pg_notify('willow_outbox', '');
