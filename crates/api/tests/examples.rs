@@ -138,8 +138,6 @@ fn replies() {
         queue::PauseReply,
         item::EnqueueReply,
         item::EnqueueBatchReply,
-        item::ResolveSourcesReply,
-        item::SourceResult,
         item::DequeueReply,
         item::AckBatchReply,
         item::WatchReply,
@@ -184,6 +182,11 @@ fn replies() {
         space::Spaces,
         problem::Problem,
     );
+}
+
+#[test]
+fn replies_about_sources() {
+    check!(item::ResolveSourcesReply, item::SourceResult);
 }
 
 #[test]

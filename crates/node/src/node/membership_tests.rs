@@ -42,7 +42,7 @@ fn failure_72_a_member_never_runs_without_its_peers() {
             let node = Node::start(computer.config(Start::Join { members: vec!["n1:1".to_owned()] })).await;
             others.push((computer, node.expect("it joins")));
         }
-        until("all vote", || voters(cluster.node(1), GroupId::DATA).len() == 3).await;
+        until("all vote", || voters(cluster.node(1), GroupId::DATA).len() == 1 + others.len()).await;
         cluster.crash(0);
         let config = cluster.computers[0].config(Start::Bootstrap { others: vec![] });
         match Node::open(Config { peering: None, ..config }).await {

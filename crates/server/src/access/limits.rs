@@ -33,7 +33,7 @@ use willow_core::{
         DeleteSchedule, Dequeue, Enqueue, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel, GetItemResult,
         GetQueryTaints, GetQueue, GetSchedule, Order, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge,
         PurgeDeadLetters, QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QuerySchedules,
-        QueueChange, Resume, SetSchedule, TaintChannels, UpdateQueue,
+        QueueChange, ResolveSources, Resume, SetSchedule, TaintChannels, UpdateQueue,
     },
 };
 use willow_model::KeyValues;
@@ -471,6 +471,18 @@ impl Limited for Enqueue {
             let mut items = items.iter().enumerate();
             items.try_for_each(|(at, item)| limits.check(&item.key_values).map_err(place(at)))
         })
+    }
+}
+
+/// The same queues and the same names of sources as for an enqueue.
+impl Limited for ResolveSources {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        for source in &mut self.items {
+            if let Some(own) = limits.who.own(&source.name) {
+                source.name = own.into();
+            }
+        }
+        Enqueue { queue: self.queue.clone(), items: Vec::new() }.limit(limits)
     }
 }
 

@@ -1,14 +1,14 @@
 //! Sources of items.
 
 use willow_api::item::{ResolveSourcesReply, ResolveSourcesRequest, SourceResult, SourceStatus};
-use willow_core::queue::{self, Enqueue, ResolveSources};
+use willow_core::queue::{self, ResolveSources};
 
 use super::items::check_batch;
 use crate::{
-    access::{Allowed, ItemsAdd, Limited, Limits},
+    access::{Allowed, ItemsAdd},
     convert::item as to,
     extract::{Args, Body, Named},
-    reply::{self, Answer, Failure},
+    reply::{self, Answer},
 };
 
 pub(crate) async fn resolve_sources(
@@ -29,16 +29,4 @@ pub(crate) async fn resolve_sources(
         last_position: resolved.last,
     };
     Ok(reply::json(&ResolveSourcesReply { results: answers.into_iter().map(result).collect() }))
-}
-
-/// The same queues and the same names of sources as for an enqueue.
-impl Limited for ResolveSources {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        for source in &mut self.items {
-            if let Some(own) = limits.who.own(&source.name) {
-                source.name = own.into();
-            }
-        }
-        Enqueue { queue: self.queue.clone(), items: Vec::new() }.limit(limits)
-    }
 }

@@ -31,7 +31,11 @@ pub(super) fn first_version(seed: u64) -> LogVersion {
 }
 
 /// Restarts the first node with peer settings, and starts the others. Its snapshot is from the time when it was alone.
-pub(super) async fn grow(world: &World) {
+/// Does nothing unless the cluster [`grows`].
+pub(super) async fn grow(world: &World, seed: u64) {
+    if !grows(seed) {
+        return;
+    }
     time::sleep_us(ALONE_US).await;
     let hosts = world.members();
     if let Some((node, life)) = hosts[0].node() {

@@ -216,9 +216,7 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
         futures_util::future::join(isolate, guests),
     );
     let trouble = async {
-        if grows {
-            lifecycle::grow(world).await;
-        }
+        lifecycle::grow(world, seed).await;
         time::spawn(installs::disturb(world.clone(), seed, healed_us));
         futures_util::future::join(nemesis::run(world, &faults, seed, options), lifecycle::upgrade(world, healed_us))
             .await;
