@@ -21,6 +21,10 @@ use willow_server::{Control, LogFile, LogFormat};
 use crate::output::{BACKUP, table_of};
 use settings::{PREFIX, defaults};
 
+/// What an operator must know after `--accept-data-loss`.
+const AFTER_LOSS: &str = "Later changes are lost, and all fencing tokens have moved ahead. Access control has gone back, too, and \
+                          may be off: check `willow access list`. Remove --accept-data-loss before the next start.";
+
 #[derive(clap::Args, Serialize)]
 #[command(after_help = settings())]
 pub(crate) struct Arguments {
@@ -209,6 +213,12 @@ fn serve(arguments: Arguments) -> anyhow::Result<()> {
                 if let Some(offline) = &restored.offline {
                     eprintln!("{offline}\n");
                 }
+            }
+            if let Some(salvaged) = server.salvaged() {
+                eprintln!(
+                    "accepted a loss of data; this is left:\n{}\n\n{AFTER_LOSS}\n",
+                    table_of(&salvaged.spaces, BACKUP)
+                );
             }
             eprintln!("willow listens on {}", server.url());
             // systemd starts what needs this server only now. Without systemd, this does nothing.

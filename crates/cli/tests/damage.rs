@@ -74,7 +74,7 @@ async fn failure_71_a_damaged_node_and_one_that_lags_wait_for_the_intact_one() {
             cluster.node(node).restart().expect("it starts");
         }
         // A node names its repair as a problem after many election timeouts.
-        let asked = client(&cluster.url(lagging));
+        let asked = client(&cluster.url(damaged));
         let is_named = |problems: &[String]| problems.iter().any(|problem| problem.contains("has lost data"));
         while !is_named(&asked.cluster().await.expect("it answers").problems) {
             assert!(cluster.nodes_seen_by(lagging).expect("it answers").iter().all(|node| node.role != "leader"));
@@ -111,7 +111,7 @@ async fn a_single_node_that_has_lost_data_starts_only_if_the_loss_is_accepted() 
             assert!((70..100).contains(&waiting(&one).await));
         }
         let next = acquire(&one, &key).await.expect("the lock is lost");
-        assert!(next > token + (1 << 31), "{next} after {token}");
+        assert!(next > token.max(1 << 32), "{next} after {token}");
 
         // Without a loss, the flag changes nothing.
         server.restart().expect("it starts");

@@ -20,7 +20,7 @@ use willow_storage::vfs::Vfs;
 
 use crate::{NodeId, small_file};
 
-const NAME: &str = "address.json";
+pub(crate) const NAME: &str = "address.json";
 /// The most bytes of the file.
 const MOST_BYTES: u64 = 4096;
 

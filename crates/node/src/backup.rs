@@ -8,9 +8,8 @@
 //! ```
 //! Before each chunk, and before the contents, stands the length. The checksum is the BLAKE3 hash of everything before it.
 //!
-//! The restored cluster has a new id and one node. All its revisions are at least 2^32 greater than any revision in the
-//! groups of the backup. So its fencing tokens are greater than all tokens that the old cluster gave out after the backup,
-//! unless there were four billion.
+//! The restored cluster has a new id and one node. Its revisions begin far above those of the backup, so its fencing tokens are
+//! greater than all that the old cluster gave out after the backup.
 
 mod file;
 mod offline;

@@ -163,8 +163,8 @@ pub enum StartError {
     /// Acknowledged data is damaged or missing, and no other node can repair it.
     #[error(
         "acknowledged data is damaged or missing: {0}. No other node can repair it. Check the disk, and put back the files or \
-         restore a backup. Or start once with --accept-data-loss: this keeps what can still be read, and moves all fencing \
-         tokens ahead"
+         restore a backup. Or start once with --accept-data-loss: this keeps only what comes before the damage, which may \
+         be nothing, and moves all fencing tokens ahead. Copy the data directory first"
     )]
     DataLost(String),
     /// A group that only this node has cannot be read, while the cluster has other nodes.

@@ -59,6 +59,14 @@ pub(crate) fn has_peers(vfs: &dyn Vfs, dir: &Path) -> Result<bool, StartError> {
     Ok(found.map_err(|error| StartError::Storage(format!("{HAS_PEERS}: {error}")))?.is_some())
 }
 
+/// Whether an earlier release, which did not write down [`has_peers`], has run this node with peer settings, and this one has
+/// never started it. If its data is damaged, nothing else can tell whether it is alone. Blocks the thread.
+pub(crate) fn may_have_peers(vfs: &dyn Vfs, dir: &Path) -> Result<bool, StartError> {
+    let names = vfs.list(dir).map_err(|error| StartError::Storage(format!("{}: {error}", dir.display())))?;
+    let has = |wanted: &str| names.iter().any(|name| name == wanted);
+    Ok(has(crate::addresses::NAME) && !has(COPY))
+}
+
 /// Makes [`has_peers`] true for good. Blocks the thread.
 pub(crate) fn note_peers(vfs: &dyn Vfs, dir: &Path) -> Result<(), StartError> {
     small_file::replace(vfs, dir, HAS_PEERS, &[]).map_err(|error| StartError::Storage(format!("{HAS_PEERS}: {error}")))
@@ -109,7 +117,8 @@ impl Identity {
         let names = vfs.list(dir).map_err(|error| failed(&error))?;
         if !names.iter().any(|found| found == name) {
             if is_half_restored(&names) {
-                let reason = "a backup was not restored completely. Start again with `--restore` and this backup";
+                let reason = "a backup was not restored completely. Start again with `--restore` and this backup, or with \
+                              `--accept-data-loss` if that was interrupted";
                 return Err(failed(&reason));
             }
             // A node with a log had an identity. With a new one, it could vote twice.
@@ -130,8 +139,8 @@ impl Identity {
         file.read_exact_at(&mut bytes, 0).map_err(|error| failed(&error))?;
         let damaged = |reason: &dyn std::fmt::Display| {
             failed(&format!(
-                "it is damaged ({reason}). Check the disk. In a cluster, remove this node, and let it join again with an \
-                 empty data directory. If it runs alone, restore a backup"
+                "it is damaged ({reason}). Check the disk. In a cluster, let this node join again with an empty data \
+                 directory, and remove its old id. If it runs alone, restore a backup"
             ))
         };
         let read: serde_json::Value = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;

@@ -351,8 +351,8 @@ impl Node {
     #[must_use]
     pub fn stats(&self) -> Stats {
         let (digest_checks, digest_mismatches) = self.inner.digest_checks.counts();
-        let groups_in_repair = self.inner.repair_watch.groups();
-        Stats { digest_checks, digest_mismatches, groups_in_repair, ..self.inner.data.stats() }
+        let (groups_in_repair, repairs) = (self.inner.repair_watch.groups(), self.inner.repair_watch.repairs());
+        Stats { digest_checks, digest_mismatches, groups_in_repair, repairs, ..self.inner.data.stats() }
     }
 
     /// The report of this node.

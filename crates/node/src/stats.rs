@@ -70,6 +70,8 @@ pub struct Stats {
     pub digest_mismatches: u64,
     /// The groups in which this node may have lost data, and that it has not recovered yet.
     pub groups_in_repair: u64,
+    /// How often this node has needed a repair since it started.
+    pub repairs: u64,
 }
 
 #[derive(Debug)]
@@ -162,6 +164,7 @@ impl Counters {
             digest_checks: 0,
             digest_mismatches: 0,
             groups_in_repair: 0,
+            repairs: 0,
         }
     }
 }

@@ -82,9 +82,9 @@ pub async fn offline_backup(config: Config, only: &[String]) -> Result<Backup, O
     back_up(found, spaces, only).await
 }
 
-/// A backup of everything in a data directory whose log was rebuilt, with at least this revision. The catalogue may have lost
+/// A backup of everything in a data directory whose log was rebuilt. The catalogue may have lost
 /// more than other groups, so this includes the spaces that it does not know of.
-pub(crate) async fn salvaged_backup(config: Config, least_revision: u64) -> Result<Backup, OfflineBackupError> {
+pub(crate) async fn salvaged_backup(config: Config) -> Result<Backup, OfflineBackupError> {
     let found = read(config).await?;
     let mut spaces = ChosenSpaces::new(all_spaces(&found.catalogue), &[])?.spaces;
     let mut last = found.catalogue.space_list().last_number();
@@ -100,7 +100,6 @@ pub(crate) async fn salvaged_backup(config: Config, least_revision: u64) -> Resu
     }
     let mut backup = back_up(found, spaces, &[]).await?;
     backup.contents.last_space = last.0;
-    backup.contents.revision = backup.contents.revision.max(least_revision);
     Ok(backup)
 }
 

@@ -84,7 +84,8 @@ pub fn restore(
     let mut identity = Identity::new(config.entropy.draw().max(1));
     (identity.cluster, identity.node) = (config.entropy.draw().max(1), FIRST.node);
     let to = Initialize { cluster: identity.cluster, secret: secret(config.entropy.as_ref()) };
-    let revision = contents.revision.checked_add(UNKNOWN_REVISIONS).ok_or_else(|| bad("its revisions are used up"))?;
+    let revision = first_revision(contents.revision, config.clock.now_ms());
+    let revision = revision.ok_or_else(|| bad("its revisions are used up"))?;
     let log_version = LogVersion(contents.log_version);
     let new = NewCluster::new(&to, log_version, contents.last_waiter, Revision(revision)).map_err(bad)?;
     if interrupted {
@@ -103,6 +104,15 @@ pub fn restore(
     identity.write(vfs, dir).map_err(write)?;
     vfs.remove(&dir.join(RESTORING)).map_err(write)?;
     Ok(contents)
+}
+
+/// The first revision of a cluster that is restored from a backup whose last one is `last`.
+///
+/// Other clusters may have been restored since, even from the same backup. Only the clock orders them: no cluster makes a thousand
+/// changes in each millisecond, so its revisions stay behind the time in µs. If the clock is too far behind, `last` is all that is known.
+fn first_revision(last: u64, now_ms: u64) -> Option<u64> {
+    let by_clock = now_ms.saturating_mul(1000);
+    if by_clock > last.max(UNKNOWN_REVISIONS * 2) { Some(by_clock) } else { last.checked_add(UNKNOWN_REVISIONS) }
 }
 
 /// Like [`restore`], but replaces the data of a stopped node.
@@ -275,4 +285,27 @@ fn write_log(config: &Config) -> Result<(), RestoreError> {
     let written = log.append(records);
     log.close();
     written.map_err(write)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn each_restore_begins_above_all_earlier_ones() {
+        let first = first_revision(400, NOW_MS).unwrap();
+        // A second later, the new cluster has made 100,000 changes, and has a backup of its own.
+        let second = first_revision(first + 50_000, NOW_MS + 1000).unwrap();
+        let old_backup_again = first_revision(400, NOW_MS + 2000).unwrap();
+        assert!(first > 400 + UNKNOWN_REVISIONS && second > first + 100_000 && old_backup_again > second + 100_000);
+        assert!(old_backup_again < 1 << 53, "JavaScript can read it");
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_does_not_lower_revisions() {
+        assert_eq!(first_revision(400, 5), Some(400 + UNKNOWN_REVISIONS));
+        assert_eq!(first_revision(NOW_MS * 1000, NOW_MS - 1), Some(NOW_MS * 1000 + UNKNOWN_REVISIONS));
+    }
 }

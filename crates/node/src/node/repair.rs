@@ -31,6 +31,8 @@ const WAKE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct RepairWatch {
     /// The number of groups that are not repaired.
     groups: AtomicU64,
+    /// The number of repairs that have begun.
+    repairs: AtomicU64,
     /// Since when groups wait for a barrier, in monotonic ms.
     suspect_since_ms: Mutex<BTreeMap<GroupId, u64>>,
     /// Nothing of a repair is left to do or to remove.
@@ -42,6 +44,10 @@ impl RepairWatch {
         load(&self.groups)
     }
 
+    pub(super) fn repairs(&self) -> u64 {
+        load(&self.repairs)
+    }
+
     /// The groups that have waited too long for a barrier.
     pub(super) fn stuck(&self, now_ms: u64) -> Vec<GroupId> {
         let since = self.suspect_since_ms.lock();
@@ -49,7 +55,9 @@ impl RepairWatch {
     }
 
     fn update(&self, repairs: &[(Arc<Group>, Repair)], now_ms: u64) {
-        self.groups.store(count(repairs.len()), Ordering::Relaxed);
+        if self.groups.swap(count(repairs.len()), Ordering::Relaxed) == 0 && !repairs.is_empty() {
+            self.repairs.fetch_add(1, Ordering::Relaxed);
+        }
         let mut since = self.suspect_since_ms.lock();
         let suspect = repairs.iter().filter(|(_, repair)| *repair == Repair::Suspect);
         *since = suspect.map(|(group, _)| (group.id, since.get(&group.id).copied().unwrap_or(now_ms))).collect();

@@ -142,12 +142,7 @@ async fn check_peer_settings(catalogue: &Group, data: &Group) -> Result<(), Star
 /// Reads the identity of this node. A new node gets one, which is written to disk first. So if the node crashes while
 /// it joins a cluster, it joins again under the same identity.
 async fn read_identity(config: &Config, tasks: &Arc<dyn Tasks>) -> Result<Identity, StartError> {
-    let read = |vfs: &dyn Vfs, dir: &Path| {
-        let identity = Identity::read(vfs, dir)?;
-        identity.iter().filter(|identity| identity.is_member()).for_each(|identity| identity.mend(vfs, dir));
-        Ok(identity)
-    };
-    if let Some(identity) = on_disk(config, tasks, read).await? {
+    if let Some(identity) = on_disk(config, tasks, Identity::read).await? {
         return Ok(identity);
     }
     let identity = Identity::new(config.entropy.draw().max(1));
@@ -207,6 +202,20 @@ fn open_log(config: &Config, identity: Identity) -> Result<(Log, bool), StartErr
         return Ok((repair::open_intact_log(config, false)?, false));
     }
     repair::check_not_diverged(config)?;
+    let opened = match open_log_of_member(config, identity) {
+        Err(StartError::DataLost(_)) if identity::may_have_peers(vfs, dir)? => {
+            identity::note_peers(vfs, dir)?;
+            open_log_of_member(config, identity)
+        }
+        opened => opened,
+    }?;
+    // This comes last, because the copy of the identity ends the doubt about peers.
+    identity.mend(vfs, dir);
+    Ok(opened)
+}
+
+fn open_log_of_member(config: &Config, identity: Identity) -> Result<(Log, bool), StartError> {
+    let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
     // Earlier releases did not write this down, and the file may be lost. The other signs last, too.
     let is_noted = identity::has_peers(vfs, dir)?;
     let has_joined = identity.node != FIRST_NODE.0;

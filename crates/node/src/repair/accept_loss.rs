@@ -97,6 +97,9 @@ fn is_half_accepted(config: &Config) -> bool {
 /// Rebuilds the log, and checks that no other node can have the data.
 fn salvage(config: &Config) -> Result<(), AcceptLossError> {
     let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
+    if identity::may_have_peers(vfs, dir)? {
+        identity::note_peers(vfs, dir)?;
+    }
     let is_rebuilt = |log: Log| Ok(last_suspect_group(&log)? == Some(super::ALL_GROUPS));
     if !open_intact_log(config, true).and_then(is_rebuilt).unwrap_or(false) {
         rebuild::rebuild_log(config)?;
@@ -113,9 +116,7 @@ fn salvage(config: &Config) -> Result<(), AcceptLossError> {
 }
 
 async fn write_backup(config: &Config, path: &Path) -> Result<(), AcceptLossError> {
-    // The lost data may include an earlier jump of the revisions. No node makes a thousand changes in a millisecond.
-    let least_revision = config.clock.now_ms().saturating_mul(1000);
-    let mut backup = salvaged_backup(config.clone(), least_revision).await?;
+    let mut backup = salvaged_backup(config.clone()).await?;
     let mut file = File::create(path).map_err(super::failed)?;
     while let Some(bytes) = backup.next().await.map_err(StartError::from)? {
         file.write_all(&bytes).map_err(super::failed)?;

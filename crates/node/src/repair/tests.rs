@@ -121,6 +121,7 @@ async fn survives(damage: fn(&FaultVfs)) -> bool {
 
     cluster.start(LEADER).await;
     assert_whole(&cluster, &locks).await;
+    assert_eq!((cluster.node(2).stats().repairs, cluster.node(3).stats().repairs), (1, 0));
     // The repaired node votes again.
     cluster.crash(LEADER);
     until("the other two elect a leader", || cluster.leader(GroupId::DATA).is_some()).await;
@@ -293,5 +294,20 @@ fn a_damaged_identity_is_replaced_by_its_copy() {
             assert_eq!(cluster.node(2).id(), NodeId(2));
             assert_whole(&cluster, &locks).await;
         }
+    });
+}
+
+/// Earlier releases wrote neither `has-peers` nor a copy of the identity.
+#[test]
+fn a_first_node_that_is_damaged_before_its_upgrade_is_not_taken_for_a_single_node() {
+    SimRuntime::with_seed(7).block_on(async {
+        let mut cluster = three().await;
+        let locks = take_locks(cluster.node(1), "held", 3).await;
+        cluster.crash(LEADER);
+        let disk = &cluster.computers[LEADER].disk;
+        lose_log(disk);
+        ["data/has-peers", "data/node.json.copy"].iter().for_each(|path| disk.lose(path.as_ref()));
+        cluster.start(LEADER).await;
+        assert_whole(&cluster, &locks).await;
     });
 }

@@ -123,6 +123,7 @@ impl Collector for Moment {
             "Raft groups whose lost data the node has not recovered yet",
             stats.groups_in_repair,
         )?;
+        out.counter("node_repairs", "Times that the node has lost data and needed the others", stats.repairs)?;
         out.gauge(
             "node_diverged",
             "1 when the node has stopped because its state contradicts others",

@@ -30,7 +30,11 @@ pub(crate) struct NoParams {}
 
 pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Parameters<NoParams>) -> Answer {
     let mut status = app.backend.status().await.map_err(refusal::read_error)?;
-    let SpaceView { revision, waiting } = app.read(SpaceNumber::DEFAULT, GetSpace, Consistency::Stale).await?;
+    // A node that is out of service has no data to speak of, but must say what is wrong.
+    let SpaceView { revision, waiting } = match app.backend.outage() {
+        Some(_) => SpaceView { revision: willow_model::Revision(0), waiting: 0 },
+        None => app.read(SpaceNumber::DEFAULT, GetSpace, Consistency::Stale).await?,
+    };
     let (id, answered_by) = (Id::from_u128(status.cluster), status.answered_by.0);
     let (groups, problems) = (convert::cluster::groups(&status), std::mem::take(&mut status.problems));
     Ok(reply::json(&Cluster {

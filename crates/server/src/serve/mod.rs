@@ -151,6 +151,7 @@ pub struct Server {
     /// Completes when the node knows whether it can serve.
     readiness: Option<JoinHandle<Result<(), StartError>>>,
     restored: Option<BackupContents>,
+    salvaged: Option<BackupContents>,
     /// Whether it creates the administrators whose tokens are in the data directory.
     appoints: bool,
 }
@@ -204,7 +205,7 @@ impl Server {
         let mut server = Self::listen(config, socket, Arc::new(node.clone()), threads, tls)?;
         let _first = server.app.needs_administrator.set(needs_administrator);
         server.appoints = true;
-        server.restored = restored.or(salvaged);
+        (server.restored, server.salvaged) = (restored, salvaged);
         if let Some(peers) = peers {
             server.peers = Some(peers);
             server.readiness = Some(tokio::spawn(async move { node.ready().await }));
@@ -236,7 +237,17 @@ impl Server {
         };
         let addr = listener.local_addr().map_err(failed)?;
         let app = Arc::new(App::new(config, backend, threads).map_err(RunError::Audit)?);
-        Ok(Self { app, listener, addr, tls, peers: None, readiness: None, restored: None, appoints: false })
+        Ok(Self {
+            app,
+            listener,
+            addr,
+            tls,
+            peers: None,
+            readiness: None,
+            restored: None,
+            salvaged: None,
+            appoints: false,
+        })
     }
 
     /// Where it listens.
@@ -263,6 +274,12 @@ impl Server {
         self.restored.as_ref()
     }
 
+    /// What is left, if this server has just accepted a loss of data.
+    #[must_use]
+    pub fn salvaged(&self) -> Option<&BackupContents> {
+        self.salvaged.as_ref()
+    }
+
     /// Serves until `shutdown` completes. Then waiting calls get a 503 that says they can be repeated, and running
     /// requests may continue for a while. The node gives up its leadership and stops, and connections to other nodes
     /// are closed.
@@ -273,7 +290,7 @@ impl Server {
     }
 
     async fn run_until(self, shutdown: BoxFuture<'_, ()>) -> Result<(), RunError> {
-        let Self { app, listener, addr, tls, peers, readiness, restored: _, appoints } = self;
+        let Self { app, listener, addr, tls, peers, readiness, restored: _, salvaged: _, appoints } = self;
         let (config, max_connections) = (app.config(), app.connections.size());
         tracing::info!(%addr, data_dir = %config.data_dir.display(), max_connections, "listening");
         if max_connections < config.max_connections {

@@ -89,8 +89,14 @@ pub(super) async fn accept_loss(config: Config) -> Result<Option<BackupContents>
     }
     let peer_addr = config.peer_addr.clone().or_else(|| Some(config.peer_listen?.to_string())).unwrap_or_default();
     let accepted = willow_node::accept_data_loss(&node, &peer_addr).await;
-    if needs_token && matches!(accepted, Err(willow_node::AcceptLossError::HasPeers)) {
-        administrator::is_not_needed(&config).map_err(RunError::Token)?;
+    if matches!(accepted, Err(willow_node::AcceptLossError::HasPeers)) {
+        if needs_token {
+            administrator::is_not_needed(&config).map_err(RunError::Token)?;
+        }
+        if config.peer_listen.is_some() {
+            tracing::warn!("--accept-data-loss is ignored, because the other nodes repair this one");
+            return Ok(None);
+        }
     }
     Ok(Some(accepted?))
 }
