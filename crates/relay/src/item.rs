@@ -58,7 +58,7 @@ fn item(key_values: &[u8], data: Option<&[u8]>, options: Option<&[u8]>) -> Resul
         Some(options) => json += &format!(", {options}"),
         None => return Err("its column `options` is not an object".to_owned()),
     }
-    serde_json::from_str(&json)
+    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&json))
         .map_err(|error| error.to_string().split(" at line ").next().unwrap_or_default().to_owned())
 }
 
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn a_bad_row_says_what_is_wrong() {
         let error = read(b"1", Some(r#"{"prio": 5}"#)).unwrap_err();
-        assert!(error.starts_with("unknown field `prio`") && !error.contains("line"), "{error}");
+        assert!(error.starts_with("prio: unknown field `prio`") && !error.contains("line"), "{error}");
         let error = read(b"\"caf\xe9\"", None).unwrap_err();
         assert_eq!(error, "its column `data` is not UTF-8: it has the byte 0xe9 at offset 4");
     }
