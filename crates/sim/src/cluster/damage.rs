@@ -25,9 +25,8 @@ const LEADER_AWAY_US: Micros = 2_000_000;
 /// How long a node is watched after its restart, and how often it is looked at.
 const WATCH_US: Micros = 2_500_000;
 const LOOK_US: Micros = 20_000;
-/// The header of a segment, and the unit in which a disk loses data.
-const SEGMENT_HEADER: u64 = 4096;
-const SECTOR: u64 = 512;
+/// Each batch of the log begins at a sector.
+const SECTOR: usize = 512;
 
 /// Statistics about damaged disks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -125,7 +124,7 @@ fn apply(damage: Damage, disk: &FaultVfs, rng: &mut StdRng) -> Option<String> {
         disk.paths().into_iter().filter(|path| path.to_string_lossy().ends_with(end)).collect()
     };
     let mut written = named(".seg");
-    written.retain(|path| used_bytes(disk, path).last().is_some_and(|last| *last >= SEGMENT_HEADER));
+    written.retain(|path| !batches(disk, path).is_empty());
     let files = match damage {
         Damage::LogBit => written,
         Damage::SnapshotBit => named(".snap"),
@@ -133,7 +132,7 @@ fn apply(damage: Damage, disk: &FaultVfs, rng: &mut StdRng) -> Option<String> {
         Damage::LostTail => {
             let path = written.last()?;
             let end = *used_bytes(disk, path).last()? + 1;
-            let from = rng.random_range(SEGMENT_HEADER..end) / SECTOR * SECTOR;
+            let from = *batches(disk, path).choose(rng)?;
             disk.damage(path, from, &vec![0; (end - from) as usize]);
             return Some(format!("{} is zeroed from byte {from} to {end}", path.display()));
         }
@@ -157,4 +156,12 @@ fn apply(damage: Damage, disk: &FaultVfs, rng: &mut StdRng) -> Option<String> {
 fn used_bytes(disk: &FaultVfs, path: &Path) -> Vec<u64> {
     let bytes = disk.contents(path).unwrap_or_default();
     (0..).zip(bytes).filter(|(_, byte)| *byte != 0).map(|(at, _)| at).collect()
+}
+
+/// The offsets of the batches of a segment. A recycled file also has old ones, with the number of another segment.
+fn batches(disk: &FaultVfs, path: &Path) -> Vec<u64> {
+    let bytes = disk.contents(path).unwrap_or_default();
+    let is_batch = |sector: &[u8]| sector.starts_with(b"WBat") && sector.get(16..24) == bytes.get(20..28);
+    let sectors = (0..).step_by(SECTOR).zip(bytes.chunks(SECTOR));
+    sectors.filter(|(_, sector)| is_batch(sector)).map(|(at, _)| at).collect()
 }
