@@ -71,6 +71,8 @@ pub struct NodeState {
     pub health: String,
     /// The node's role in the group with all data. Empty if the node does not answer.
     pub role: String,
+    /// Its role in the catalogue's group, which promotes its learners independently.
+    pub catalogue_role: String,
     /// The URL for clients.
     pub client_url: String,
     /// Number of committed entries that this node has not applied yet.
@@ -180,7 +182,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until every node is ready, and all (at most five) vote in the group with the data.
+    /// Waits until every node is ready, and all (at most five) vote in the catalogue and in the group with the data.
     ///
     /// # Errors
     /// If this takes too long.
@@ -188,7 +190,8 @@ impl Cluster {
         for index in 0..self.len() {
             self.wait_until_ready(index)?;
         }
-        let votes = |node: &NodeState| matches!(node.role.as_str(), "leader" | "follower") && node.health == "ready";
+        let is_voter = |role: &str| matches!(role, "leader" | "follower");
+        let votes = |node: &NodeState| is_voter(&node.role) && is_voter(&node.catalogue_role) && node.health == "ready";
         self.wait_for("all nodes to vote", |nodes| {
             let here = nodes.iter().filter(|node| node.state == "active" && votes(node)).count();
             here >= self.len().min(VOTERS) && nodes.iter().any(|node| node.role == "leader")
@@ -316,12 +319,14 @@ fn make_certificate(program: &Path, dir: &Path, name: &str) -> anyhow::Result<Pa
 fn node_state(node: &Value) -> NodeState {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let groups = node["groups"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let data = groups.iter().find(|part| part["group"] == 1).unwrap_or(&Value::Null);
+    let group = |id: u32| groups.iter().find(|part| part["group"] == id).unwrap_or(&Value::Null);
+    let (catalogue, data) = (group(0), group(1));
     NodeState {
         id: node["id"].as_u64().unwrap_or_default(),
         state: text(&node["state"]),
         health: text(&node["health"]),
         role: text(&data["role"]),
+        catalogue_role: text(&catalogue["role"]),
         client_url: text(&node["client_url"]),
         lag: data["lag"].as_u64().unwrap_or_default(),
     }
