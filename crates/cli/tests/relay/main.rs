@@ -62,10 +62,12 @@ fn a_row_becomes_an_item_when_its_transaction_commits() {
     // The statements in the documents do what they say.
     let page = include_str!("../../../../docs/postgresql.md");
     let statements: Vec<&str> = page.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    let [add, again] = statements[..] else { panic!("two statements: {statements:?}") };
+    let [add, blocking, again] = statements[..] else { panic!("three statements: {statements:?}") };
     world.ok(&["queue", "create", "parcels"]);
     database.batch_execute(add).expect("the example works");
     until("the example arrives", || world.ok(&["item", "list", "parcels"]).contains("warehouse=7").then_some(()));
+    let blocking = database.query(blocking, &[]).expect("the example works");
+    assert!(!blocking.is_empty() && blocking.iter().all(|row| row.get::<_, Option<String>>("refused").is_some()));
     database.batch_execute(again).expect("the example works");
     until("they are refused again", || (count(&mut database, "refused IS NULL") == 0).then_some(()));
 
