@@ -33,7 +33,7 @@ pub use offline::{OfflineBackupError, offline_backup};
 pub(crate) use offline::{check_snapshots, salvaged_backup, stored_nodes};
 pub(crate) use part::{Part, PartChunks, PartHead};
 pub(crate) use remote::{Member, OpenParts, RemotePart};
-pub(crate) use restore::{ChosenSpace, UNKNOWN_REVISIONS, restore_in_place};
+pub(crate) use restore::{ChosenSpace, first_revision, restore_in_place};
 pub use restore::{RestoreError, restore};
 
 /// What a backup contains.

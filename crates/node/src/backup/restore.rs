@@ -27,7 +27,7 @@ use crate::{Config, GroupId, RestoreSpaceError, small_file, snapshots};
 
 /// How much greater than the last known revision new ones must be, if there may have been others since. Nobody has made four
 /// billion changes.
-pub(crate) const UNKNOWN_REVISIONS: u64 = 1 << 32;
+const UNKNOWN_REVISIONS: u64 = 1 << 32;
 /// The last entry before the log of a restored group begins.
 const FIRST: EntryId = EntryId { term: 1, node: 1, index: 1 };
 
@@ -106,11 +106,11 @@ pub fn restore(
     Ok(contents)
 }
 
-/// The first revision of a cluster that is restored from a backup whose last one is `last`.
+/// The first revision after `last`, if later ones may have been lost: for a restore, or when the nodes of a space are gone.
 ///
 /// Other clusters may have been restored since, even from the same backup. Only the clock orders them: no cluster makes a thousand
 /// changes in each millisecond, so its revisions stay behind the time in µs. If the clock is too far behind, `last` is all that is known.
-fn first_revision(last: u64, now_ms: u64) -> Option<u64> {
+pub(crate) fn first_revision(last: u64, now_ms: u64) -> Option<u64> {
     let by_clock = now_ms.saturating_mul(1000);
     if by_clock > last.max(UNKNOWN_REVISIONS * 2) { Some(by_clock) } else { last.checked_add(UNKNOWN_REVISIONS) }
 }

@@ -23,7 +23,7 @@ use willow_storage::log::Room;
 
 use super::isolate::FoundingGroup;
 use super::{Inner, Node};
-use crate::backup::{ChosenSpace, UNKNOWN_REVISIONS};
+use crate::backup::{ChosenSpace, first_revision};
 use crate::caller::Caller;
 use crate::record::Members;
 use crate::tasks::blocking;
@@ -178,7 +178,7 @@ impl Inner {
     async fn read_space(&self, chosen: ChosenSpace, record: &SpaceRecord) -> Result<Box<Machine>, RestoreSpaceError> {
         let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
         let newest = chosen.contents.revision.max(deleted.0).max(record.after.0);
-        let after = Revision(newest.saturating_add(UNKNOWN_REVISIONS));
+        let after = Revision(first_revision(newest, self.config.clock.now_ms()).unwrap_or(u64::MAX));
         let (space, name, group) = (record.space, record.name.clone(), record.group);
         let (log_version, new) = self.data.replica.blocking_read(|state| {
             (state.machine.version(), Box::new(state.machine.begin_restore(group, space, name, after)))

@@ -19,7 +19,7 @@ use willow_core::{Command, Machine, Outcome, RequestId, SpaceNumber};
 use willow_model::Revision;
 
 use super::{Inner, Node};
-use crate::backup::UNKNOWN_REVISIONS;
+use crate::backup::first_revision;
 use crate::caller::Caller;
 use crate::group::Group;
 use crate::propose::LEADER_TIMEOUT_MS;
@@ -151,7 +151,8 @@ impl Inner {
             "a space is given up, because its nodes do not answer"
         );
         let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
-        let revision = Revision(record.after.max(deleted).0.saturating_add(UNKNOWN_REVISIONS));
+        let revision = first_revision(record.after.max(deleted).0, self.config.clock.now_ms());
+        let revision = Revision(revision.unwrap_or(u64::MAX));
         let forget = space_list::Command::Forget { space: record.space, revision };
         self.catalogue.propose(forget.into(), None, Caller::default()).await?.outcome().await?;
         Ok(())

@@ -356,7 +356,10 @@ fn failure_52_a_space_of_a_backup_comes_back_into_the_cluster_that_runs() {
             assert_eq!((&*record.name, record.state), (name, SpaceState::Active));
             until("all nodes have it", || cluster.hosts(GroupId(record.group)) == [1, 2, 3]).await;
             // The leases of the backup have not ended yet.
-            assert!(lock(cluster.node(3), name, "new").await > newest + (1 << 31), "{name}");
+            let token = lock(cluster.node(3), name, "new").await;
+            // A later restore of a whole cluster begins at the clock, in µs. So the token must follow the clock, too.
+            let clock_us = cluster.node(1).inner.config.clock.now_ms() * 1000;
+            assert!(token > newest + (1 << 31) && (clock_us - 60_000_000..clock_us).contains(&token), "{name}");
             if from == "near" {
                 let held = cluster.node(2).find_space(name, None).await.unwrap().unwrap();
                 let held = cluster.node(2).read_space(held, false, |space| space.locker().len()).await.unwrap();
