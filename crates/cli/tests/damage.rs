@@ -4,6 +4,7 @@ use willow_api::{
     item::{EnqueueRequest, NewItem},
     lock::AcquireRequest,
     queue::CreateQueueRequest,
+    space::IsolateQueueRequest,
 };
 use willow_client::Client;
 use willow_harness::{Cluster, Damage, Server};
@@ -118,6 +119,23 @@ async fn a_single_node_that_has_lost_data_starts_only_if_the_loss_is_accepted() 
         assert_eq!(acquire(&one, &key).await, None);
         server.arguments().pop();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_queue_survives_an_accepted_loss() {
+    let mut server = Server::willow(PROGRAM).expect("it starts");
+    let one = client(&server.url());
+    one.queues().create(&CreateQueueRequest::new("q")).await.expect("a new queue");
+    enqueue(&one, 10).await;
+    one.queue("q").isolate(&IsolateQueueRequest::default()).await.expect("it moves");
+    enqueue(&one, 50).await;
+    damage(&mut server, Damage::LostTail);
+    server.arguments().push("--accept-data-loss".to_owned());
+    server.restart().expect("it accepts the loss");
+    let left = waiting(&one).await;
+    assert!((30..60).contains(&left), "{left}");
+    enqueue(&one, 1).await;
+    assert_eq!(waiting(&one).await, left + 1);
 }
 
 #[test]

@@ -18,13 +18,14 @@ mod rebuild;
 mod tests;
 
 use serde::{Deserialize, Serialize};
+use willow_core::catalogue::{NodeRecord, NodeState};
 use willow_model::bugs::{self, Bug};
 use willow_storage::OpenError;
 use willow_storage::log::{Log, Options, Record, Recovered};
 
 use crate::group_log::key;
 use crate::record::{self, EntryId, RecordError};
-use crate::{Config, GroupId, StartError, left_group, small_file};
+use crate::{Config, GroupId, NodeId, StartError, left_group, small_file};
 
 pub use accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
 pub(crate) use rebuild::is_interrupted as is_half_rebuilt;
@@ -79,6 +80,17 @@ pub(crate) fn open_log(config: &Config, has_peers: bool) -> Result<Log, StartErr
         Ok(log) if !has_peers && last_suspect_group(&log)?.is_some() => Err(rebuilt_before()),
         opened => opened,
     }
+}
+
+/// Whether a node depends on any of the other `nodes` of its catalogue. It does not depend on a leaving node if it `votes_alone`.
+/// `None` if the catalogue has no other node, which may only mean that this copy is too old.
+pub(crate) fn needs_peers(me: NodeId, nodes: &[NodeRecord], votes_alone: bool) -> Option<bool> {
+    let is_needed = |record: &NodeRecord| match record.state {
+        NodeState::Active => true,
+        NodeState::Leaving => !votes_alone,
+        NodeState::Removed => false,
+    };
+    nodes.iter().filter(|record| record.node != me.0).map(is_needed).max()
 }
 
 /// The error of a node that has nobody to finish its repair.

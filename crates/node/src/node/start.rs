@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
-use willow_core::catalogue::{NodeFacts, NodeRecord, NodeState};
+use willow_core::catalogue::NodeFacts;
 use willow_model::bugs::{self, Bug};
 use willow_storage::log::Log;
 use willow_storage::vfs::Vfs;
@@ -125,15 +125,9 @@ async fn check_peer_settings(catalogue: &Group, data: &Group) -> Result<(), Star
     }
     let nodes: Vec<_> = catalogue.read_stale(|machine| machine.catalogue().nodes().cloned().collect()).await;
     let votes_alone = |group: &Group| group.replica.blocking_read(|state| state.members.is_only_voter(me.0));
-    let is_needed = |record: &NodeRecord| match record.state {
-        _ if record.node == me.0 => false,
-        NodeState::Active => true,
-        NodeState::Leaving => !(votes_alone(catalogue) && votes_alone(data)),
-        NodeState::Removed => false,
-    };
-    // A catalogue without other nodes may only be too old to have them.
-    let is_unknown = nodes.is_empty() || nodes.len() == 1 && (me != FIRST_NODE || catalogue.is_in_repair());
-    if is_unknown || nodes.iter().any(is_needed) {
+    // The first node notes its peers before a join is committed, and that join may have failed.
+    let may_be_too_old = nodes.is_empty() || me != FIRST_NODE || catalogue.is_in_repair();
+    if repair::needs_peers(me, &nodes, votes_alone(catalogue) && votes_alone(data)).unwrap_or(may_be_too_old) {
         return Err(StartError::PeersMissing(me));
     }
     if catalogue.is_in_repair() { Err(repair::rebuilt_before()) } else { Ok(()) }

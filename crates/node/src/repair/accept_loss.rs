@@ -9,14 +9,13 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 
-use willow_core::catalogue::NodeState;
-use willow_storage::log::Log;
+use willow_core::catalogue::NodeRecord;
 
-use super::{last_suspect_group, open_intact_log, rebuild, rebuilt_before};
+use super::{last_suspect_group, needs_peers, open_intact_log, rebuild, rebuilt_before};
 use crate::backup::{check_snapshots, restore_in_place, salvaged_backup, stored_nodes};
 use crate::identity::{self, Identity};
 use crate::tasks::blocking;
-use crate::{BackupContents, Config, OfflineBackupError, RestoreError, StartError};
+use crate::{BackupContents, Config, NodeId, OfflineBackupError, RestoreError, StartError};
 
 /// The backup in the data directory. It is removed when it is restored.
 const BACKUP: &str = "salvaged.backup";
@@ -100,19 +99,29 @@ fn salvage(config: &Config) -> Result<(), AcceptLossError> {
     if identity::may_have_peers(vfs, dir)? {
         identity::note_peers(vfs, dir)?;
     }
-    let is_rebuilt = |log: Log| Ok(last_suspect_group(&log)? == Some(super::ALL_GROUPS));
-    if !open_intact_log(config, true).and_then(is_rebuilt).unwrap_or(false) {
+    let is_rebuilt = match open_intact_log(config, true) {
+        Ok(log) => {
+            // A member keeps an intact log. A rebuild would make all its groups suspect, also those that lost nothing.
+            if identity::has_peers(vfs, dir)? {
+                check_alone(config, &stored_nodes(config, &log).unwrap_or_default())?;
+            }
+            last_suspect_group(&log).map_err(StartError::from)? == Some(super::ALL_GROUPS)
+        }
+        Err(_) => false,
+    };
+    if !is_rebuilt {
         rebuild::rebuild_log(config)?;
     }
-    let me = Identity::read(vfs, dir)?.map_or(0, |identity| identity.node);
-    let mut others = stored_nodes(config, &open_intact_log(config, true)?)?;
-    others.retain(|record| record.node != me);
-    // A catalogue without other nodes may only be too old to have them.
-    let is_unknown = others.is_empty() && identity::has_peers(vfs, dir)?;
-    if is_unknown || others.iter().any(|record| record.state != NodeState::Removed) {
-        return Err(AcceptLossError::HasPeers);
-    }
-    Ok(())
+    check_alone(config, &stored_nodes(config, &open_intact_log(config, true)?)?)
+}
+
+/// Fails if this node may depend on others. `nodes` are those of its catalogue.
+fn check_alone(config: &Config, nodes: &[NodeRecord]) -> Result<(), AcceptLossError> {
+    let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
+    let me = NodeId(Identity::read(vfs, dir)?.map_or(0, |identity| identity.node));
+    // After a loss, the node cannot be sure that a leaving node has stopped voting.
+    let needs_peers = needs_peers(me, nodes, false).map_or_else(|| identity::has_peers(vfs, dir), Ok)?;
+    if needs_peers { Err(AcceptLossError::HasPeers) } else { Ok(()) }
 }
 
 async fn write_backup(config: &Config, path: &Path) -> Result<(), AcceptLossError> {

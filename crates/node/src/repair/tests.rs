@@ -258,6 +258,22 @@ fn a_member_without_an_intact_snapshot_gets_one_from_the_leader() {
     });
 }
 
+#[test]
+fn a_member_that_is_asked_to_accept_a_loss_keeps_its_intact_log() {
+    SimRuntime::with_seed(4).block_on(async {
+        let mut cluster = three().await;
+        let locks = write_snapshots(cluster.node(2)).await;
+        cluster.crash(DAMAGED);
+        let computer = &mut cluster.computers[DAMAGED];
+        snapshots(&computer.disk).iter().for_each(|path| flip_snapshot_bit(&computer.disk, path));
+        let config = computer.config(Start::Bootstrap { others: vec![] });
+        assert!(matches!(crate::accept_data_loss(&config, "").await, Err(crate::AcceptLossError::HasPeers)));
+        assert_eq!(files(&computer.disk, ".damaged"), Vec::<PathBuf>::new());
+        cluster.start(DAMAGED).await;
+        assert_whole(&cluster, &locks).await;
+    });
+}
+
 /// The leader notices the damage only when it reads the data for a member that lags.
 #[test]
 fn a_leader_replaces_the_entries_and_snapshots_that_it_cannot_read() {

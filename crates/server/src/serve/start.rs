@@ -81,7 +81,7 @@ pub(super) async fn accept_loss(config: Config) -> Result<Option<BackupContents>
         tracing::warn!("no data is lost; remove --accept-data-loss, so that a later loss does not pass unnoticed");
         return Ok(None);
     };
-    tracing::warn!(damage, "accepting a loss of acknowledged data");
+    tracing::warn!(damage, "acknowledged data is lost");
     // The identities may be among what is lost. Then the server must not serve strangers, even after a crash.
     let needs_token = config.is_reachable() && !administrator::is_missing(&config);
     if needs_token {
