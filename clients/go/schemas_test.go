@@ -173,6 +173,7 @@ var schemaTypes = map[string]any{
 	"RuleExplanation":         RuleExplanation{},
 	"Schedule":                Schedule{},
 	"ScheduleActionRequest":   ScheduleActionRequest{},
+	"SentItem":                SentItem{},
 	"Session":                 Session{},
 	"SessionRequest":          SessionRequest{},
 	"SetCounterRequest":       SetCounterRequest{},

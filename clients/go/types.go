@@ -915,8 +915,14 @@ type EnqueueRequest struct {
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 	// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
 	// item does not stand after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
-	// another reason, those after it in the same call are not added either. A source with id changes both.
+	// another reason, those after it in the same call are not added either. source_id changes both.
 	Source *ItemSource `json:"source,omitzero"`
+	// When the item was created in its source, such as 2026-12-24T08:00:00Z. delay_ms, expires_in_ms and once_per count
+	// from then. An item that has expired already becomes a dead letter.
+	SourceCreatedAt string `json:"source_created_at,omitzero"`
+	// Identifies the item in its source, such as the primary key of a row. 1 to 128 bytes. With it, ALREADY_ADDED means
+	// that this very item was added, and a refusal holds back only the later items of its channel.
+	SourceID string `json:"source_id,omitzero"`
 }
 
 // EnqueueStatus says whether an item was created or updated, or existed already.
@@ -1445,12 +1451,6 @@ type ItemSource struct {
 	Name string `json:"name"`
 	// The place of the item in it. Later items have higher positions, and there can be gaps.
 	Position uint64 `json:"position"`
-	// When the item was created in the source, such as 2026-12-24T08:00:00Z. delay_ms, expires_in_ms and once_per count
-	// from then. An item that has expired already becomes a dead letter.
-	CreatedAt string `json:"created_at,omitzero"`
-	// Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, ALREADY_ADDED
-	// means that this very item was added, and a refusal holds back only the later items of its channel.
-	ID string `json:"id,omitzero"`
 }
 
 // ItemStart when an item begins. It has either estimate or unknown.
@@ -1828,8 +1828,14 @@ type NewItem struct {
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 	// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
 	// item does not stand after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
-	// another reason, those after it in the same call are not added either. A source with id changes both.
+	// another reason, those after it in the same call are not added either. source_id changes both.
 	Source *ItemSource `json:"source,omitzero"`
+	// When the item was created in its source, such as 2026-12-24T08:00:00Z. delay_ms, expires_in_ms and once_per count
+	// from then. An item that has expired already becomes a dead letter.
+	SourceCreatedAt string `json:"source_created_at,omitzero"`
+	// Identifies the item in its source, such as the primary key of a row. 1 to 128 bytes. With it, ALREADY_ADDED means
+	// that this very item was added, and a refusal holds back only the later items of its channel.
+	SourceID string `json:"source_id,omitzero"`
 }
 
 // Node is one node of the cluster.
@@ -2447,8 +2453,8 @@ type ResolveSourcesReply struct {
 
 // ResolveSourcesRequest asks which items of a source were added, and closes the positions of the others.
 type ResolveSourcesRequest struct {
-	// The source of 1 to 1000 items, as it was sent.
-	Items []ItemSource `json:"items"`
+	// 1 to 1000 items.
+	Items []SentItem `json:"items"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
 }
@@ -2556,6 +2562,16 @@ type ScheduleActionRequest struct {
 	KeyValues KV `json:"key_values"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+}
+
+// SentItem is an item of a source, as it was sent.
+type SentItem struct {
+	// Its source_id.
+	ID string `json:"id,omitzero"`
+	// The name of its source.
+	Name string `json:"name"`
+	// Its position in the source.
+	Position uint64 `json:"position"`
 }
 
 // Session is a session, as its owner sees it.

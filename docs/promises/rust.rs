@@ -495,4 +495,6 @@ fn _within(lock: &LockGuard, hold: &HoldGuard, item: &DeliveryGuard) { let _ = w
 fn _watch(it: &Items, request: &api::item::WatchRequest, reply: &api::item::WatchReply) { let _ = (it.watch(request), &request.items, &request.wait_ms, &reply.ended, &reply.cancelled); }
 fn _prefetch(worker: Worker) { let _: Worker = worker.prefetch(32_usize); }
 fn _resolve_sources(it: &Items, request: &api::item::ResolveSourcesRequest, reply: &api::item::ResolveSourcesReply) { let _ = (it.resolve_sources(request), &request.items, &request.request_id, &reply.results); }
-fn _source(it: &api::item::ItemSource, result: &api::item::SourceResult) { let _ = (&it.name, &it.position, &it.id, &it.created_at, &result.last_position, matches!(result.status, api::item::SourceStatus::Added | api::item::SourceStatus::NotAdded | api::item::SourceStatus::Forgotten), api::ErrorCode::PositionPassed); }
+fn _source(it: &api::item::ItemSource, result: &api::item::SourceResult) { let _ = (&it.name, &it.position, &result.last_position, matches!(result.status, api::item::SourceStatus::Added | api::item::SourceStatus::NotAdded | api::item::SourceStatus::Forgotten), api::ErrorCode::PositionPassed); }
+fn _source_literal(name: String) { let _ = api::item::ItemSource { name, position: 1 }; }
+fn _source_id(it: &api::item::NewItem, sent: &api::item::SentItem) { let _ = (&it.source_id, &it.source_created_at, &sent.name, &sent.position, &sent.id); }

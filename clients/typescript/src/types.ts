@@ -959,9 +959,19 @@ export interface EnqueueRequest {
   /**
    * Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
    * item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-   * for another reason, those after it in the same call are not added either. A source with `id` changes both.
+   * for another reason, those after it in the same call are not added either. `source_id` changes both.
    */
   source?: ItemSource;
+  /**
+   * When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+   * `once_per` count from then. An item that has expired already becomes a dead letter.
+   */
+  source_created_at?: string;
+  /**
+   * Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
+   * means that this very item was added, and a refusal holds back only the later items of its channel.
+   */
+  source_id?: string;
   /** The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`. */
   time_zone?: string;
   /**
@@ -1703,16 +1713,6 @@ export interface ItemResult {
  * however often and however late it is sent again.
  */
 export interface ItemSource {
-  /**
-   * When the item was created in the source, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-   * `once_per` count from then. An item that has expired already becomes a dead letter.
-   */
-  created_at?: string;
-  /**
-   * Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, `ALREADY_ADDED`
-   * means that this very item was added, and a refusal holds back only the later items of its channel.
-   */
-  id?: string;
   /** The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources. */
   name: string;
   /** The place of the item in it. Later items have higher positions, and there can be gaps. */
@@ -2117,9 +2117,19 @@ export interface NewItem {
   /**
    * Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
    * item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-   * for another reason, those after it in the same call are not added either. A source with `id` changes both.
+   * for another reason, those after it in the same call are not added either. `source_id` changes both.
    */
   source?: ItemSource;
+  /**
+   * When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+   * `once_per` count from then. An item that has expired already becomes a dead letter.
+   */
+  source_created_at?: string;
+  /**
+   * Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
+   * means that this very item was added, and a refusal holds back only the later items of its channel.
+   */
+  source_id?: string;
   /** The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`. */
   time_zone?: string;
   /**
@@ -2842,8 +2852,8 @@ export interface ResolveSourcesReply {
 
 /** Asks which items of a source were added, and closes the positions of the others. */
 export interface ResolveSourcesRequest {
-  /** The `source` of 1 to 1000 items, as it was sent. */
-  items: ItemSource[];
+  /** 1 to 1000 items. */
+  items: SentItem[];
   /**
    * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
    */
@@ -2947,6 +2957,16 @@ export interface ScheduleActionRequest {
    * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
    */
   request_id?: string;
+}
+
+/** An item of a source, as it was sent. */
+export interface SentItem {
+  /** Its `source_id`. */
+  id?: string;
+  /** The name of its source. */
+  name: string;
+  /** Its position in the source. */
+  position: number;
 }
 
 /** A session, as its owner sees it. */

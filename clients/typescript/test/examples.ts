@@ -136,6 +136,7 @@ export const ResolveSourcesRequest: t.ResolveSourcesRequest = {"items": [{"id": 
 export const Rule: t.Rule = {"buckets": 2, "id": "0190163d-8694-739b-aea5-966c26f8ad92", "key_values": {"branch": {"any": true}, "repo": {"any": true}}, "limit": 1, "mode": "enforce", "name": "one-build-per-branch", "overrides": 0, "revision": 3, "shadow_denials": 0, "state": "active"};
 export const Schedule: t.Schedule = {"channel": "0190163d-8694-739b-aea5-966c26f8ad98", "cron": ["0 2 * * *"], "if_missed": "add_one", "item": {"data": {"branch": "main"}, "key_values": {"kind": "nightly", "repo": "willow"}}, "key_values": {"kind": "nightly", "repo": "willow"}, "last": {"item": "0190163d-8694-739b-aea5-966c26f8ad99", "was_due_at": "2026-12-21T02:00:00+01:00"}, "next_at": "2026-12-22T02:00:00+01:00", "revision": 30, "time_zone": "Europe/Berlin"};
 export const ScheduleActionRequest: t.ScheduleActionRequest = {"key_values": {"kind": "nightly", "repo": "willow"}};
+export const SentItem: t.SentItem = {"id": "order-4711", "name": "orders/0", "position": 17};
 export const Session: t.Session = {"expires_in_ms": 30000, "session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11"};
 export const SessionRequest: t.SessionRequest = {"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11"};
 export const SetCounterRequest: t.SetCounterRequest = {"amount": 0, "key_values": {"branch": "main", "repo": "willow"}};

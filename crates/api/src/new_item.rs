@@ -152,9 +152,19 @@ macro_rules! new_item {
                 pub traceparent: Option<String>,
                 /// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
                 /// item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-                /// for another reason, those after it in the same call are not added either. A source with `id` changes both.
+                /// for another reason, those after it in the same call are not added either. `source_id` changes both.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub source: Option<ItemSource>,
+                /// Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
+                /// means that this very item was added, and a refusal holds back only the later items of its channel.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                #[schema(min_length = 1, max_length = 128)]
+                pub source_id: Option<String>,
+                /// When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+                /// `once_per` count from then. An item that has expired already becomes a dead letter.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                #[schema(max_length = 256)]
+                pub source_created_at: Option<String>,
                 $($extra)*
             }
         }
@@ -208,6 +218,8 @@ macro_rules! with_fields_of {
             time_zone: $item.time_zone,
             traceparent: $item.traceparent,
             source: $item.source,
+            source_id: $item.source_id,
+            source_created_at: $item.source_created_at,
             $($extra)*
         }
     };
@@ -275,6 +287,8 @@ impl NewItem {
             time_zone: None,
             traceparent: None,
             source: None,
+            source_id: None,
+            source_created_at: None,
         }
     }
 

@@ -15,16 +15,23 @@ pub struct ItemSource {
     /// The place of the item in it. Later items have higher positions, and there can be gaps.
     #[schema(maximum = 9007199254740991_i64)]
     pub position: u64,
-    /// Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, `ALREADY_ADDED` means that
-    /// this very item was added, and a refusal holds back only the later items of its channel.
+}
+
+/// An item of a source, as it was sent.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[schema(example = json!({"name": "orders/0", "position": 17, "id": "order-4711"}))]
+pub struct SentItem {
+    /// The name of its source.
+    #[schema(min_length = 1, max_length = 128)]
+    pub name: String,
+    /// Its position in the source.
+    #[schema(maximum = 9007199254740991_i64)]
+    pub position: u64,
+    /// Its `source_id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub id: Option<String>,
-    /// When the item was created in the source, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and `once_per` count
-    /// from then. An item that has expired already becomes a dead letter.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
-    pub created_at: Option<String>,
 }
 
 /// Asks which items of a source were added, and closes the positions of the others.
@@ -32,9 +39,9 @@ pub struct ItemSource {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"items": [{"name": "orders/0", "position": 17, "id": "order-4711"}]}))]
 pub struct ResolveSourcesRequest {
-    /// The `source` of 1 to 1000 items, as it was sent.
+    /// 1 to 1000 items.
     #[schema(min_items = 1, max_items = 1000)]
-    pub items: Vec<ItemSource>,
+    pub items: Vec<SentItem>,
     /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
@@ -73,5 +80,6 @@ pub enum SourceStatus {
 
 crate::object::object! {
     ItemSource,
+    SentItem,
     ResolveSourcesRequest,
 }

@@ -75,6 +75,7 @@ fn requests() {
         item::NewItem,
         item::ItemSource,
         item::ResolveSourcesRequest,
+        item::SentItem,
         item::DequeueRequest,
         item::LeaseRequest,
         item::AckBatchRequest,

@@ -7,13 +7,13 @@ use std::collections::HashSet;
 
 use willow_api::{
     ErrorCode, Problem,
-    item::{EnqueueBatchRequest, EnqueueResult, NewItem, ResolveSourcesRequest, SourceStatus},
+    item::{EnqueueBatchRequest, EnqueueResult, ResolveSourcesRequest, SourceStatus},
 };
 use willow_client::{Client, Error};
 
 use crate::{
     batch::{Batch, Entry, Verdict},
-    item::source,
+    item::{sent_item, with_source},
     lanes::Lane,
     outbox::ROWS,
 };
@@ -46,7 +46,7 @@ async fn send(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(
         }
         let item = |entry: &mut &mut Entry| {
             entry.is_in_doubt = true;
-            Some(NewItem { source: Some(source(source_name, &entry.row)), ..*entry.item.clone()? })
+            Some(with_source(*entry.item.clone()?, source_name, &entry.row))
         };
         let request = EnqueueBatchRequest { items: call.iter_mut().filter_map(item).collect(), request_id: None };
         match items.enqueue_batch(&request).await {
@@ -117,7 +117,7 @@ async fn resolve(client: &Client, source_name: &str, batch: &mut Batch) -> Resul
     let items = client.queue(&batch.queue).items();
     let mut in_doubt: Vec<_> = batch.entries.iter_mut().filter(|entry| entry.is_in_doubt).collect();
     for call in in_doubt.chunks_mut(ROWS) {
-        let sources = call.iter().map(|entry| source(source_name, &entry.row)).collect();
+        let sources = call.iter().map(|entry| sent_item(source_name, &entry.row)).collect();
         let results = match items.resolve_sources(&ResolveSourcesRequest { items: sources, request_id: None }).await {
             Ok(reply) if reply.results.len() == call.len() => reply.results,
             Ok(_) => return Err(Trouble::Server(INCOMPLETE.to_owned())),
@@ -187,7 +187,7 @@ fn place(problem: &Problem) -> Option<usize> {
 fn is_about_source(problem: &Problem) -> bool {
     let field = problem.facts.field.as_deref().unwrap_or_default();
     let in_item = field.split_once("].").map_or(field, |(_, in_item)| in_item);
-    in_item == "source" || in_item.starts_with("source.")
+    in_item.starts_with("source")
 }
 
 fn is_no_queue(problem: &Problem) -> bool {
@@ -214,7 +214,7 @@ mod tests {
             (C::Forbidden, "items[3].key_values", "ChannelHeld"),
             (C::Forbidden, "", "QueueHeld"),
             (C::QueueFull, "", "QueueHeld"),
-            (C::InvalidField, "items[0].source.id", "QueueHeld(\"the server is older"),
+            (C::InvalidField, "items[0].source_id", "QueueHeld(\"the server is older"),
             (C::OutOfBounds, "items[0].source.name", "QueueHeld"),
             (C::PositionPassed, "", "Untried"),
         ] {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use willow_api::item::{ItemSource, NewItem};
+use willow_api::item::{ItemSource, NewItem, SentItem};
 
 use crate::lanes::Candidate;
 
@@ -64,13 +64,23 @@ fn item(key_values: &[u8], data: Option<&[u8]>, options: Option<&[u8]>) -> Resul
 
 /// What identifies a row in flight to its queue. A restored or copied database can give the same position and the same id to another
 /// row, but hardly in the same microsecond.
-pub(crate) fn source(name: &str, row: &Candidate) -> ItemSource {
-    let created_at = SystemTime::UNIX_EPOCH + Duration::from_micros(row.created_us.unsigned_abs());
-    ItemSource {
-        name: name.to_owned(),
+pub(crate) fn sent_item(source_name: &str, row: &Candidate) -> SentItem {
+    SentItem {
+        name: source_name.to_owned(),
         position: row.position.unwrap_or_default().unsigned_abs(),
         id: Some(format!("{}/{}", row.id, row.created_us)),
-        created_at: Some(humantime::format_rfc3339_millis(created_at).to_string()),
+    }
+}
+
+/// The item with its row as its source.
+pub(crate) fn with_source(item: NewItem, source_name: &str, row: &Candidate) -> NewItem {
+    let SentItem { name, position, id } = sent_item(source_name, row);
+    let created_at = SystemTime::UNIX_EPOCH + Duration::from_micros(row.created_us.unsigned_abs());
+    NewItem {
+        source: Some(ItemSource { name, position }),
+        source_id: id,
+        source_created_at: Some(humantime::format_rfc3339_millis(created_at).to_string()),
+        ..item
     }
 }
 

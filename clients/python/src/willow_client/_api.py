@@ -675,6 +675,8 @@ class Queue(Part[R]):
             request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
             retry_position (Position): Its new place in the channel if an attempt fails.
             source (ItemSource): Where the item comes from.
+            source_created_at (str): When the item was created in its `source`, such as `2026-12-24T08:00:00Z`.
+            source_id (str): Identifies the item in its `source`, such as the primary key of a row.
             time_zone (str): The time zone in which `once_per` begins and ends, such as `Europe/Berlin`.
             traceparent (str): The trace to which the work on the item belongs, like the header `traceparent` of W3C
                 Trace Context.
@@ -848,7 +850,7 @@ class Queue(Part[R]):
         even if an earlier call is still on its way. The queue keeps receipts for the last 1000 items of each source.
 
         Arguments:
-            items (list[ItemSource], required): The `source` of 1 to 1000 items, as it was sent.
+            items (list[SentItem], required): 1 to 1000 items.
             request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
         """
         return await self._core.change("POST /v1/queues/{queue}/sources/resolve", *self._scope, body=request)

@@ -1166,7 +1166,17 @@ class EnqueueRequest(TypedDict):
     source: NotRequired[ItemSource]
     """Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
     item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-    for another reason, those after it in the same call are not added either. A source with `id` changes both.
+    for another reason, those after it in the same call are not added either. `source_id` changes both.
+    """
+
+    source_created_at: NotRequired[str]
+    """When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+    `once_per` count from then. An item that has expired already becomes a dead letter.
+    """
+
+    source_id: NotRequired[str]
+    """Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
+    means that this very item was added, and a refusal holds back only the later items of its channel.
     """
 
     time_zone: NotRequired[str]
@@ -2075,16 +2085,6 @@ class ItemSource(TypedDict):
     however often and however late it is sent again.
     """
 
-    created_at: NotRequired[str]
-    """When the item was created in the source, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-    `once_per` count from then. An item that has expired already becomes a dead letter.
-    """
-
-    id: NotRequired[str]
-    """Identifies the item in the source, such as the primary key of a row. 1 to 128 bytes. With an id, `ALREADY_ADDED`
-    means that this very item was added, and a refusal holds back only the later items of its channel.
-    """
-
     name: str
     """The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources."""
 
@@ -2600,7 +2600,17 @@ class NewItem(TypedDict):
     source: NotRequired[ItemSource]
     """Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
     item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-    for another reason, those after it in the same call are not added either. A source with `id` changes both.
+    for another reason, those after it in the same call are not added either. `source_id` changes both.
+    """
+
+    source_created_at: NotRequired[str]
+    """When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
+    `once_per` count from then. An item that has expired already becomes a dead letter.
+    """
+
+    source_id: NotRequired[str]
+    """Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
+    means that this very item was added, and a refusal holds back only the later items of its channel.
     """
 
     time_zone: NotRequired[str]
@@ -3486,8 +3496,8 @@ class ResolveSourcesReply(TypedDict):
 class ResolveSourcesRequest(TypedDict):
     """Asks which items of a source were added, and closes the positions of the others."""
 
-    items: list[ItemSource]
-    """The `source` of 1 to 1000 items, as it was sent."""
+    items: list[SentItem]
+    """1 to 1000 items."""
 
     request_id: NotRequired[str]
     """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
@@ -3622,6 +3632,19 @@ class ScheduleActionRequest(TypedDict):
 
     request_id: NotRequired[str]
     """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+
+
+class SentItem(TypedDict):
+    """An item of a source, as it was sent."""
+
+    id: NotRequired[str]
+    """Its `source_id`."""
+
+    name: str
+    """The name of its source."""
+
+    position: int
+    """Its position in the source."""
 
 
 class Session(TypedDict):

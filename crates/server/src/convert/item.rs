@@ -7,7 +7,7 @@ use willow_api::{
     item::{
         self as wire, CalendarPeriod, CancelReply, CancelStatus, ChangeItemsRequest, CorrectItemRequest, DequeueOrder,
         DequeueRequest, Earlier, EnqueueReply, EnqueueStatus, Fair, IfFailed, Item, ItemResult, ItemSource, ItemState,
-        NackReply, NackStatus, NewItem, RawJson, SettleAction, SettleResult, SettleStatus, Toleration,
+        NackReply, NackStatus, NewItem, RawJson, SentItem, SettleAction, SettleResult, SettleStatus, Toleration,
         TolerationOperator,
     },
     keys::LeaseToken,
@@ -43,7 +43,7 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
     if let Some(key) = &item.idempotency_key {
         chosen_name(key, "idempotency_key")?;
     }
-    let source = item.source.map(|source| self::source(source, "source")).transpose()?;
+    let source = source(item.source, item.source_id.as_deref(), item.source_created_at.as_deref())?;
     let created_ms = source.as_ref().and_then(|source| source.created_ms);
     let created_ms = created_ms.filter(|created_ms| *created_ms <= now_ms + CLOCK_SKEW_MS).unwrap_or(now_ms);
     let idempotency_key = match (item.once_per, item.time_zone, item.idempotency_key) {
@@ -79,21 +79,47 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
 }
 
 /// Where an item comes from.
-pub(crate) fn source(source: ItemSource, field: &str) -> Result<core::ItemSource, Failure> {
-    let ItemSource { name, position, id, created_at } = source;
+fn source(
+    source: Option<ItemSource>,
+    id: Option<&str>,
+    created_at: Option<&str>,
+) -> Result<Option<core::ItemSource>, Failure> {
+    let Some(ItemSource { name, position }) = source else {
+        return match id.map(|_| "source_id").or_else(|| created_at.map(|_| "source_created_at")) {
+            Some(field) => Err(misplaced(field, &format!("`{field}` needs `source`"))),
+            None => Ok(None),
+        };
+    };
+    Ok(Some(core::ItemSource {
+        id: source_id(id, "source_id")?,
+        created_ms: due_at(created_at, "source_created_at")?,
+        ..source_position(&name, position, "source")?
+    }))
+}
+
+/// An item that its producer asks about.
+pub(crate) fn sent_item(item: &SentItem, field: &str) -> Result<core::ItemSource, Failure> {
+    let id = source_id(item.id.as_deref(), &format!("{field}.id"))?;
+    Ok(core::ItemSource { id, ..source_position(&item.name, item.position, field)? })
+}
+
+fn source_position(name: &str, position: u64, field: &str) -> Result<core::ItemSource, Failure> {
     let name_field = format!("{field}.name");
     if !(1..=SOURCE_NAME_BYTES).contains(&name.len()) {
         return Err(out_of_bounds(&name_field, &format!("1 to {SOURCE_NAME_BYTES} bytes")));
     }
-    chosen_name(&name, &name_field)?;
+    chosen_name(name, &name_field)?;
     if position > SOURCE_POSITION_MAX {
         return Err(out_of_bounds(&format!("{field}.position"), &format!("0 to {SOURCE_POSITION_MAX}")));
     }
-    if id.as_ref().is_some_and(|id| !(1..=SOURCE_ID_BYTES).contains(&id.len())) {
-        return Err(out_of_bounds(&format!("{field}.id"), &format!("1 to {SOURCE_ID_BYTES} bytes")));
+    Ok(core::ItemSource::new(name, position))
+}
+
+fn source_id(id: Option<&str>, field: &str) -> Result<Option<u64>, Failure> {
+    if id.is_some_and(|id| !(1..=SOURCE_ID_BYTES).contains(&id.len())) {
+        return Err(out_of_bounds(field, &format!("1 to {SOURCE_ID_BYTES} bytes")));
     }
-    let created_ms = due_at(created_at.as_deref(), &format!("{field}.created_at"))?;
-    Ok(core::ItemSource { name: name.into(), position, id: id.as_deref().map(core::ItemSource::hash_id), created_ms })
+    Ok(id.map(core::ItemSource::hash_id))
 }
 
 /// The same as the caller has given it.

@@ -17,8 +17,8 @@ pub(crate) async fn resolve_sources(
     body: Body<ResolveSourcesRequest>,
 ) -> Answer {
     check_batch(body.value.items.len())?;
-    let sources = body.value.items.into_iter().enumerate();
-    let items = sources.map(|(at, source)| to::source(source, &format!("items[{at}]"))).collect::<Result<_, _>>()?;
+    let sources = body.value.items.iter().enumerate();
+    let items = sources.map(|(at, source)| to::sent_item(source, &format!("items[{at}]"))).collect::<Result<_, _>>()?;
     let answers = app.propose(ResolveSources { queue, items }, body.caller).await?;
     let result = |resolved: queue::Resolved| SourceResult {
         status: match resolved.status {

@@ -189,7 +189,7 @@ async fn an_item_of_a_source_is_added_once() {
 async fn a_producer_finds_out_which_items_were_added() {
     let server = with_queue(&json!({})).await;
     let source = |position: u64, id: &str| json!({"name": "orders", "position": position, "id": id});
-    let item = |position, id| json!({"key_values": {"job": "a"}, "source": source(position, id)});
+    let item = |position: u64, id: &str| json!({"key_values": {"job": "a"}, "source": {"name": "orders", "position": position}, "source_id": id});
     server.post("/v1/queues/q/items", &item(2, "two")).await.ok(201);
     let asked = json!({"items": [source(1, "one"), source(2, "two"), source(2, "other"), source(3, "three")]});
     let reply = server.post("/v1/queues/q/sources/resolve", &asked).await.ok(200);
@@ -199,10 +199,14 @@ async fn a_producer_finds_out_which_items_were_added() {
     server.post("/v1/queues/q/items", &item(3, "three")).await.problem(ErrorCode::PositionPassed);
     server.post("/v1/queues/q/items", &item(2, "two")).await.problem(ErrorCode::AlreadyAdded);
     let problem = server.post("/v1/queues/q/items", &item(4, "")).await.problem(ErrorCode::OutOfBounds);
-    assert_eq!(problem.facts.field.as_deref(), Some("source.id"));
-    let undated = json!({"items": [{"name": "orders", "position": 4, "created_at": "yesterday"}]});
-    let problem = server.post("/v1/queues/q/sources/resolve", &undated).await.problem(ErrorCode::InvalidField);
-    assert_eq!(problem.facts.field.as_deref(), Some("items[0].created_at"));
+    assert_eq!(problem.facts.field.as_deref(), Some("source_id"));
+    let mut undated = item(4, "four");
+    undated["source_created_at"] = json!("yesterday");
+    let without_source = json!({"key_values": {"job": "a"}, "source_id": "four"});
+    for (wrong, field) in [(undated, "source_created_at"), (without_source, "source_id")] {
+        let problem = server.post("/v1/queues/q/items", &wrong).await.problem(ErrorCode::InvalidField);
+        assert_eq!(problem.facts.field.as_deref(), Some(field));
+    }
 }
 
 /// A batch with more than a megabyte is added in several steps, and the last one must not overtake the first.
