@@ -74,7 +74,7 @@ const SERVERS = {
 }
 
 function picturesOf(name) {
-  if (folder === '--docs') return name in IN_DOCS ? [{ path: `../docs/console-${name}.png`, colorScheme: 'light', size: IN_DOCS[name] }] : []
+  if (folder === '--docs') return name in IN_DOCS ? [{ path: `../docs/images/console-${name}.png`, colorScheme: 'light', size: IN_DOCS[name] }] : []
   const all = ['light', 'dark'].flatMap((colorScheme) => WIDTHS.map((width) => ({ file: `${name}-${width}-${colorScheme}.png`, colorScheme, size: [width, 900] })))
   return all.filter(({ file }) => new RegExp(pattern).test(file)).map((picture) => ({ ...picture, path: join(folder, picture.file) }))
 }

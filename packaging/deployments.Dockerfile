@@ -1,4 +1,4 @@
-# The image of the controller for rollouts that wait in line. See docs/deployments.md.
+# The image of the controller for rollouts that wait in line. See docs/kubernetes/rollouts.md.
 #
 #   docker buildx build --file packaging/deployments.Dockerfile --tag willow-deployments clients/go
 FROM golang:1.26 AS build

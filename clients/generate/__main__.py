@@ -12,11 +12,11 @@ import golang
 import records
 
 CLIENTS = Path(__file__).resolve().parent.parent
-HEADER = "Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand."
+HEADER = "Made by clients/generate from api/openapi.json. Do not change it by hand."
 
 
 def main() -> None:
-    document = json.loads((CLIENTS.parent / "docs/openapi/openapi.json").read_text())
+    document = json.loads((CLIENTS.parent / "api/openapi.json").read_text())
     schemas = document["components"]["schemas"]
     codes = schemas["ErrorCode"]
     repeats = {code: codes["x-willow-retry"].get(code, "Never") for code in codes["enum"]}

@@ -39,7 +39,7 @@ type document struct {
 // readDocument reads the API document of this repository.
 func readDocument(t *testing.T) (document, map[string]schema) {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/openapi/openapi.json")
+	text, err := os.ReadFile("../../api/openapi.json")
 	if err != nil {
 		t.Skip("this copy of the module is not in the repository of Willow")
 	}

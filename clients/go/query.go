@@ -47,7 +47,7 @@ type Search struct {
 }
 
 // Query makes a Search from the text of a query, such as `os = "linux" order by branch`. The first call that uses it
-// lets the server read the text, and fails if the text has a mistake. See docs/query-language.md.
+// lets the server read the text, and fails if the text has a mistake. See docs/reference/query-language.md.
 //
 // A Search is also an option of a worker: it takes only items whose key values match.
 func Query(text string) *Search { return &Search{text: text} }

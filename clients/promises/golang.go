@@ -1,4 +1,4 @@
-// Prints what the Go client offers, as docs/promises/go.txt lists it. Its argument is the folder of the module.
+// Prints what the Go client offers, as api/promises/go.txt lists it. Its argument is the folder of the module.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""Prints what the Python client offers, as `docs/promises/python.txt` lists it.
+"""Prints what the Python client offers, as `api/promises/python.txt` lists it.
 
 The fields of the types in `willow_client.types` are those of the REST API, which has a list of its own.
 """

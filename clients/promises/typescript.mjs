@@ -1,4 +1,4 @@
-// Prints what the TypeScript client offers, as `docs/promises/typescript.txt` lists it. Its argument is the folder of the
+// Prints what the TypeScript client offers, as `api/promises/typescript.txt` lists it. Its argument is the folder of the
 // client, with its node_modules.
 //
 // The fields of the types in `types.ts` are those of the REST API, which has a list of its own.

@@ -1,4 +1,4 @@
-//! Benchmarks. Each prints a table. Record the table in docs/benchmarks.md, with the machine and the command.
+//! Benchmarks. Each prints a table. Record the table in docs/operating/benchmarks.md, with the machine and the command.
 
 use clap::Subcommand;
 use xshell::{Shell, cmd};

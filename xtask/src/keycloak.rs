@@ -1,4 +1,4 @@
-//! Runs the recipe of `docs/login.md` against a real Keycloak, and logs in with `willow login`.
+//! Runs the recipe of `docs/operating/login.md` against a real Keycloak, and logs in with `willow login`.
 //!
 //! Everything is on loopback, and ends with this task. It is too heavy for CI: the ordinary tests have a mock provider.
 
@@ -26,7 +26,7 @@ pub(crate) struct Arguments {
     willow: Option<PathBuf>,
 }
 
-const PAGE: &str = "docs/login.md";
+const PAGE: &str = "docs/operating/login.md";
 
 type Check = fn(&Test) -> anyhow::Result<()>;
 

@@ -20,7 +20,7 @@ use crate::demo;
 const FOLDER: &str = "target/kubernetes";
 const MODULE: &str = "clients/go/deployments";
 /// The newest version, the oldest one that still gets patches, and the oldest one that the policy works with.
-/// `docs/rollout-situations.md` names them, and those that were tried.
+/// `docs/kubernetes/rollout-situations.md` names them, and those that were tried.
 const VERSIONS: [&str; 3] = ["1.37.3", "1.35.12", "1.30.3"];
 
 #[derive(clap::Args)]

@@ -69,7 +69,7 @@ enum Task {
     Chaos(chaos::Arguments),
     /// Run HAProxy, nginx, Apache and Caddy in front of Willow, and look whether callers notice. Run `cargo build` before
     Proxies(proxies::Arguments),
-    /// Run the recipe of docs/login.md against a real Keycloak, and log in. Needs Java, Maven and curl. Run `cargo build` before
+    /// Run the recipe of docs/operating/login.md against a real Keycloak, and log in. Needs Java, Maven and curl. Run `cargo build` before
     Keycloak(keycloak::Arguments),
     /// Walk through pages for minutes, while a tenth of the resources changes per (simulated) second
     SoakPages,

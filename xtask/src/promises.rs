@@ -1,4 +1,4 @@
-//! The calls and types of the REST API, as `docs/promises/rest-api.txt` lists them.
+//! The calls and types of the REST API, as `api/promises/rest-api.txt` lists them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn the_rest_api_keeps_its_promises() {
-        let document = std::fs::read_to_string(crate::root().join("docs/openapi/openapi.json")).unwrap();
+        let document = std::fs::read_to_string(crate::root().join("api/openapi.json")).unwrap();
         let offered = rest_api(&serde_json::from_str(&document).unwrap());
         willow_harness::promises::check("rest-api.txt", &offered).unwrap();
     }

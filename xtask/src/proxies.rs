@@ -1,4 +1,4 @@
-//! Runs real proxies in front of Willow, with the configurations of `docs/proxies.md`, and looks whether callers notice them.
+//! Runs real proxies in front of Willow, with the configurations of `docs/operating/proxies.md`, and looks whether callers notice them.
 //!
 //! ```text
 //!  curl, willow ─► HAProxy · nginx · Apache · Caddy ─► one node, which ends and comes back

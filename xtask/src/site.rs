@@ -36,7 +36,7 @@ pub(crate) const REPOSITORY: &str = "https://github.com/willow-project/willow";
 const FOLDER: &str = "target/site";
 const SUMMARY: &str = "docs/SUMMARY.md";
 /// The API document. On the site, links to it lead to the page that people can read.
-const API: &str = "docs/openapi";
+const API: &str = "api/openapi.json";
 const API_PAGE: &str = "api.html";
 /// How long the server may take for this page.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -169,7 +169,7 @@ fn resolve<'a>(page: &Path, url: &'a str) -> Option<(PathBuf, Option<&'a str>)> 
         return None;
     }
     // The server shows some pages, too, and has the API reference there.
-    let url = if url == "/docs" { "/docs/openapi" } else { url };
+    let url = if url == "/docs" { "/api/openapi.json" } else { url };
     let (file, heading) = url.split_once('#').map_or((url, None), |(file, heading)| (file, Some(heading)));
     if file.is_empty() {
         return Some((page.to_path_buf(), heading));
@@ -242,7 +242,7 @@ impl Book {
     }
 }
 
-/// Where a file of the repository is on the site. `docs/cli.md` is `cli.md`, and a `README.md` is the index of its
+/// Where a file of the repository is on the site. `docs/reference/cli.md` is `cli.md`, and a `README.md` is the index of its
 /// folder.
 fn place(path: &Path) -> PathBuf {
     let path = path.strip_prefix("docs").unwrap_or(path);

@@ -135,9 +135,10 @@ fn undocumented_dependencies(metadata: &Metadata, root: &Path) -> anyhow::Result
     Ok(missing.chain(stale).collect())
 }
 
-/// Finds failures of docs/known-failures.md that no test is named after, and tests of failures that are not there.
+/// Finds failures of docs/internals/known-failures.md that no test is named after, and tests of failures that are not there.
 fn untested_failures(root: &Path, files: &[PathBuf]) -> anyhow::Result<Vec<String>> {
-    let page = fs::read_to_string(root.join("docs/known-failures.md")).context("docs/known-failures.md")?;
+    let page = fs::read_to_string(root.join("docs/internals/known-failures.md"))
+        .context("docs/internals/known-failures.md")?;
     let number = |line: &str| line.strip_prefix("| ")?.split_once(' ')?.0.parse().ok();
     let listed: BTreeSet<u32> = page.lines().filter_map(number).collect();
     let mut tested = BTreeSet::new();
@@ -145,10 +146,12 @@ fn untested_failures(root: &Path, files: &[PathBuf]) -> anyhow::Result<Vec<Strin
         tested.extend(fs::read_to_string(file)?.lines().filter_map(failure_of));
     }
     let untested = listed.difference(&tested).map(|number| {
-        format!("docs/known-failures.md: no test finds failure {number}; begin its name with `failure_{number:02}_`")
+        format!("docs/internals/known-failures.md: no test finds failure {number}; begin its name with `failure_{number:02}_`")
     });
     let unlisted = tested.difference(&listed).map(|number| {
-        format!("docs/known-failures.md: there are tests of failure {number}, but the page does not describe it")
+        format!(
+            "docs/internals/known-failures.md: there are tests of failure {number}, but the page does not describe it"
+        )
     });
     Ok(untested.chain(unlisted).collect())
 }

@@ -22,7 +22,7 @@ const COPIES: [(&str, &[&str]); 8] = [
     ("deploy/helm/willow/Chart.yaml", &["\nversion: ", "\nappVersion: "]),
     ("deploy/helm/willow-deployments/Chart.yaml", &["\nversion: ", "\nappVersion: "]),
     ("deploy/helm/restore.yaml", &["image: willow:"]),
-    ("docs/openapi/openapi.json", &["\"title\": \"Willow\",\n    \"version\": \""]),
+    ("api/openapi.json", &["\"title\": \"Willow\",\n    \"version\": \""]),
 ];
 
 /// The Go modules of this repository begin with this. They need each other in the same version.

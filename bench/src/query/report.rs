@@ -105,7 +105,7 @@ pub(super) fn grouped(number: u64) -> String {
 
 pub(super) fn table(rows: &[Row]) -> Table {
     let mut table = Table::new();
-    // Markdown, so that it can be copied to docs/benchmarks.md.
+    // Markdown, so that it can be copied to docs/operating/benchmarks.md.
     table.load_style(comfy_table::presets::ASCII_MARKDOWN);
     table.set_header(["size", "work", "Willow", "p99", "PostgreSQL", "ratio", "goal", "met", "same answers"]);
     for row in rows {

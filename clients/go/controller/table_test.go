@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	table   = flag.Bool("table", false, "measure the queue beside the one in memory, and print a table for docs/benchmarks.md")
+	table   = flag.Bool("table", false, "measure the queue beside the one in memory, and print a table for docs/operating/benchmarks.md")
 	seconds = flag.Int("seconds", 3, "how long each rate of the table is measured")
 )
 

@@ -5,7 +5,7 @@
 // adds the object to a queue in Willow. When its turn has come, the controller lets it go, and keeps its place under the limits
 // until the rollout is done.
 //
-// See docs/deployments.md.
+// See docs/kubernetes/rollouts.md.
 package deployments
 
 import (

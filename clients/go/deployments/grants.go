@@ -43,7 +43,7 @@ var notAllowed = regexp.MustCompile(`cannot (\w+) resource "([^"]+)" in API grou
 var errPausedAgain = errors.New("the policy willow-hold-deployments does not know the identity of the controller, and keeps the object paused")
 
 const pausedAgainCure = "write this identity into its condition not-by-the-controller, or replace the label " + Label +
-	" by the annotation, as docs/deployments.md says under Upgrade"
+	" by the annotation, as docs/kubernetes/rollouts.md says under Upgrade"
 
 // refusals remembers what the log has said about missing permissions in Kubernetes.
 type refusals struct{ said sync.Map }

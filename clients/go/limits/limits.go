@@ -8,7 +8,7 @@
 // All replicas look after the same rules, so one of them does it for all: see [keeper]. It does not look at one object after another.
 // It compares all of them with a list of the rules, and this only if one of both has changed.
 //
-// See docs/limits-in-kubernetes.md.
+// See docs/kubernetes/limits.md.
 package limits
 
 import (

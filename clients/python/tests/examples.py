@@ -1,6 +1,6 @@
 """An example of each type.
 
-Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand.
+Made by clients/generate from api/openapi.json. Do not change it by hand.
 """
 
 from willow_client import types as t

@@ -1,5 +1,5 @@
 // The calls of the API.
-// Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand.
+// Made by clients/generate from api/openapi.json. Do not change it by hand.
 
 import { Events, Part, Results } from "./calls.js";
 import type { CallOptions } from "./core.js";

@@ -1,5 +1,5 @@
 // The types of the API.
-// Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand.
+// Made by clients/generate from api/openapi.json. Do not change it by hand.
 
 /** A whole number. It is a `bigint` only if a `number` would be rounded. */
 export type Integer = number | bigint;

@@ -1,5 +1,5 @@
 // An example of each type.
-// Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand.
+// Made by clients/generate from api/openapi.json. Do not change it by hand.
 
 import type * as t from "../src/types.js";
 

@@ -32,7 +32,7 @@ pub(crate) enum Failure {
     Other(anyhow::Error),
 }
 
-/// Exit codes; docs/cli.md lists them.
+/// Exit codes; docs/reference/cli.md lists them.
 pub(crate) mod code {
     pub(crate) const FAILED: u8 = 1;
     pub(crate) const USAGE: u8 = 2;

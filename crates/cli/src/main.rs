@@ -4,7 +4,7 @@
 //!  arguments ─► args (key values, queries, durations) ─► commands ─► willow-client ─► output
 //!                                                   server, dev, bench, run_command
 //! ```
-//! Data goes to stdout, and messages go to stderr. `docs/cli.md` explains how to quote key values, and what the exit
+//! Data goes to stdout, and messages go to stderr. `docs/reference/cli.md` explains how to quote key values, and what the exit
 //! codes mean.
 
 /// As that of the standard library. But if nobody can read stderr any more, such as a terminal that was closed, this program goes

@@ -1,4 +1,4 @@
-//! The commands and their options, as `docs/promises/command-line.txt` lists them.
+//! The commands and their options, as `api/promises/command-line.txt` lists them.
 
 use std::{collections::BTreeSet, fmt::Write as _};
 

@@ -170,7 +170,7 @@ instead. Later, --bootstrap does nothing, and --join helps the nodes to find eac
 fn settings() -> String {
     let mut text = THREE_NODES.to_owned();
     text += "\nSettings, as environment variables. In the TOML file of --config, they have lower-case names without\n\
-             WILLOW_SERVER_. Flags override environment variables, which override the file. docs/server.md explains\n\
+             WILLOW_SERVER_. Flags override environment variables, which override the file. docs/operating/server.md explains\n\
              each setting.\n\n";
     for (name, default) in defaults() {
         text += &format!("  {PREFIX}{:<27} [default: {default}]\n", name.to_uppercase());

@@ -3,4 +3,4 @@
 
 use willow_client::*;
 
-include!("../../../docs/promises/rust.rs");
+include!("../../../api/promises/rust.rs");

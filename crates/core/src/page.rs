@@ -1,6 +1,6 @@
 //! Reads pages of a collection.
 //!
-//! docs/query-language.md says what pages guarantee while things change.
+//! docs/reference/query-language.md says what pages guarantee while things change.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! Known failures of systems with locks. The numbers are those in docs/known-failures.md.
+//! Known failures of systems with locks. The numbers are those in docs/internals/known-failures.md.
 
 mod support;
 

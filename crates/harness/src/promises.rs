@@ -1,4 +1,4 @@
-//! Compares what Willow offers today with what it has promised. `docs/promises` has the promises.
+//! Compares what Willow offers today with what it has promised. `api/promises` has the promises.
 //!
 //! Both are text. A name stands at the beginning of a line, and the lines below it say what belongs to it:
 //!
@@ -22,12 +22,12 @@ use anyhow::{Context as _, ensure};
 /// # Errors
 /// If a promise is broken, or the page with the promises cannot be read.
 pub fn check(page: &str, offered: &str) -> anyhow::Result<()> {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/promises").join(page);
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/promises").join(page);
     let promised = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let broken = broken(&promised, offered);
     ensure!(
         broken.is_empty(),
-        "docs/promises/{page} promises what is gone. Programs use it, so bring it back, and let it do what it did:\n{}",
+        "api/promises/{page} promises what is gone. Programs use it, so bring it back, and let it do what it did:\n{}",
         broken.join("\n")
     );
     if std::env::var_os("PROMISE").is_some() {

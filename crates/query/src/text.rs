@@ -1,4 +1,4 @@
-#![doc = include_str!("../../../docs/query-language.md")]
+#![doc = include_str!("../../../docs/reference/query-language.md")]
 //!
 //! # In the code
 //! The reader is a lexer with a recursive descent parser, whose depth is limited by

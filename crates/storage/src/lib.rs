@@ -54,7 +54,7 @@
 //! - Only synced data is acknowledged, and only synced data is visible after recovery.
 //! - All IO goes through [`vfs::Vfs`], so tests can inject any fault with [`vfs::FaultVfs`].
 //!
-//! `docs/storage.md` lists the faults, what happens after each, and the tests that show it.
+//! `docs/internals/storage.md` lists the faults, what happens after each, and the tests that show it.
 
 pub mod bugs;
 mod error;

@@ -25,7 +25,7 @@ access:
   # A secret with the token of the first administrator, under the key `token`. It must exist before the pods start.
   secret: willow-admin
   # A ConfigMap with the CA of issuers of tokens, under the key `ca.crt`. With kube-root-ca.crt, which each namespace has, the
-  # servers can read the keys of this Kubernetes at its API server (docs/access.md).
+  # servers can read the keys of this Kubernetes at its API server (docs/operating/access.md).
   issuerCA: ""
 
 certificates:
@@ -43,7 +43,7 @@ certificates:
   issuer: {}
 
 storage:
-  # Willow needs twice its live data, and 832 MiB (docs/storage.md). So this is enough for 4.5 GiB of data, which would not
+  # Willow needs twice its live data, and 832 MiB (docs/internals/storage.md). So this is enough for 4.5 GiB of data, which would not
   # fit into the memory below.
   size: 10Gi
   # The default is the default class of the cluster. Each write waits for the disk, so take a class on SSDs.

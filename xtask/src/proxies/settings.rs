@@ -6,7 +6,7 @@ use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag, TagEnd};
 use super::proxy::ProxyKind;
 
 /// The page with the configurations.
-pub(super) const PAGE: &str = "docs/proxies.md";
+pub(super) const PAGE: &str = "docs/operating/proxies.md";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Settings {

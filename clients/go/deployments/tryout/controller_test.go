@@ -42,7 +42,7 @@ func (s *stage) install() {
 // follow does what a section of the page says. Willow runs outside of Kubernetes.
 func (s *stage) follow(section string) {
 	s.Helper()
-	text, err := os.ReadFile("../../../../docs/deployments.md")
+	text, err := os.ReadFile("../../../../docs/kubernetes/rollouts.md")
 	s.must(err)
 	_, rest, _ := strings.Cut(string(text), "\n"+section+"\n")
 	rest, _, _ = strings.Cut(rest, "\n## ")

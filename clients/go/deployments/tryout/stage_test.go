@@ -29,7 +29,7 @@ const (
 	waits = "waits for its turn in the queue of Willow"
 )
 
-// A stage is a control plane, a Willow with access control, and the controller, installed as docs/deployments.md says.
+// A stage is a control plane, a Willow with access control, and the controller, installed as docs/kubernetes/rollouts.md says.
 type stage struct {
 	*testing.T
 	plane  *controlPlane

@@ -47,13 +47,13 @@ func (t *table) String() string {
 }
 
 func TestThePageHasEachSituation(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/rollout-situations.md")
+	page, err := os.ReadFile("../../../../docs/kubernetes/rollout-situations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, situation := range situations {
 		if row := fmt.Sprintf("| %s | %s", situation.name, situation.expected); !strings.Contains(string(page), "\n"+row) {
-			t.Errorf("docs/rollout-situations.md lacks this row:\n%s |", row)
+			t.Errorf("docs/kubernetes/rollout-situations.md lacks this row:\n%s |", row)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Command willow-deployments lets the rollouts of a Kubernetes cluster wait in line in Willow. See docs/deployments.md.
+// Command willow-deployments lets the rollouts of a Kubernetes cluster wait in line in Willow. See docs/kubernetes/rollouts.md.
 package main
 
 import (

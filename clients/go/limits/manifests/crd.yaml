@@ -1,4 +1,4 @@
-# Limits of Willow as objects of Kubernetes. See docs/limits-in-kubernetes.md.
+# Limits of Willow as objects of Kubernetes. See docs/kubernetes/limits.md.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

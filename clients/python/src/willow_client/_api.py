@@ -1,6 +1,6 @@
 """The calls of the API.
 
-Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand.
+Made by clients/generate from api/openapi.json. Do not change it by hand.
 """
 
 # mypy: disable-error-code="no-any-return"

@@ -1,6 +1,6 @@
 """The types of the API.
 
-Made by clients/generate from docs/openapi/openapi.json. Do not change it by hand.
+Made by clients/generate from api/openapi.json. Do not change it by hand.
 """
 
 from __future__ import annotations

@@ -187,14 +187,14 @@ mod tests {
 
     #[test]
     fn every_setting_is_in_the_docs_with_its_default() {
-        let page = include_str!("../../../../docs/server.md");
+        let page = include_str!("../../../../docs/operating/server.md");
         for (name, default) in defaults() {
             let variable = format!("{PREFIX}{}", name.to_uppercase());
             assert!(super::super::settings().contains(&variable), "{variable} is not in --help");
             let row = page.lines().find(|line| line.starts_with(&format!("| `{variable}` ")));
             assert!(
                 row.is_some_and(|row| row.contains(&format!("`{default}`"))),
-                "docs/server.md: {variable} {default}"
+                "docs/operating/server.md: {variable} {default}"
             );
         }
     }

@@ -181,7 +181,7 @@ fn commands_speak_to_a_real_server() {
 #[test]
 fn a_whole_queue_is_limited_as_the_documents_say() {
     let server = start();
-    let page = include_str!("../../../../docs/concepts.md");
+    let page = include_str!("../../../../docs/concepts/overview.md");
     let (_, section) = page.split_once("### Limit a whole queue").expect("the section");
     let (_, code) = section.split_once("```sh\n").expect("an example");
     let (code, _) = code.split_once("```").expect("its end");

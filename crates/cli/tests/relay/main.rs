@@ -60,7 +60,7 @@ fn a_row_becomes_an_item_when_its_transaction_commits() {
     assert!(world.ok(&["item", "list", "none"]).contains("job=a"));
 
     // The statements in the documents do what they say.
-    let page = include_str!("../../../../docs/postgresql.md");
+    let page = include_str!("../../../../docs/guides/postgresql.md");
     let statements: Vec<&str> = page.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
     let [add, blocking, again] = statements[..] else { panic!("three statements: {statements:?}") };
     world.ok(&["queue", "create", "parcels"]);
@@ -103,7 +103,7 @@ fn a_full_queue_stops_no_other() {
 #[test]
 fn without_the_trigger_a_prepared_transaction_can_add_rows() {
     const CURE: &str = "DROP TRIGGER willow_outbox_notify ON willow_outbox";
-    assert!(include_str!("../../../../docs/postgresql.md").contains(CURE));
+    assert!(include_str!("../../../../docs/guides/postgresql.md").contains(CURE));
     let mut world = World::with_tables();
     world.execute("ALTER SYSTEM SET max_prepared_transactions = 1");
     world.postgres.restart().expect("it starts again");

@@ -10,7 +10,7 @@
 //! A queue gets a new space, and leaves its old one in the same way.
 //!
 //! A crash interrupts nothing: until the new group has a leader, no snapshot of group 1 goes beyond the entry, so a
-//! restart applies it again. See docs/groups.md.
+//! restart applies it again. See docs/internals/groups.md.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::Query;
 /// Each text example and the JSON example after it must be the same query.
 #[test]
 fn examples_say_the_same() {
-    let reference = include_str!("../../../../docs/query-language.md");
+    let reference = include_str!("../../../../docs/reference/query-language.md");
     let mut blocks = reference.split("```").skip(1).step_by(2).filter_map(|b| b.split_once('\n'));
     let mut pairs = 0;
     while let Some((language, text)) = blocks.next() {
@@ -23,7 +23,7 @@ fn examples_say_the_same() {
 /// In each row of the tables, the text in the first column and the JSON must be the same.
 #[test]
 fn tables_say_the_same() {
-    let reference = include_str!("../../../../docs/query-language.md");
+    let reference = include_str!("../../../../docs/reference/query-language.md");
     let mut checked = 0;
     for row in reference.lines().filter(|line| line.starts_with("| `")) {
         let mut columns = row.split('|').map(|column| column.split('`').skip(1).step_by(2));

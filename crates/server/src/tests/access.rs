@@ -126,10 +126,10 @@ async fn a_caller_over_the_quota_waits_for_the_refusal() {
     }
 }
 
-/// Writes `docs/permissions.md`.
+/// Writes `docs/reference/permissions.md`.
 #[test]
 fn the_table_of_permissions_is_that_of_the_code() {
-    let mut text = "# Permissions\n\nThis page is made from the code. [Access control](access.md) explains identities and grants.\n\n\
+    let mut text = "# Permissions\n\nThis page is made from the code. [Access control](../operating/access.md) explains identities and grants.\n\n\
         | permission | allows to | roles |\n|---|---|---|\n"
         .to_owned();
     for permission in Permission::ALL {
@@ -144,12 +144,15 @@ fn the_table_of_permissions_is_that_of_the_code() {
     for (path, method, permission) in calls() {
         writeln!(text, "| `{method} {path}` | `{permission}` |").unwrap();
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/permissions.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/permissions.md");
     if std::env::var_os("REWRITE").is_some() {
         std::fs::write(path, &text).unwrap();
     }
     let stored = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(stored == text, "docs/permissions.md is out of date: run this test with REWRITE=1, and look at the diff");
+    assert!(
+        stored == text,
+        "docs/reference/permissions.md is out of date: run this test with REWRITE=1, and look at the diff"
+    );
 }
 
 #[tokio::test]

@@ -8,17 +8,14 @@ use crate::openapi;
 
 #[test]
 fn the_checked_in_document_is_that_of_the_code() {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/openapi/openapi.json");
+    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../api/openapi.json");
     let now = openapi::pretty(&openapi::document());
     if std::env::var_os("REWRITE").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, &now).unwrap();
     }
     let then = fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        then == now,
-        "docs/openapi/openapi.json is out of date: run this test with REWRITE=1, and look at the diff"
-    );
+    assert!(then == now, "api/openapi.json is out of date: run this test with REWRITE=1, and look at the diff");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Known failures of systems with limits. The numbers are those in docs/known-failures.md.
+//! Known failures of systems with limits. The numbers are those in docs/internals/known-failures.md.
 
 use super::*;
 
