@@ -49,11 +49,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for ObjectOnly<D> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        if IS_REPLY.get() {
-            self.0.deserialize_map(KnownFields { of: visitor, fields })
-        } else {
-            self.0.deserialize_map(visitor)
-        }
+        // One visitor type for requests and replies, so that the derived code of each struct is instantiated only once.
+        self.0.deserialize_map(KnownFields { of: visitor, fields: IS_REPLY.get().then_some(fields) })
     }
 
     forward_to_deserialize_any! {
@@ -65,7 +62,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for ObjectOnly<D> {
 /// Passes only known fields on: as a visitor of an object, and as the object that this visitor gets.
 struct KnownFields<T> {
     of: T,
-    fields: &'static [&'static str],
+    /// `None` passes all fields on.
+    fields: Option<&'static [&'static str]>,
 }
 
 impl<'de, V: Visitor<'de>> Visitor<'de> for KnownFields<V> {
@@ -84,8 +82,9 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for KnownFields<A> {
     type Error = A::Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
+        let Some(fields) = self.fields else { return self.of.next_key_seed(seed) };
         while let Some(name) = self.of.next_key::<String>()? {
-            if self.fields.contains(&name.as_str()) {
+            if fields.contains(&name.as_str()) {
                 return seed.deserialize(name.into_deserializer()).map(Some);
             }
             self.of.next_value::<IgnoredAny>()?;

@@ -8,8 +8,8 @@ use willow_api::{ErrorCode, Problem};
 /// time.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     // One check of the whole text costs less than one for each string in it.
-    let read = std::str::from_utf8(bytes).map_or_else(|_| serde_json::from_slice(bytes), serde_json::from_str);
-    read.map_err(|error| explain::<T>(bytes, &error))
+    let text = std::str::from_utf8(bytes).map_err(|error| not_json(&format!("it is not UTF-8: {error}")))?;
+    serde_json::from_str(text).map_err(|error| explain(text, &error, path::<T>))
 }
 
 /// Refuses JSON that is too deep, before any recursive function runs. It counts brackets outside strings. The parser
@@ -65,17 +65,18 @@ fn after_string(mut rest: &[u8]) -> &[u8] {
     &[]
 }
 
-fn explain<T: DeserializeOwned>(bytes: &[u8], error: &serde_json::Error) -> Problem {
+fn not_json(fault: &str) -> Problem {
+    Problem::new(ErrorCode::InvalidJson, format!("the body is not one JSON value: {fault}"))
+}
+
+/// `find_path` is a function pointer, so that this is compiled once, and not for each type of request.
+fn explain(text: &str, error: &serde_json::Error, find_path: fn(&[u8], &str) -> String) -> Problem {
     // The parser reports some wrong values as if the JSON was malformed, such as a number in place of a word.
-    let form = match std::str::from_utf8(bytes) {
-        Ok(text) => serde_json::from_str::<IgnoredAny>(text).err().map(|error| error.to_string()),
-        Err(error) => Some(format!("it is not UTF-8: {error}")),
-    };
-    if let Some(fault) = form {
-        return Problem::new(ErrorCode::InvalidJson, format!("the body is not one JSON value: {fault}"));
+    if let Err(fault) = serde_json::from_str::<IgnoredAny>(text) {
+        return not_json(&fault.to_string());
     }
     let message = error.to_string();
-    let path = path::<T>(bytes, &message);
+    let path = find_path(text.as_bytes(), &message);
     let problem = Problem::new(ErrorCode::InvalidField, plain(message, error.classify()));
     if path.is_empty() { problem } else { problem.at(path) }
 }
