@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Holding, KeyValues, reserved};
 
 use crate::{
-    LogVersion, SpaceNumber, access, catalogue, cursor,
+    Feature, LogVersion, SpaceNumber, access, catalogue, cursor,
     journal::AddEntry,
     limiter, limits, locker, machine, queue,
     request::{CallId, Request, RequestId},
@@ -125,10 +125,10 @@ impl Command {
     #[must_use]
     pub fn since(&self) -> LogVersion {
         match self {
-            Self::OnBehalf(on_behalf) => on_behalf.command.since().max(LogVersion(2)),
+            Self::OnBehalf(on_behalf) => on_behalf.command.since().max(Feature::AccessControl.since()),
             Self::Access(command) => command.since(),
-            Self::Machine(machine::Command::Digest) => LogVersion(8),
-            Self::Queue(queue::Command::ResolveSources(_)) => LogVersion(8),
+            Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
+            Self::Queue(queue::Command::ResolveSources(_)) => Feature::SourceReceipts.since(),
             Self::AddEntry(_)
             | Self::Machine(machine::Command::Fence(_))
             | Self::Queue(
@@ -142,24 +142,26 @@ impl Command {
                 | queue::Command::Reschedule(_)
                 | queue::Command::ConfigureQueue(_)
                 | queue::Command::TaintChannels(_),
-            ) => LogVersion(2),
+            ) => Feature::WorkerCommands.since(),
             Self::Limit(
                 limiter::Command::CreateRule(limiter::CreateRule { limit, .. })
                 | limiter::Command::UpdateRule(limiter::UpdateRule { limit, .. }),
-            ) if limit.per_ms().is_some() => LogVersion(2),
-            Self::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => LogVersion(2),
+            ) if limit.per_ms().is_some() => Feature::RateLimits.since(),
+            Self::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => Feature::OncePerPeriod.since(),
             Self::Queue(queue::Command::Dequeue(dequeue)) if matches!(dequeue.order, queue::Order::Fair(_)) => {
-                LogVersion(2)
+                Feature::FairOrder.since()
             }
             Self::Queue(queue::Command::Purge(queue::Purge { query: Some(query), .. }))
             | Self::Queue(queue::Command::Redrive(queue::Redrive { query: Some(query), .. }))
             | Self::Queue(queue::Command::PurgeDeadLetters(queue::PurgeDeadLetters { query: Some(query), .. }))
                 if query.fields().next().is_some() =>
             {
-                LogVersion(2)
+                Feature::FieldQueries.since()
             }
-            _ if self.find_reserved_key(|key_values| key_values.reserved_keys().next()).is_some() => LogVersion(2),
-            _ if self.matches_on_newer_keys() => LogVersion(2),
+            _ if self.find_reserved_key(|key_values| key_values.reserved_keys().next()).is_some() => {
+                Feature::ReservedKeys.since()
+            }
+            _ if self.matches_on_newer_keys() => Feature::WaitingItemLimits.since(),
             _ => LogVersion::FIRST,
         }
     }
@@ -169,9 +171,11 @@ impl Command {
     #[must_use]
     pub fn complete_since(&self) -> LogVersion {
         match self.itself() {
-            _ if !self.within().is_empty() => LogVersion(7),
-            Self::Limit(limiter::Command::Increment(increment)) if increment.owner.is_some() => LogVersion(6),
-            _ if self.has_trace() => LogVersion(4),
+            _ if !self.within().is_empty() => Feature::DeadlockDetection.since(),
+            Self::Limit(limiter::Command::Increment(increment)) if increment.owner.is_some() => {
+                Feature::HoldOwners.since()
+            }
+            _ if self.has_trace() => Feature::ItemTraces.since(),
             _ => self.since(),
         }
     }
@@ -184,13 +188,13 @@ impl Command {
             command = &mut on_behalf.command;
         }
         match command {
-            _ if version >= LogVersion(7) => {}
+            _ if version.has(Feature::DeadlockDetection) => {}
             Self::Lock(locker::Command::Acquire(acquire)) => acquire.within = Box::default(),
             Self::Limit(limiter::Command::Increment(increment)) => {
                 increment.within = Box::default();
-                increment.owner.take_if(|_| version < LogVersion(6));
+                increment.owner.take_if(|_| !version.has(Feature::HoldOwners));
             }
-            _ if version >= LogVersion(4) => {}
+            _ if version.has(Feature::ItemTraces) => {}
             Self::Queue(queue::Command::Enqueue(enqueue)) => {
                 enqueue.items.iter_mut().for_each(|item| item.trace = None)
             }

@@ -3,7 +3,7 @@
 use willow_model::Revision;
 
 use crate::{
-    Effect, LogVersion, Reply, WaiterId, access::IdentityNumber, callers::Callers, chain::Links, jobs::Jobs,
+    Effect, Feature, LogVersion, Reply, WaiterId, access::IdentityNumber, callers::Callers, chain::Links, jobs::Jobs,
     timer::Timers, work::Work,
 };
 
@@ -58,6 +58,11 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Whether the log has this feature at the current entry.
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.version.has(feature)
+    }
+
     /// Takes what all spaces share, or gives it back.
     pub(crate) fn exchange(&mut self, shared: &mut Shared) {
         std::mem::swap(&mut self.version, &mut shared.version);

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
 use crate::{
-    CallId, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
+    CallId, Feature, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
     access::IdentityNumber,
     command::CallerGone,
     limits,
@@ -202,7 +202,7 @@ impl Dedup {
     pub(crate) fn free(&mut self, bytes: usize, version: LogVersion) {
         let left = self.all_bytes.saturating_sub(bytes);
         while self.all_bytes > left {
-            let of_largest = if version < LogVersion(2) { None } else { self.room.next_to_go(version) };
+            let of_largest = if version.has(Feature::FairEviction) { self.room.next_to_go(version) } else { None };
             let next = of_largest.map(|(_, slot)| slot).or_else(|| self.expiry.values().next().copied());
             let Some(slot) = next else { return };
             self.remove(slot);
@@ -285,7 +285,7 @@ impl Record {
         // A later attempt replaces earlier ones of the same call.
         let mut calls: Vec<CallId> = self.calls.iter().copied().filter(|other| !other.is_over(call)).collect();
         // Before version 3, the oldest calls stayed. So a caller that came back often was not known to be there.
-        if version >= LogVersion(3) && calls.len() >= limits::CALLS_PER_REQUEST {
+        if version.has(Feature::LongWaits) && calls.len() >= limits::CALLS_PER_REQUEST {
             calls.remove(0);
         }
         calls.push(call);

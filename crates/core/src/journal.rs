@@ -21,7 +21,7 @@ use willow_model::{Id, Key, KeyValues, Value};
 use willow_query::Query;
 
 use crate::{
-    LogVersion,
+    Feature,
     access::IdentityNumber,
     limiter::{Limit, RuleMode},
     limits,
@@ -245,7 +245,7 @@ impl Journal {
         entry.number = self.by_number.last_key_value().map_or(1, |(last, _)| last + 1);
         let bytes = entry.bytes();
         while self.room.len() >= limits::JOURNAL_ENTRIES || self.room.size() + bytes > limits::JOURNAL_BYTES {
-            let Some((_, oldest)) = self.room.next_to_go(LogVersion(2)) else { break };
+            let Some((_, oldest)) = self.room.next_to_go(Feature::FairEviction.since()) else { break };
             self.remove(oldest);
         }
         if let Some(slot) = self.last_of.get(&entry.subject()).copied() {

@@ -78,4 +78,4 @@ pub use page::Listing;
 pub use read::{Read, ReadOperation, ReadReply, Reading};
 pub use request::{CallId, Request, RequestId};
 pub use space::{Space, SpaceNumber};
-pub use version::LogVersion;
+pub use version::{Feature, LogVersion};

@@ -6,7 +6,7 @@ use willow_model::{
 };
 
 use crate::{
-    Command, LogVersion, Operation, Outcome, Refusal, Reply, Space, WaiterId,
+    Command, Feature, Operation, Outcome, Refusal, Reply, Space, WaiterId,
     callers::{self, Away},
     command::{CallerGone, CancelRequest},
     dedup::{self, LeftBehind, RecordedAnswer},
@@ -35,12 +35,12 @@ impl Space {
     pub(crate) fn new_leader(&mut self) -> bool {
         self.cx.callers.is_changing = true;
         self.cx.entropy = u128::from(self.cx.revision);
-        let keeps_places = self.cx.version >= LogVersion(4);
+        let keeps_places = self.cx.has(Feature::AbsentCallersKeepPosition);
         while !self.cx.work.is_spent() {
             if let Some(waiter) = self.cx.callers.first_here() {
                 self.cx.work.spend(limits::DEADLINE_COST);
                 self.dedup.forget_calls(waiter);
-                let is_dated = self.cx.version < LogVersion(3);
+                let is_dated = !self.cx.has(Feature::LongWaits);
                 let until_ms = if is_dated { self.cx.after(limits::CALLER_AWAY_MS) } else { callers::NOT_DATED_MS };
                 self.leaves(waiter, until_ms, keeps_places);
                 self.follow_up();
@@ -115,7 +115,7 @@ impl Space {
             Some(LeftBehind::Wait(_)) if bugs::is_on(Bug::AbsentCallerServed) => {}
             Some(LeftBehind::Wait(waiter)) if command.for_good => self.end_wait(waiter),
             Some(LeftBehind::Wait(waiter)) => {
-                let keeps_place = self.cx.version >= LogVersion(4);
+                let keeps_place = self.cx.has(Feature::AbsentCallersKeepPosition);
                 let left_ms = if keeps_place { limits::CALLER_RETURNS_MS } else { limits::CALLER_AWAY_MS };
                 self.leaves(waiter, self.cx.after(left_ms), keeps_place);
             }

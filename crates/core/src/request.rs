@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use crate::{Command, LogVersion, access::IdentityNumber, limits, queue};
+use crate::{Command, Feature, LogVersion, access::IdentityNumber, limits, queue};
 
 /// Identifies a command in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,7 +125,9 @@ impl Fingerprint {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {
                 Some(Command::from(enqueue.clone().without_times()).without_extras(LogVersion::FIRST))
             }
-            command if !command.within().is_empty() => Some(command.clone().without_extras(LogVersion(6))),
+            command if !command.within().is_empty() => {
+                Some(command.clone().without_extras(Feature::HoldOwners.since()))
+            }
             command => command.has_trace().then(|| command.clone().without_extras(LogVersion::FIRST)),
         };
         let command = lasting.as_ref().unwrap_or(command);

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::LogVersion;
+use crate::{Feature, LogVersion};
 
 /// What is in the room. This is derived from rows, and rebuilt with them.
 ///
@@ -54,7 +54,7 @@ impl<O: Copy + Ord, T: Copy + Ord + Default, const STEP: usize> SharedRoom<O, T,
 
     /// The oldest thing of the owner who has the most. `None` if nobody has a whole step.
     pub(crate) fn next_to_go(&self, version: LogVersion) -> Option<T> {
-        if version < LogVersion(2) {
+        if !version.has(Feature::FairEviction) {
             // This version has no identities. So there is only one owner, and this takes no time.
             return self.owners.sizes.keys().filter_map(|owner| self.oldest_of(*owner)).min();
         }
@@ -118,7 +118,7 @@ impl<O, const STEP: usize> Default for Sizes<O, STEP> {
 mod tests {
     use super::*;
 
-    const NEW: LogVersion = LogVersion(2);
+    const NEW: LogVersion = Feature::FairEviction.since();
 
     #[test]
     fn the_owner_with_the_most_loses_its_oldest() {

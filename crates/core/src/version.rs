@@ -19,39 +19,19 @@ pub struct LogVersion(pub u32);
 impl LogVersion {
     /// The first version. A log begins with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
-    /// The newest version that this build can follow.
-    ///
-    /// Version 2 has access control, and users can set reserved keys. It also has what workers need from the queue: deliveries
-    /// are settled in one call that also takes the next items, work can be cancelled or brought forward, a newer version of an
-    /// item never postpones it, items can recur, and the values of a key can take turns. Rules can have a window or limit how
-    /// many items wait, items can be added once in a period, and queues have a history. If identities share room and there is
-    /// none left, the one that has the most loses its oldest. Each space has a journal of what people change. Items can
-    /// belong to a trace.
-    ///
-    /// Version 3 allows leases and waits of 30 days. The time for callers to come back begins when the new leader is there.
-    ///
-    /// From version 4 on, structs can get more fields: see [`willow_encoding`]. The first one is the trace of an item.
-    /// Callers that have gone keep their places in line for a moment.
-    ///
-    /// Version 5 has what producers need: results and progress of their work, a time at which an item is due, work that is
-    /// postponed, changed, given up at once, or done strictly in order.
-    ///
-    /// Version 6 has several rules for the same keys, windows of a week or a month, and shares of a limit. Producers can say where
-    /// their items come from, so that none is added twice. Room under a limit goes to the most urgent work, and not to the oldest.
-    ///
-    /// In version 7, the history of a queue keeps the last progress of each attempt, and locks keep their last holders. A call can
-    /// say within which work it waits, and is refused if it would wait for itself. People can log in at a provider.
-    ///
-    /// Version 8 is not released yet. Each change that it brings has a line here:
-    /// - An entry can ask all replicas for a digest of their state.
-    /// - A person is found by provider and `sub`, not by name. Revoking or deleting them covers the names they had before.
-    /// - Queues keep receipts for the items of a source. Such items can have an id, and a time of creation.
+    /// The newest version that this build can follow. [`Feature`] says what each version changes.
     pub const NEWEST: Self = Self(8);
+
+    /// Whether a log of this version has the feature.
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.since()
+    }
 
     /// How commands, rows and answers are written in this version.
     #[must_use]
     pub fn layout(self) -> Layout {
-        if self < Self(4) { Layout::Fixed } else { Layout::Growing }
+        if self.has(Feature::GrowingStructs) { Layout::Growing } else { Layout::Fixed }
     }
 
     /// Checks that a build which can follow this version can apply the batch.
@@ -82,6 +62,91 @@ impl std::fmt::Display for LogVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.0.fmt(f)
     }
+}
+
+macro_rules! features {
+    ($($(#[doc = $doc:literal])+ $name:ident = $version:literal,)+) => {
+        /// A change in what log entries do. A field that only adds data names its version itself: see [`willow_encoding`].
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[doc = $doc])+ $name,)+
+        }
+
+        impl Feature {
+            /// The first version of the log that has it.
+            #[must_use]
+            pub const fn since(self) -> LogVersion {
+                LogVersion(match self {
+                    $(Self::$name => $version,)+
+                })
+            }
+        }
+    };
+}
+
+features! {
+    /// Identities, grants, and commands on behalf of an identity. Names that a caller chooses belong to its identity.
+    AccessControl = 2,
+    /// Users can set reserved keys, and the machine checks them.
+    ReservedKeys = 2,
+    /// If identities share a full store, the one with the most entries loses its oldest.
+    FairEviction = 2,
+    /// Each space has a journal of changes to its settings.
+    Journal = 2,
+    /// Settling, cancelling and rescheduling items, schedules, and the newer commands for queues and channels.
+    WorkerCommands = 2,
+    /// Rules can have a window.
+    RateLimits = 2,
+    /// Rules can match on the newer reserved keys, such as the one that limits how many items wait.
+    WaitingItemLimits = 2,
+    /// An item can be added once per calendar period.
+    OncePerPeriod = 2,
+    /// The values of a key can take turns in a dequeue.
+    FairOrder = 2,
+    /// Purges and redrives can select items by their fields. Deleting a channel uses the same scan.
+    FieldQueries = 2,
+    /// Queues record finished work, and their activity per minute.
+    QueueHistory = 2,
+    /// A newer version of an item never postpones it, and continues its backoff.
+    UpdateKeepsUrgency = 2,
+    /// The content type of an item can carry its trace. [`Feature::ItemTraces`] replaces this.
+    TraceInContentType = 2,
+    /// Leases and waits of 30 days. The grace period of a caller starts when the new leader is ready.
+    LongWaits = 3,
+    /// Structs can gain fields: see [`willow_encoding`].
+    GrowingStructs = 4,
+    /// An item has a field for its trace.
+    ItemTraces = 4,
+    /// A caller that has disconnected keeps its position in line for a moment.
+    AbsentCallersKeepPosition = 4,
+    /// Producers can wait for the result of an item, also if it expires.
+    ItemResults = 5,
+    /// An item can have a due time, and must not expire before it.
+    DueTimes = 5,
+    /// An item that is moved to the front passes all priorities.
+    FrontOfPriorities = 5,
+    /// A hold can name its owner.
+    HoldOwners = 6,
+    /// Holders of a semaphore can disagree on its number of permits.
+    MixedSemaphores = 6,
+    /// Free capacity under a limit goes to the highest priority, and not to the oldest channel.
+    UrgentWorkFirst = 6,
+    /// A request can name the work within which it waits, and is refused if it would deadlock.
+    DeadlockDetection = 7,
+    /// Locks remember their last holders, and how each grant ended.
+    LockHistory = 7,
+    /// A hold records when it started.
+    HoldStartTimes = 7,
+    /// A queue's history has the priority, weight and last progress of each attempt.
+    HistoryDetails = 7,
+    /// People can log in at an identity provider.
+    Logins = 7,
+    /// An entry can ask all replicas for a digest of their state.
+    ReplicaDigests = 8,
+    /// A person is identified by provider and `sub`. A revocation also covers their earlier names.
+    PeopleBySubject = 8,
+    /// Queues keep receipts for the items of a source.
+    SourceReceipts = 8,
 }
 
 /// This build is too old for the log.

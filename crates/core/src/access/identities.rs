@@ -12,7 +12,7 @@ use willow_encoding::Layout;
 
 use super::{Grant, Issuer, LogIn, NewToken, NotAllowed, Person, Token, TokenHash, TokenUse, validate::check};
 use crate::{
-    LogVersion, Outcome, Refusal, Reply,
+    Feature, LogVersion, Outcome, Refusal, Reply,
     table::{Row, Table},
 };
 
@@ -174,8 +174,10 @@ impl Command {
     /// See [`crate::Command::since`].
     pub(crate) fn since(&self) -> LogVersion {
         match self {
-            Self::LogIn(_) | Self::LogOut { .. } | Self::PutIssuer(Issuer { provider: Some(_), .. }) => LogVersion(7),
-            _ => LogVersion(2),
+            Self::LogIn(_) | Self::LogOut { .. } | Self::PutIssuer(Issuer { provider: Some(_), .. }) => {
+                Feature::Logins.since()
+            }
+            _ => Feature::AccessControl.since(),
         }
     }
 }

@@ -21,10 +21,8 @@ use super::{
     AccessControl, Change, Error, GRANTS, Grant, Identity, NewToken, Proof, Quotas, TokenHash,
     identities::{NAME_BYTES, TEXT_BYTES, too_much},
 };
-use crate::{LogVersion, table::Slot};
+use crate::{Feature, LogVersion, table::Slot};
 
-/// From this version on, a person is found by provider and subject.
-const BY_SUBJECT: LogVersion = LogVersion(8);
 /// Most people that a cluster remembers. They count as identities, and must leave room for others.
 const PEOPLE: usize = 5_000;
 /// Most groups of a person that have grants.
@@ -129,7 +127,7 @@ impl AccessControl {
                  administrator to merge some grants of the groups of {name}"
             ))
         })?;
-        let known = if version >= BY_SUBJECT {
+        let known = if version.has(Feature::PeopleBySubject) {
             let is_free = self.is_name_free(&name, &provider, &subject, now_ms);
             // A conflict of names must not keep a person without grants from being logged out.
             if !is_free && !rights.grants.is_empty() {
@@ -163,7 +161,7 @@ impl AccessControl {
 
     /// Ends one login. Other logins of the person go on, and so do their calls.
     pub(super) fn log_out(&mut self, name: &str, token: TokenHash, version: LogVersion) {
-        let slot = if version >= BY_SUBJECT {
+        let slot = if version.has(Feature::PeopleBySubject) {
             // Another login may have renamed the person since the node looked them up.
             self.identities.iter().find(|(_, one)| one.tokens().any(|one| one.hash == token)).map(|(slot, _)| slot)
         } else {
@@ -193,7 +191,9 @@ impl AccessControl {
     }
 
     fn aliases(&self, of: &Identity, version: LogVersion) -> Vec<Slot<Identity>> {
-        let Some(person) = of.person.as_ref().filter(|_| version >= BY_SUBJECT) else { return Vec::new() };
+        let Some(person) = of.person.as_ref().filter(|_| version.has(Feature::PeopleBySubject)) else {
+            return Vec::new();
+        };
         let is_alias = |one: &Identity| one.is_person(&person.provider, &person.subject) && one.name != of.name;
         self.slots_where(is_alias)
     }

@@ -6,7 +6,7 @@ use willow_query::{Filter, Query};
 
 use super::{Action, Entry, Kind, Settings, Thing};
 use crate::{
-    Command, LogVersion, Operation, Outcome, Space, limiter, locker,
+    Command, Feature, Operation, Outcome, Space, limiter, locker,
     queue::{self, QueueChange, Queues, Redriven, Removed, Rescheduled, selection},
     selector::Selector,
 };
@@ -210,7 +210,7 @@ fn items_of(outcome: &Outcome) -> Option<Removed> {
 impl Space {
     /// Must be called before a command is applied. `None` if the command leaves no entry.
     pub(crate) fn begin_note(&self, command: &Command) -> Option<Note> {
-        if self.cx.version < LogVersion(2) {
+        if !self.cx.has(Feature::Journal) {
             return None;
         }
         let note = Note::of(command)?;

@@ -12,7 +12,7 @@ use super::{
     rows::{Counter, Hold, LimitRef},
     stage::CounterVersion,
 };
-use crate::{Context, LogVersion, WaiterId, limits, table::Slot, timer::Timer};
+use crate::{Context, Feature, WaiterId, limits, table::Slot, timer::Timer};
 
 /// A limit that applies to a counter.
 #[derive(Clone, Copy, Debug)]
@@ -217,7 +217,7 @@ impl Limiter {
             id = Id::derive(willow_model::Kind::Hold, Some(id), &cx.revision().0.to_be_bytes());
         }
         let expires_ms = cx.after(ttl_ms);
-        let since_ms = (cx.version >= LogVersion(7)).then_some(cx.now_ms);
+        let since_ms = cx.has(Feature::HoldStartTimes).then_some(cx.now_ms);
         let hold = Hold { id, counter, amount, ttl_ms, expires_ms, give_back_ms: None, owner, since_ms };
         let hold = self.counters.holds.insert(hold);
         self.counters.holds_by_end.insert((counter, expires_ms, hold));

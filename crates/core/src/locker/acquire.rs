@@ -13,7 +13,7 @@ use super::{
     serve::Changes,
     session::{check_label, check_ttl},
 };
-use crate::{Context, LogVersion, Refusal, Reply, limits, table::Slot};
+use crate::{Context, Feature, LogVersion, Refusal, Reply, limits, table::Slot};
 
 /// Acquires all `locks` or none.
 ///
@@ -174,7 +174,7 @@ fn check(command: &Acquire, version: LogVersion) -> Result<Vec<Id>, Error> {
         return Err(out_of_bounds("within", format!("at most {}", Holding::MOST)));
     }
     // Before version 2, no lock had a reserved key, like metadata now.
-    let origin = if version >= LogVersion(2) { Origin::User } else { Origin::Metadata };
+    let origin = if version.has(Feature::ReservedKeys) { Origin::User } else { Origin::Metadata };
     for LockRequest { key_values, mode } in &command.locks {
         if let Err(error) = key_values.check(origin) {
             return Err(out_of_bounds("key_values", error.to_string()));

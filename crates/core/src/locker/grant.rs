@@ -12,7 +12,7 @@ use super::{
     rows::{Lock, SessionRow, Waiter, Want},
     serve::Changes,
 };
-use crate::{Context, LogVersion, limits, table::Slot};
+use crate::{Context, Feature, LogVersion, limits, table::Slot};
 
 /// How a lock is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +97,7 @@ impl Locker {
         match (in_use, mode) {
             (None, _) => true,
             (Some(Mode::Semaphore { max_permits, .. }), Mode::Semaphore { max_permits: wanted, .. }) => {
-                max_permits == wanted || version >= LogVersion(6)
+                max_permits == wanted || version.has(Feature::MixedSemaphores)
             }
             (Some(Mode::Semaphore { .. }), _) | (Some(_), Mode::Semaphore { .. }) => false,
             (Some(Mode::Exclusive | Mode::Shared), Mode::Exclusive | Mode::Shared) => true,

@@ -17,7 +17,7 @@ use willow_query::{Direction, Missing, OrderBy, Query};
 
 use super::{Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
-    Context, LogVersion, Space, limits,
+    Context, Feature, Space, limits,
     page::{Listing, PageRead, Shown},
     read::{Answer, Answered, Lookup},
     scanned_rows::{ScannedRow, ScannedRows},
@@ -120,7 +120,7 @@ impl Histories {
 impl Locker {
     /// Remembers a grant that ends now.
     pub(super) fn remember(&mut self, lock: Slot<Lock>, holder: &Holder, end: GrantEnd, cx: &Context) {
-        if cx.version < LogVersion(7) {
+        if !cx.has(Feature::LockHistory) {
             return;
         }
         let Holder { session, mode, token, since_ms, .. } = *holder;

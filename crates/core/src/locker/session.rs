@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
 use super::{Acquire, Error, GrantEnd, Locker, rows::SessionRow, serve::Changes};
-use crate::{Context, LogVersion, jobs::Job, limits, table::Slot, timer::Timer};
+use crate::{Context, Feature, LogVersion, jobs::Job, limits, table::Slot, timer::Timer};
 
 /// The secret id of a session. Whoever knows it can use the session's locks. It never appears in lists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ impl Locker {
         if bugs::is_on(Bug::GrantToDeadSession) && !self.session(slot).wanted.is_empty() {
             return;
         }
-        self.session_mut(slot).has_expired = cx.version >= LogVersion(7);
+        self.session_mut(slot).has_expired = cx.has(Feature::LockHistory);
         self.end(slot, cx);
     }
 

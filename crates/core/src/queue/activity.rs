@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Queues, rows::QueueRow};
 use crate::{
-    Context, LogVersion, Space,
+    Context, Feature, Space,
     limits::ACTIVITY_MINUTES,
     read::{Answer, Answered, Lookup, Step},
     selector::Selector,
@@ -99,7 +99,7 @@ impl Minute {
 impl Queues {
     /// Counts something in the current minute.
     pub(super) fn count(&mut self, queue: Slot<QueueRow>, cx: &Context, count: impl FnOnce(&mut Minute)) {
-        if cx.version < LogVersion(2) || self.history_bytes_of(queue) == 0 {
+        if !cx.has(Feature::QueueHistory) || self.history_bytes_of(queue) == 0 {
             return;
         }
         let minutes = &mut self.history_row_mut(queue).minutes;

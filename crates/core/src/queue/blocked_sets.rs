@@ -14,7 +14,7 @@ use super::{
     pool::{ChannelOrder, ChannelSet},
     rows::{BlockedBy, OpenSet, QueueRow},
 };
-use crate::{Context, LogVersion, limiter::Limiter, table::Slot};
+use crate::{Context, Feature, limiter::Limiter, table::Slot};
 
 /// Open sets that are searched beside the ready channels. If there are more, the smallest is emptied. So a dequeue
 /// looks at a bounded number of pools.
@@ -100,7 +100,7 @@ impl Queues {
         while let Some(blocked_by) = self.state(queue).pools.emptying() {
             let set = self.state(queue).pools.blocked_set(blocked_by);
             // They are offered one after the other, and there may be room for the first one only.
-            let order = if cx.version >= LogVersion(6) { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+            let order = if cx.has(Feature::UrgentWorkFirst) { ChannelOrder::Priority } else { ChannelOrder::Oldest };
             let channels: Vec<_> =
                 set.map_or_else(Vec::new, |set| set.in_order(order).take(SMALL_SET as usize).collect());
             if channels.is_empty() {

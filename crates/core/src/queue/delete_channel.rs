@@ -8,7 +8,7 @@ use super::{
     Error, Outcome, Queues, Removed,
     rows::{PurgePosition, PurgedList},
 };
-use crate::{Context, LogVersion, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Feature, Reply, limiter::Limiter, selector::Selector};
 
 /// Removes the metadata and all items. The work on those in flight is cancelled: see [`super::cancel`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl Queues {
         self.channel_mut(slot).revision = revision;
         self.update_channel(slot, limiter, cx);
         let (after, within) = (None, (PurgedList::Delayed, None));
-        let at = if cx.version < LogVersion(2) {
+        let at = if !cx.has(Feature::FieldQueries) {
             PurgePosition::Items { after, within }
         } else {
             PurgePosition::AllItems { after, within }

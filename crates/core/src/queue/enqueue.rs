@@ -15,7 +15,7 @@ use super::{
     rows::{Channel, Item, QueueRow, State},
     validate,
 };
-use crate::{Context, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Feature, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
 
 /// Adds items. Each has its own result. If one is refused, the others are still added, unless it has a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -204,7 +204,7 @@ impl Queues {
     ) -> Result<Enqueued, Error> {
         validate::item(&new, cx)?;
         new.subtract_age(cx);
-        if cx.version >= LogVersion(2) {
+        if cx.has(Feature::ReservedKeys) {
             validate::key_values(&new.key_values)?;
         }
         let options = self.options_of(queue, &new, cx.version)?;
@@ -213,7 +213,7 @@ impl Queues {
         }
         let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), new.key_values.as_bytes());
         // In the first version of the log, callers could choose such a key themselves.
-        let period = new.idempotency_key.as_deref().filter(|_| cx.version >= LogVersion(2)).and_then(Period::of_key);
+        let period = new.idempotency_key.as_deref().filter(|_| cx.has(Feature::OncePerPeriod)).and_then(Period::of_key);
         let key = match period {
             Some(period) => Some(period.key_of(id, cx.clock_ms)?),
             None => new.idempotency_key.clone(),
@@ -269,7 +269,7 @@ impl Queues {
         let revision = cx.next_revision();
         let item = self.item_mut(slot);
         let (expired_before, failures) = (item.expires_ms, item.attempts);
-        let is_first_version = cx.version < LogVersion(2);
+        let is_first_version = !cx.has(Feature::UpdateKeepsUrgency);
         let latest_ms = new.postpone_max_ms().map(|ms| item.enqueued_ms.saturating_add(ms));
         let state = match (&item.state, new.state(cx), latest_ms) {
             (_, new_state, _) if is_first_version => new_state,
@@ -287,7 +287,7 @@ impl Queues {
         item.reason = None;
         item.data = new.data;
         item.content_type = content_type;
-        item.trace = new.trace.filter(|_| cx.version >= LogVersion(4));
+        item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
         item.options = options;
         if !is_first_version {
             raise_priority(&mut item.options, priority);
@@ -354,7 +354,7 @@ impl Queues {
                 options,
                 reason: None,
                 // In an older log, snapshots have no place for it.
-                trace: new.trace.filter(|_| cx.version >= LogVersion(4)),
+                trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
                 after: held,
             },
             cx,

@@ -22,7 +22,7 @@ use super::{
     rows::{Item, QueueRow, State},
 };
 use crate::{
-    Context, LogVersion, limits,
+    Context, Feature, limits,
     shared_room::Sizes,
     table::{Row, Slot},
 };
@@ -190,7 +190,7 @@ impl Queues {
         result: WorkResult,
         cx: &mut Context,
     ) {
-        if cx.version < LogVersion(2) {
+        if !cx.has(Feature::QueueHistory) {
             return;
         }
         self.end_for_others(self.item_row(slot).id, result, cx);
@@ -199,7 +199,7 @@ impl Queues {
         let queue = channel.queue;
         let EndedDelivery { consumer, due_ms, started_ms, output, progress } = delivery;
         let has_failed = matches!(result, WorkResult::Failed | WorkResult::Dead);
-        let has_options = cx.version >= LogVersion(7);
+        let has_options = cx.has(Feature::HistoryDetails);
         let mut entry = HistoryEntry {
             number: 0,
             item: item.id,
@@ -212,8 +212,8 @@ impl Queues {
             worked_ms: cx.now_ms.saturating_sub(started_ms),
             ended_ms: cx.now_ms,
             output,
-            revision: if cx.version >= LogVersion(5) { item.revision } else { Revision(0) },
-            progress: progress.filter(|_| cx.version >= LogVersion(7)),
+            revision: if cx.has(Feature::ItemResults) { item.revision } else { Revision(0) },
+            progress: progress.filter(|_| cx.has(Feature::HistoryDetails)),
             priority: if has_options { item.priority() } else { 0 },
             weight: if has_options { item.options.weight } else { 0 },
             runs_alone: has_options && item.runs_alone(),

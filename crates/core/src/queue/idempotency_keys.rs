@@ -17,7 +17,7 @@ use super::{
     validate::out_of_bounds,
 };
 use crate::{
-    Context, LogVersion,
+    Context, Feature, LogVersion,
     access::IdentityNumber,
     limits,
     shared_room::{SharedRoom, Sizes},
@@ -134,7 +134,7 @@ impl KeyAges {
             {
                 None
             }
-            None if version < LogVersion(2) => self.by_queue.largest()?.next_to_go(version),
+            None if !version.has(Feature::FairEviction) => self.by_queue.largest()?.next_to_go(version),
             None => self.by_identity.largest()?.next_to_go(version),
         };
         next.map(|(_, slot)| slot)

@@ -6,7 +6,7 @@ use super::{
     items::Wishes,
     rows::{Item, State},
 };
-use crate::{Context, LogVersion, limiter::Limiter, table::Slot};
+use crate::{Context, Feature, limiter::Limiter, table::Slot};
 
 impl Queues {
     /// Ends a delivery whose lease has ended. This counts as a failed attempt.
@@ -47,7 +47,7 @@ impl Queues {
             return;
         }
         let added_by = self.extra(slot).added_by;
-        if cx.version >= LogVersion(5) {
+        if cx.has(Feature::ItemResults) {
             self.remember_unworked(slot, WorkResult::Dead, cx);
         } else {
             self.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.dead));

@@ -11,7 +11,7 @@ use super::{
     rows::{Item, State},
 };
 use crate::{
-    Context, LogVersion,
+    Context, Feature,
     access::IdentityNumber,
     table::{Row, Slot},
 };
@@ -100,7 +100,7 @@ impl Queues {
 
     /// The item can be delivered from now on.
     pub(super) fn note_due(&mut self, slot: Slot<Item>, cx: &Context) {
-        if cx.version >= LogVersion(2) {
+        if cx.has(Feature::QueueHistory) {
             let due_ms = Some(cx.now_ms).filter(|now_ms| *now_ms != self.item_row(slot).enqueued_ms);
             self.change_extra(slot, |extra| extra.due_ms = due_ms);
         }
@@ -108,7 +108,7 @@ impl Queues {
 
     /// The lease of a delivery is about to be renewed, and then no longer says when it began.
     pub(super) fn note_start(&mut self, slot: Slot<Item>, cx: &Context) {
-        if cx.version >= LogVersion(2)
+        if cx.has(Feature::QueueHistory)
             && let State::InFlight(lease) = &self.item_row(slot).state
         {
             let started_ms = lease.started_ms();

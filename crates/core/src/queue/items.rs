@@ -28,7 +28,7 @@ use super::{
     positions::position_at,
     rows::{Channel, Item, Lease, QueueRow, State},
 };
-use crate::{Context, LogVersion, limiter::Limiter, table::Slot, timer::Timer};
+use crate::{Context, Feature, limiter::Limiter, table::Slot, timer::Timer};
 
 /// Options of an item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -417,7 +417,7 @@ impl Queues {
     /// The newer item that waits in the place of this one is due at least as early as this one would be, and has at least
     /// its priority. Its backoff continues after so many failures.
     fn hand_over(&mut self, slot: Slot<Item>, delay_ms: u64, failures: u32, cx: &mut Context) {
-        if cx.version < LogVersion(2) {
+        if !cx.has(Feature::UpdateKeepsUrgency) {
             return;
         }
         let old = self.item_row(slot);

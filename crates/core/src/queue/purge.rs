@@ -14,7 +14,7 @@ use super::{
     rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State},
     validate,
 };
-use crate::{Context, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Feature, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
 
 /// Removes waiting and delayed items in steps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -87,7 +87,11 @@ struct Task<'a> {
 /// Divides the query of a purge into what an index can answer, and what must be tested. In the first version of the log,
 /// queries could not look at fields.
 pub(super) fn divide(query: &Query, version: LogVersion) -> Divided {
-    if version < LogVersion(2) { Divided { keys: query.clone(), rest: Filter::all() } } else { query.divide() }
+    if version.has(Feature::FieldQueries) {
+        query.divide()
+    } else {
+        Divided { keys: query.clone(), rest: Filter::all() }
+    }
 }
 
 /// The progress of one step of a purge.

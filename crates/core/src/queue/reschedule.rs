@@ -16,7 +16,7 @@ use super::{
     rows::{Item, PurgePosition, PurgedList, State},
     validate,
 };
-use crate::{Context, LogVersion, Reply, limiter::Limiter, limits, selector::Selector, table::Slot};
+use crate::{Context, Feature, Reply, limiter::Limiter, limits, selector::Selector, table::Slot};
 
 /// Brings waiting or delayed items forward, in steps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -93,7 +93,9 @@ impl Queues {
         self.unlink_item(slot, cx);
         let item = self.item_mut(slot);
         match to {
-            RescheduleTo::Front if cx.version >= LogVersion(5) => item.position = front_of_priorities(item.sequence),
+            RescheduleTo::Front if cx.has(Feature::FrontOfPriorities) => {
+                item.position = front_of_priorities(item.sequence)
+            }
             RescheduleTo::Front => item.position = front_of_queue(item.sequence),
             // Whoever wants it now does not want it to wait for others.
             RescheduleTo::Now => (item.state, item.after) = (State::Waiting, None),

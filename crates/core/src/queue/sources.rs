@@ -21,7 +21,7 @@ use super::{
     rows::QueueRow,
     validate,
 };
-use crate::{Context, LogVersion, limiter::Limiter, limits, table::Slot};
+use crate::{Context, Feature, limiter::Limiter, limits, table::Slot};
 
 /// The place of an item in the system from which it comes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +111,7 @@ impl Queues {
             answer
         };
         let answers = items.into_iter().map(add).collect();
-        if has_source && cx.version >= LogVersion(8) {
+        if has_source && cx.has(Feature::SourceReceipts) {
             receipts::evict(&mut self.queue_mut(queue).receipts);
         }
         answers
@@ -136,7 +136,7 @@ impl Queues {
             return Err(if is_added { Error::AlreadyAdded { last } } else { Error::PositionPassed { last } });
         }
         let enqueued = self.enqueue_one(queue, item, limiter, cx)?;
-        if cx.version >= LogVersion(8) {
+        if cx.has(Feature::SourceReceipts) {
             let receipts = self.receipts_mut(queue, &name);
             receipts.record(position, id);
             receipts.is_exact |= id.is_some();

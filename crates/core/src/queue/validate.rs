@@ -4,7 +4,7 @@ use willow_model::{KeyValues, Origin, limits as model_limits};
 use willow_query::Query;
 
 use super::{Backoff, Data, Error, ItemOptions, NewItem, QueueConfig, Timetable, Timing, trace::split_old_trace};
-use crate::{Context, LogVersion, access::chosen_part, limits};
+use crate::{Context, Feature, LogVersion, access::chosen_part, limits};
 
 /// Largest growth factor of a backoff, in thousandths.
 const FACTOR_MAX_MILLI: u64 = 1_000_000;
@@ -95,7 +95,7 @@ pub(super) fn key_values(key_values: &KeyValues) -> Result<(), Error> {
 
 /// Checks the length of a name that a caller has chosen. If it belongs to an identity, its number does not count.
 pub(super) fn chosen_name(field: &str, name: &str, max: usize, version: LogVersion) -> Result<(), Error> {
-    let chosen = if version < LogVersion(2) { name } else { chosen_part(name) };
+    let chosen = if version.has(Feature::AccessControl) { chosen_part(name) } else { name };
     range(field, chosen.len() as u64, 1, max as u64)
 }
 
@@ -107,7 +107,11 @@ pub(super) fn data(data: &Data, content_type: &str) -> Result<(), Error> {
 /// Checks a new item, except its options and its key values.
 pub(super) fn item(item: &NewItem, cx: &Context) -> Result<(), Error> {
     let version = cx.version;
-    let content_type = if version < LogVersion(2) { &item.content_type } else { split_old_trace(&item.content_type).0 };
+    let content_type = if version.has(Feature::TraceInContentType) {
+        split_old_trace(&item.content_type).0
+    } else {
+        &item.content_type
+    };
     data(&item.data, content_type)?;
     delay("delay_ms", item.delay_ms)?;
     let (none, timing) = (Timing::default(), item.timing.as_deref());
@@ -115,7 +119,7 @@ pub(super) fn item(item: &NewItem, cx: &Context) -> Result<(), Error> {
     if let Some(expires_in_ms) = item.expires_in_ms {
         range("expires_in_ms", expires_in_ms, 1, limits::ITEM_DELAY_MAX_MS)?;
         let due_in_ms = timing.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(cx.now_ms)).max(item.delay_ms);
-        if version >= LogVersion(5) && expires_in_ms <= due_in_ms {
+        if version.has(Feature::DueTimes) && expires_in_ms <= due_in_ms {
             return Err(out_of_bounds("expires_in_ms", format!("more than {due_in_ms}, when the item is due")));
         }
     }

@@ -4,6 +4,8 @@ use super::super::{Command, CreateIdentity, Directory, Issuer, Keys, Permission,
 use super::*;
 use crate::{LogVersion, Refusal};
 
+const BY_SUBJECT: LogVersion = Feature::PeopleBySubject.since();
+
 const LIFETIME_MS: u64 = 60_000;
 
 fn company(url: &str) -> Command {
