@@ -155,7 +155,6 @@ impl Bug {
         Self::WaiterNotRestored,
         Self::SnapshotSeesChanges,
         Self::NewestSnapshotInstalled,
-        Self::TornTailAccepted,
         Self::AckBeforeSync,
         Self::VoteNotSaved,
         Self::FullDiskRefusesAll,

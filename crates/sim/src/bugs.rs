@@ -53,7 +53,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         // If such a node leads, it gives the lock to others. If not, it still grants it to the waiters in its own line.
         Bug::WaiterNotRestored => &["lines are fair", "locks linearizable", "tokens increase"],
         // Acknowledged data is gone or has changed. Which of these checkers notices it depends on the data.
-        Bug::SnapshotSeesChanges | Bug::TornTailAccepted | Bug::AckBeforeSync | Bug::LeaderResumesTerm => HISTORY,
+        Bug::SnapshotSeesChanges | Bug::AckBeforeSync | Bug::LeaderResumesTerm => HISTORY,
         // The node lacks entries, and does not know it.
         Bug::NewestSnapshotInstalled => &["equal digests"],
         // After a restart, nodes ask for votes in terms that are older than their own log, and none is elected. This
@@ -72,7 +72,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::LostTailIgnored | Bug::DamagedNodeVotes => HISTORY,
         Bug::VersionRaisedEarly => &["liveness"],
         // These are not in `Bug::ALL`.
-        Bug::AppliedEntryOverwritten
+        Bug::TornTailAccepted
+        | Bug::AppliedEntryOverwritten
         | Bug::DigestMismatchIgnored
         | Bug::PurgedPastOlderSnapshot
         | Bug::MemberRunsAlone

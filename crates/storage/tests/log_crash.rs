@@ -57,6 +57,24 @@ fn failure_07_a_crash_at_any_operation_loses_nothing_acknowledged() {
     }
 }
 
+/// Random faults of a whole cluster rarely tear a write of several blocks. This test tears each one.
+#[cfg(feature = "bugs")]
+#[test]
+fn the_known_bug_of_accepting_a_torn_write_is_caught() {
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use willow_storage::bugs::{self, Bug};
+    let is_caught = |seed: u8| {
+        let work = fixed_work(seed, 45);
+        let crash_everywhere = || (1..).take_while(|at| crash_at(*at, &work, CrashMode::Torn, seed.into())).count();
+        bugs::switch(Some(Bug::TornTailAccepted));
+        let with_bug = catch_unwind(AssertUnwindSafe(crash_everywhere));
+        bugs::switch(None);
+        crash_everywhere();
+        with_bug.is_err()
+    };
+    assert!((0..5).any(is_caught));
+}
+
 #[test]
 fn a_crash_during_recovery_loses_nothing_either() {
     let work = fixed_work(9, 40);
