@@ -67,7 +67,7 @@ impl EncodedCommand {
 
     /// What the command costs a log entry. One unit is a lock, an item or the like.
     pub(crate) fn work(&self) -> usize {
-        self.envelope.command.weight() + self.bytes.len() / BYTES_PER_WORK
+        self.envelope.command.weight() + work_of_bytes(self.bytes.len())
     }
 
     pub(crate) fn is_long_write(&self) -> bool {
@@ -114,4 +114,9 @@ pub(crate) fn needs(command: &Command) -> Room {
 
 fn encoding_error(error: RecordError) -> ProposeError {
     ProposeError::OutcomeUnknown { reason: format!("the command cannot be encoded: {error}") }
+}
+
+/// The work that an encoding of this length adds to a command.
+pub(crate) fn work_of_bytes(bytes: usize) -> usize {
+    bytes / BYTES_PER_WORK
 }

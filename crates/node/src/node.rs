@@ -228,13 +228,14 @@ impl Node {
     /// And only small commands keep their order, so the encoding of this one must have less than 8 KiB.
     #[must_use]
     pub fn keeps_order(&self, space: SpaceNumber, command: &Command) -> bool {
+        const ORDERED_BYTES: usize = 8 * 1024;
         let (inner, data) = (&self.inner, &self.inner.data);
         let space = match command.itself() {
             Command::Queue(command) => inner.space_of_queue(space, || Some(command.queue())),
             Command::CancelRequest(_) => return false,
             _ => space,
         };
-        if !crate::fair_queue::is_small(command.weight() + 7) {
+        if !crate::fair_queue::is_small(command.weight() + crate::encoded_command::work_of_bytes(ORDERED_BYTES - 1)) {
             return false;
         }
         let leads_alone = data.peers.is_single_node() && data.leader.is_this_node();

@@ -182,8 +182,9 @@ impl App {
         if overlap == Overlap::May && self.backend.keeps_order(space, &command) {
             caller.answers.set_in_line();
         } else if overlap != Overlap::Alone {
+            let turn = caller.turn.clone();
             return Ok(Box::pin(async move {
-                overlap.let_earlier_ones_end().await;
+                turn.wait().await;
                 self.backend.propose(space, command, request_id, from).await
             }));
         }

@@ -18,6 +18,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 use willow_core::RequestId;
 use willow_node::Receipt;
 
@@ -49,6 +50,7 @@ pub(crate) struct Caller {
     /// The caller has not read too many large replies. So there is no room for another one.
     pub(crate) has_unread_replies: bool,
     pub(crate) overlap: Overlap,
+    pub(crate) turn: Turn,
 }
 
 /// How a request stands to those that came with it on its connection. All of them get the answers that they would get one after
@@ -69,11 +71,25 @@ impl Overlap {
     pub(crate) fn at_most_in_turn(self) -> Self {
         if self == Self::Alone { Self::Alone } else { Self::MayNot }
     }
+}
 
-    /// Waits for the requests before this one: their connection does not poll this one again until they have ended.
-    pub(crate) async fn let_earlier_ones_end(self) {
-        if self != Self::Alone {
-            tokio::task::yield_now().await;
+/// The ticket of a pipelined request. Its connection gives it the turn when all requests before it have ended. A request that
+/// came alone has it from the start.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Turn(Option<CancellationToken>);
+
+impl Turn {
+    pub(crate) fn pending() -> Self {
+        Self(Some(CancellationToken::new()))
+    }
+
+    pub(crate) fn give(&self) {
+        self.0.iter().for_each(CancellationToken::cancel);
+    }
+
+    pub(crate) async fn wait(&self) {
+        if let Some(given) = &self.0 {
+            given.cancelled().await;
         }
     }
 }

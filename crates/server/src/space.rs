@@ -235,7 +235,7 @@ impl InSpace {
         caller: Caller,
     ) -> Result<O::Reply, Failure> {
         let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
-        caller.overlap.let_earlier_ones_end().await;
+        caller.turn.wait().await;
         let (operation, hidden) = self.limited(operation).await?;
         match self.propose_any(operation, caller).await {
             Ok(reply) => Ok(reply),

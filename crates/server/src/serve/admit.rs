@@ -25,7 +25,7 @@ use crate::{
     access::{self, Callers, Credentials, Gate, HELD_BACK, Unidentified, Who},
     app::{App, shutting_down},
     audit,
-    caller::{Answers, Caller, Overlap},
+    caller::{Answers, Caller, Overlap, Turn},
     extract::{Call, RawBody},
     metrics::{Record, method},
     reply::Failure,
@@ -181,13 +181,13 @@ impl Admit {
         let may_be_large = endpoint.is_some_and(|one| matches!(one.reply, Reply::Large | Reply::LargeWithNext));
         let has_unread_replies = may_be_large && !untaken::has_room(&self.app, &self.activity, sharer);
         let from = willow_node::Caller::connection(sharer.number(), self.number);
-        let overlap = match running.via {
+        let (overlap, turn) = match &running.via {
             // Under a quota, the next call could be refused only because it has begun early.
-            Via::Http1WithOthers(overlap) if who.quotas().calls_at_once.is_some() => overlap.at_most_in_turn(),
-            Via::Http1WithOthers(overlap) => overlap,
-            Via::Http1 | Via::Http2 | Via::Carrier(_) => Overlap::Alone,
+            Via::Pipelined(turn) if who.quotas().calls_at_once.is_some() => (Overlap::MayNot, turn.clone()),
+            Via::Pipelined(turn) => (Overlap::May, turn.clone()),
+            Via::Http1 | Via::Http2 | Via::Carrier(_) => (Overlap::Alone, Turn::default()),
         };
-        Caller { from, sharer, who, access, endpoint, has_unread_replies, overlap, ..Caller::default() }
+        Caller { from, sharer, who, access, endpoint, has_unread_replies, overlap, turn, ..Caller::default() }
     }
 
     /// Sends the request to its handler, on the threads where it belongs.

@@ -13,7 +13,7 @@ use crate::{
     access::Counted,
     app::App,
     backend::BoxFuture,
-    caller::{Answers, Overlap},
+    caller::{Answers, Turn},
     metrics::Record,
     reply::{self, Failure},
     room::{Sharer, Taken},
@@ -25,7 +25,7 @@ use crate::{
 pub(super) enum Via {
     Http1,
     /// The client has not waited for the answers between its requests.
-    Http1WithOthers(Overlap),
+    Pipelined(Turn),
     /// A caller can cancel one request and keep the connection.
     Http2,
     /// Inside of the request that has these answers.

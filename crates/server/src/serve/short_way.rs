@@ -32,7 +32,7 @@ use super::{
     rarely::Rarely,
     stream::TimedIo,
 };
-use crate::{caller::Overlap, extract::RawBody, routes::table::Endpoint};
+use crate::{caller::Turn, extract::RawBody, routes::table::Endpoint};
 
 /// The most requests of a connection that are served at the same time.
 const AT_ONCE: usize = 64;
@@ -74,7 +74,7 @@ struct ShortWay<'a> {
     /// Room for the next read.
     input: BytesMut,
     /// The requests that have begun, and whose answers are not written.
-    calls: Vec<MaybeDone<Admitted>>,
+    calls: Vec<(MaybeDone<Admitted>, Turn)>,
     output: Vec<u8>,
 }
 
@@ -178,13 +178,14 @@ impl ShortWay<'_> {
             self.unread.advance(bytes);
             self.admit.app.metrics.short_way_requests.inc();
             if self.calls.is_empty() && (self.unread.is_empty() || !may_overlap(&routed, bytes)) {
-                self.calls.push(MaybeDone::Future(self.admit.begin(routed, Via::Http1)));
+                self.calls.push((MaybeDone::Future(self.admit.begin(routed, Via::Http1)), Turn::default()));
                 return;
             }
-            let mut call = MaybeDone::Future(self.admit.begin(routed, Via::Http1WithOthers(Overlap::May)));
+            let turn = if self.calls.is_empty() { Turn::default() } else { Turn::pending() };
+            let mut call = MaybeDone::Future(self.admit.begin(routed, Via::Pipelined(turn.clone())));
             let _begun = Pin::new(&mut call).poll(cx);
             let may_go_on = is_in_line(&call) && self.calls.len() + 1 < AT_ONCE;
-            self.calls.push(call);
+            self.calls.push((call, turn));
             if may_go_on
                 && let Next::Call(routed, bytes) = self.next()
                 && may_overlap(&routed, bytes)
@@ -212,8 +213,11 @@ impl ShortWay<'_> {
     /// Only the last request can wait for long. So the others wait for each other, but not for this one.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<usize>>> {
         let (mut ready, mut is_first) = (0, true);
-        for call in &mut self.calls {
-            // See `Overlap::let_earlier_ones_end`.
+        for (call, turn) in &mut self.calls {
+            if is_first {
+                turn.give();
+            }
+            // The others wait for their turn.
             if is_first || is_in_line(call) {
                 is_first &= Pin::new(call).poll(cx).is_ready();
             }
@@ -232,7 +236,7 @@ impl ShortWay<'_> {
     /// Writes the first answers. If this `is_last`, the last of them says so.
     async fn write(&mut self, ready: usize, is_last: bool) -> io::Result<()> {
         for at in 0..ready {
-            let mut response = Pin::new(&mut self.calls[at]).take_output().ok_or(io::ErrorKind::NotFound)?;
+            let mut response = Pin::new(&mut self.calls[at].0).take_output().ok_or(io::ErrorKind::NotFound)?;
             let bytes = response.body().size_hint().exact().ok_or(io::ErrorKind::Unsupported)?;
             head::write(&response, bytes, is_last && at + 1 == ready, &mut self.output);
             while !response.body().is_end_stream()
