@@ -12,6 +12,7 @@
 mod cluster;
 mod damage;
 mod http;
+mod linux;
 mod postgres;
 pub mod promises;
 
@@ -23,16 +24,16 @@ pub use postgres::Postgres;
 use std::{
     fs::{File, OpenOptions},
     io::Write as _,
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     ops::Range,
     path::{Path, PathBuf},
     process::{self, Child, Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, bail};
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// Longest wait until a server listens: the machine may be busy, or the log long.
@@ -123,9 +124,7 @@ impl Server {
     /// # Errors
     /// If the process is not running.
     pub fn resident_bytes(&self) -> anyhow::Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
-        Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? * 1024)
+        linux::resident_bytes(self.child.id())
     }
 
     /// The output so far, including that of earlier runs.
@@ -236,8 +235,7 @@ impl Server {
     /// If the process is not running.
     pub fn limit_file_size(&self, bytes: Option<u64>) -> anyhow::Result<()> {
         let pid = Pid::from_raw(self.child.id().cast_signed()).context("the process has no valid id")?;
-        prlimit(Some(pid), Resource::Fsize, Rlimit { current: bytes, maximum: None })?;
-        Ok(())
+        linux::limit_file_size(pid, bytes)
     }
 
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
@@ -302,20 +300,26 @@ fn spawn(program: &Path, arguments: &[String], dir: &Path) -> anyhow::Result<Chi
     command.spawn().with_context(|| format!("start {}", program.display()))
 }
 
-/// Finds a free address on loopback, which stays free until a server uses it, or comes back to it after it was killed.
+/// Reserves an address on loopback for as long as this process lives, so that a server can also return to it after it was killed.
+///
+/// The port is below the range from which systems assign port 0 and outgoing connections. The reservation is a UDP socket on the
+/// same port: it excludes every other process that calls this function, and leaves the TCP port free.
 ///
 /// # Errors
 /// If no address is free.
 pub fn free_address() -> anyhow::Result<SocketAddr> {
-    // Systems choose the ports of clients from 32768 on. Each program begins elsewhere, so none takes another's port.
     const PORTS: Range<u32> = 10_000..32_768;
-    const PORTS_PER_PROGRAM: u32 = 16;
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    for _ in PORTS {
-        let next = process::id().wrapping_mul(PORTS_PER_PROGRAM).wrapping_add(TAKEN.fetch_add(1, Relaxed));
-        let port = u16::try_from(PORTS.start + next % (PORTS.end - PORTS.start))?;
-        if let Ok(free) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
-            return Ok(free.local_addr()?);
+    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+    // Each process starts elsewhere, so that a port is not used again while connections to it are still closing.
+    let first = process::id().wrapping_mul(16);
+    let ports = (0..PORTS.end - PORTS.start).map(|at| PORTS.start + first.wrapping_add(at) % (PORTS.end - PORTS.start));
+    for port in ports {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, u16::try_from(port)?));
+        if let Ok(reservation) = UdpSocket::bind(address)
+            && TcpListener::bind(address).is_ok()
+        {
+            RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(reservation);
+            return Ok(address);
         }
     }
     bail!("no port on loopback is free")
@@ -332,6 +336,13 @@ fn scratch() -> anyhow::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_reserved_address_is_not_given_out_again() {
+        let address = free_address().expect("a port");
+        assert!(UdpSocket::bind(address).is_err());
+        assert_ne!(free_address().expect("a port"), address);
+    }
 
     #[test]
     fn an_error_names_the_missing_program() {
