@@ -90,7 +90,7 @@ fn run_task(folder: &Path, task: &[&str]) -> anyhow::Result<(String, bool)> {
 }
 
 /// Runs the long version of a test that is short in CI.
-pub(crate) fn soak(sh: &Shell, package: &str, test: &str) -> anyhow::Result<()> {
-    let test = ["--package", package, "--test", test];
+pub(crate) fn soak(sh: &Shell, package: &str, binary: &str, test: &str) -> anyhow::Result<()> {
+    let test = ["--package", package, "--test", binary, test];
     Ok(cmd!(sh, "cargo test --release {test...} -- --ignored --nocapture").run()?)
 }

@@ -1,7 +1,7 @@
 //! Simulated computers and their network, for the tests of this crate. `willow-sim` has larger simulations.
 
 #[allow(dead_code, reason = "other tests use the rest")]
-#[path = "../tests/support/commands.rs"]
+#[path = "../tests/it/support/commands.rs"]
 pub(crate) mod commands;
 pub(crate) mod queue;
 

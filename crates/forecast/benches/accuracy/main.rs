@@ -7,11 +7,11 @@
 
 mod cost;
 mod ideal;
-#[path = "../../tests/forecast/score.rs"]
+#[path = "../../tests/it/score.rs"]
 mod score;
 mod trace;
 #[allow(dead_code, reason = "only tests need some of it")]
-#[path = "../../tests/forecast/world.rs"]
+#[path = "../../tests/it/world.rs"]
 mod world;
 
 use std::{path::PathBuf, process::Command, time::Instant};

@@ -1,0 +1,10 @@
+//! Tests of the log and of the snapshot store. They are one binary, which links once.
+
+mod common;
+mod log_behaviour;
+mod log_crash;
+mod log_disk;
+mod log_faults;
+mod log_fuzz;
+mod snapshot;
+mod snapshot_faults;
