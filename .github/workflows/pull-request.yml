@@ -1,4 +1,4 @@
-# Checks each pull request. `./run test` does the same on any machine, except for the dependencies.
+# Checks each pull request. `./run test --all` does the same on any machine, except for the dependencies.
 name: pull request
 on:
   pull_request:
@@ -15,13 +15,22 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        lanes: [format lints, unit slow, process, console clients docs, sim, go, deploy]
+    env:
+      CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
       - uses: actions/checkout@v4
         with:
           # The demo runs over the history.
           fetch-depth: 0
-      - run: .ci/run
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.lanes }}
+      - run: ./run test ${{ matrix.lanes }}
 
   dependencies:
     runs-on: ubuntu-24.04

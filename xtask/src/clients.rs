@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use willow_harness::promises;
 use xshell::{Shell, cmd};
 
-use crate::{demo, installs, setup};
+use crate::{demo, installs, setup, skip};
 
 /// The folder of the Python tools for the client.
 const VENV: &str = "target/venv-clients";
@@ -20,7 +20,7 @@ pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
 fn python(sh: &Shell) -> anyhow::Result<()> {
     let is_new = "import sys; sys.exit(sys.version_info < (3, 11))";
     if cmd!(sh, "python3 -c {is_new}").quiet().ignore_stderr().run().is_err() {
-        eprintln!("Python 3.11 is missing, so the Python client is not tested");
+        skip::note("Python 3.11 is missing, so the Python client is not tested");
         return Ok(());
     }
     installs::python(sh)?;
@@ -37,7 +37,7 @@ fn python(sh: &Shell) -> anyhow::Result<()> {
 
 fn typescript(sh: &Shell) -> anyhow::Result<()> {
     if cmd!(sh, "npm --version").quiet().ignore_stderr().read().is_err() {
-        eprintln!("Node.js is missing, so the TypeScript client is not tested");
+        skip::note("Node.js is missing, so the TypeScript client is not tested");
         return Ok(());
     }
     installs::typescript(sh)?;

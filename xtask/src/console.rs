@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use xshell::{Shell, cmd};
 
-use crate::{demo, setup};
+use crate::{demo, setup, skip};
 
 /// The built files, which the server contains.
 const BUILT: &str = "crates/server/src/console";
@@ -11,7 +11,7 @@ const BUILT: &str = "crates/server/src/console";
 /// Needs the `willow` binary, which the other tests have built.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
     if cmd!(sh, "npm --version").quiet().ignore_stderr().read().is_err() {
-        eprintln!("Node.js is missing, so the console is not tested");
+        skip::note("Node.js is missing, so the console is not tested");
         return Ok(());
     }
     let browser = setup::chromium(sh)?;

@@ -49,6 +49,7 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         }
         _ => eprintln!("cluster trace skipped: pass its files with --pods and --nodes"),
     }
+    eprintln!("\nTo explore Willow, start `{built}/willow dev`, and open its console at http://127.0.0.1:7070");
     Ok(())
 }
 

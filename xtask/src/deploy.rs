@@ -4,7 +4,7 @@ use std::path::Path;
 
 use xshell::{Shell, cmd};
 
-use crate::{go, setup};
+use crate::{go, setup, skip};
 
 /// Needs the `willow` binary, which the other tests have built.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
@@ -12,7 +12,7 @@ pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
     cmd!(sh, "{promtool} check rules deploy/prometheus/willow.rules.yaml").run()?;
     cmd!(sh, "{promtool} test rules deploy/prometheus/willow.rules.test.yaml").run()?;
     if cmd!(sh, "go version").quiet().ignore_stderr().read().is_err() {
-        eprintln!("Go is missing, so the Helm charts are not tested; get it from https://go.dev/dl");
+        skip::note("Go is missing, so the Helm charts are not tested; get it from https://go.dev/dl");
         return Ok(());
     }
     go::test_module(sh, Path::new("deploy/check"), &[])

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use willow_harness::promises;
 use xshell::{Shell, cmd};
 
-use crate::{demo, installs};
+use crate::{demo, installs, skip};
 
 /// The folders with the Go modules.
 pub(crate) const FOLDERS: [&str; 2] = ["clients/go", "examples/worker"];
@@ -17,7 +17,7 @@ const WITH_API_SERVER: &str = "e2e";
 /// Needs the `willow` binary, which the other tests have built.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
     if cmd!(sh, "go version").quiet().ignore_stderr().read().is_err() {
-        eprintln!("Go is missing, so the Go client is not tested; get it from https://go.dev/dl");
+        skip::note("Go is missing, so the Go client is not tested; get it from https://go.dev/dl");
         return Ok(());
     }
     let offered = cmd!(sh, "go run clients/promises/golang.go clients/go").quiet().read()?;

@@ -21,6 +21,7 @@ mod release;
 mod setup;
 mod simulate;
 mod site;
+mod skip;
 mod test;
 mod tidy;
 mod try_upgrade;
@@ -57,7 +58,7 @@ enum Task {
         #[arg(long, default_value_t = 50)]
         examples: u32,
     },
-    /// Look for requests that the short way and hyper read differently. Needs a C++ compiler
+    /// Look for requests that the fast path and hyper read differently. Needs a C++ compiler
     FuzzHttp {
         /// How long to look
         #[arg(long, default_value_t = 60)]
@@ -114,13 +115,16 @@ enum Task {
         /// The older program
         old: std::path::PathBuf,
     },
-    /// Format, lint and run every test, as CI does
-    Test,
+    /// Run the quick tests, the lanes that are named, or with --all everything
+    Test(test::Arguments),
+    /// Run one lane in this process
+    #[command(hide = true)]
+    Lane { lane: test::Lane },
     /// Check the house rules: dependencies between crates, file lengths, dependency list, versions
     Tidy,
 }
 
-fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<std::process::ExitCode> {
     let sh = Shell::new()?;
     sh.change_dir(root());
     match Args::parse().task {
@@ -129,7 +133,7 @@ fn main() -> anyhow::Result<()> {
         Task::Demo(arguments) => demo::run(&sh, &arguments),
         Task::FuzzApi { examples } => fuzz_api::run(&sh, examples),
         Task::FuzzHttp { seconds } => fuzz_http::run(&sh, seconds),
-        Task::Simulate(arguments) => simulate::run(&sh, &arguments),
+        Task::Simulate(simulation) => simulate::run(&sh, &simulation.arguments),
         Task::Chaos(arguments) => chaos::run(&sh, &arguments),
         Task::Proxies(arguments) => proxies::run(&sh, &arguments),
         Task::Keycloak(arguments) => keycloak::run(&sh, &arguments),
@@ -149,9 +153,11 @@ fn main() -> anyhow::Result<()> {
         Task::Packages => packages::run(&sh, &sh.create_dir(release::FOLDER)?),
         Task::TryPackage { old } => release::try_package(&sh, old.as_deref()),
         Task::TryUpgrade { old } => try_upgrade::run(&sh, &old),
-        Task::Test => test::run(&sh),
+        Task::Test(arguments) => test::run(&sh, &arguments),
+        Task::Lane { lane } => lane.run(&sh),
         Task::Tidy => tidy::run(&root()),
-    }
+    }?;
+    Ok(skip::exit_code())
 }
 
 /// The repository's root.

@@ -6,9 +6,9 @@ use xshell::{Shell, cmd};
 pub(crate) struct Arguments {
     /// Passed on: --seeds, --from, --seed, --bug, --bugs, --trace, --keep-going, --faults, --check
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-    arguments: Vec<String>,
+    pub(crate) arguments: Vec<String>,
 }
 
-pub(crate) fn run(sh: &Shell, Arguments { arguments }: &Arguments) -> anyhow::Result<()> {
+pub(crate) fn run(sh: &Shell, arguments: &[impl AsRef<std::ffi::OsStr>]) -> anyhow::Result<()> {
     Ok(cmd!(sh, "cargo run --quiet --profile sim --package willow-sim --bin simulate -- {arguments...}").run()?)
 }

@@ -1,96 +1,168 @@
-//! All checks that CI runs.
+//! Runs the tests, in lanes. CONTRIBUTING.md lists the lanes and what each needs.
+
+mod lanes;
 
 use std::{fs::File, path::Path, process::Command, thread, time::Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
+use clap::ValueEnum as _;
 use xshell::{Shell, cmd};
 
-use crate::setup;
+use crate::skip;
+pub(crate) use lanes::{Lane, PROGRAM_PACKAGES};
 
-/// Takes about a minute on two cores, after the simulation was compiled.
-const SEEDS: u32 = 50;
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// The lanes to run. By default `format` and `unit`, which need only Rust and a C compiler
+    #[arg(conflicts_with = "all")]
+    lanes: Vec<Lane>,
+    /// Run every lane
+    #[arg(long)]
+    all: bool,
+    /// Leave these lanes out, separated by commas
+    #[arg(long, value_delimiter = ',')]
+    except: Vec<Lane>,
+}
 
-/// Property tests use the same cases each time, so that a change fails only for what it did. `cargo nextest run` draws
-/// new ones.
-const CASES: &str = "17";
-
-pub(crate) fn run(sh: &Shell) -> anyhow::Result<()> {
-    setup::nextest(sh)?;
-    // A test of `willow relay` needs it.
-    setup::postgres(sh)?;
-    let steps: [(&str, Step); 4] = [
-        ("format", |sh| if_installed(sh, "fmt", &["--all", "--check"])),
-        ("lints", |sh| if_installed(sh, "clippy", &["--workspace", "--all-targets", "--", "-D", "warnings"])),
-        ("examples in the code", |sh| Ok(cmd!(sh, "cargo test --workspace --doc").run()?)),
-        ("Rust tests", |sh| {
-            // Many tests wait for servers, so there can be more of them than cores.
-            let threads = (2 * thread::available_parallelism()?.get()).to_string();
-            let nextest = cmd!(sh, "cargo nextest run --workspace --no-fail-fast --test-threads {threads}");
-            Ok(nextest.env("PROPTEST_RNG_SEED", CASES).run()?)
-        }),
-    ];
-    let mut summary = String::new();
-    for (name, step) in steps {
-        let start = Instant::now();
-        step(sh).with_context(|| format!("{name}: failed"))?;
-        summary += &line(name, start, true);
+impl Arguments {
+    fn chosen(&self) -> Vec<Lane> {
+        let named: &[Lane] = if self.lanes.is_empty() { &[Lane::Format, Lane::Unit] } else { &self.lanes };
+        let is_chosen = |lane: &Lane| (self.all || named.contains(lane)) && !self.except.contains(lane);
+        Lane::value_variants().iter().copied().filter(is_chosen).collect()
     }
-    let (lines, is_success) = two_lanes(sh)?;
-    eprintln!("\n{summary}{lines}");
-    ensure!(is_success, "some of it has failed; its output is above");
+}
+
+/// These lanes wait for servers much of the time, so two run at once. Both sequences take about as long, and `docs` uses what
+/// the lanes before it have installed.
+const SIDE_BY_SIDE: [&[Lane]; 2] = [&[Lane::Console, Lane::Clients, Lane::Docs, Lane::Sim], &[Lane::Go, Lane::Deploy]];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Passed,
+    /// A tool is missing, so the lane ran only in part or not at all.
+    Skipped,
+    Failed,
+}
+
+impl Verdict {
+    fn of(exit_code: Option<i32>) -> Self {
+        match exit_code {
+            Some(0) => Self::Passed,
+            Some(code) if code == i32::from(skip::EXIT_CODE) => Self::Skipped,
+            _ => Self::Failed,
+        }
+    }
+
+    fn is_acceptable(self, is_ci: bool) -> bool {
+        self == Self::Passed || self == Self::Skipped && !is_ci
+    }
+}
+
+struct Report {
+    lane: Lane,
+    seconds: u64,
+    verdict: Verdict,
+}
+
+pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
+    let chosen = arguments.chosen();
+    ensure!(!chosen.is_empty(), "--except leaves no lane to run");
+    let mut reports = Vec::new();
+    for lane in chosen.iter().filter(|lane| !SIDE_BY_SIDE.concat().contains(lane)) {
+        reports.push(run_lane(*lane, None)?);
+    }
+    if chosen.iter().any(|lane| lane.needs_program()) {
+        lanes::build_program(sh)?;
+    }
+    reports.extend(side_by_side(sh, &chosen)?);
+    eprintln!();
+    for Report { lane, seconds, verdict } in &reports {
+        let verdict = match verdict {
+            Verdict::Passed => "passed",
+            Verdict::Skipped => "SKIPPED",
+            Verdict::Failed => "FAILED",
+        };
+        eprintln!("{:<8} {seconds:>5} s  {verdict}", lane.name());
+    }
+    let is_ci = std::env::var_os("CI").is_some();
+    let bad = reports.iter().filter(|report| !report.verdict.is_acceptable(is_ci));
+    let bad: Vec<String> = bad.map(|report| report.lane.name()).collect();
+    ensure!(
+        bad.is_empty(),
+        "not all lanes have passed; see their output above, and rerun `./run test {}`",
+        bad.join(" ")
+    );
     Ok(())
 }
 
-type Step = fn(&Shell) -> anyhow::Result<()>;
-
-/// Runs a command of cargo that not every toolchain has.
-fn if_installed(sh: &Shell, tool: &str, arguments: &[&str]) -> anyhow::Result<()> {
-    if cmd!(sh, "cargo {tool} --version").quiet().ignore_stderr().read().is_err() {
-        eprintln!(
-            "`cargo {tool}` is missing, so this is not checked; `rustup component add clippy rustfmt` installs it"
-        );
-        return Ok(());
-    }
-    Ok(cmd!(sh, "cargo {tool} {arguments...}").run()?)
-}
-
-fn line(name: &str, start: Instant, is_success: bool) -> String {
-    let end = if is_success { "" } else { ": FAILED" };
-    format!("{:>5} s  {name}{end}\n", start.elapsed().as_secs())
-}
-
-/// Runs the other tasks. There are always two at the same time, because most of them often wait. Returns a line for each,
-/// and whether all have passed.
-fn two_lanes(sh: &Shell) -> anyhow::Result<(String, bool)> {
-    let seeds = SEEDS.to_string();
-    // The site needs what the tasks before it install. Both lanes take about as long.
-    let lanes: [&[&[&str]]; 2] =
-        [&[&["console"], &["clients"], &["site", "--test"], &["simulate", "--seeds", &seeds]], &[&["go"], &["deploy"]]];
+fn side_by_side(sh: &Shell, chosen: &[Lane]) -> anyhow::Result<Vec<Report>> {
     let folder = sh.create_dir("target/test-output")?;
-    let run = |tasks: &[&[&str]]| tasks.iter().map(|task| run_task(&folder, task)).collect::<anyhow::Result<Vec<_>>>();
-    let ended = thread::scope(|scope| {
-        let lanes = lanes.map(|tasks| scope.spawn(move || run(tasks)));
-        lanes.map(|lane| lane.join().expect("no panic"))
+    let captured = (chosen.len() > 1).then_some(folder.as_path());
+    let run = |lanes: &[Lane]| -> anyhow::Result<Vec<Report>> {
+        lanes.iter().filter(|lane| chosen.contains(lane)).map(|lane| run_lane(*lane, captured)).collect()
+    };
+    let [first, second] = thread::scope(|scope| {
+        SIDE_BY_SIDE.map(|lanes| scope.spawn(move || run(lanes))).map(|running| running.join().expect("no panic"))
     });
-    let [first, second] = ended;
-    let ended = [first?, second?].concat();
-    Ok((ended.iter().map(|(line, _)| line.as_str()).collect(), ended.iter().all(|(_, is_success)| *is_success)))
+    Ok(first?.into_iter().chain(second?).collect())
 }
 
-/// Runs a task of this program, and shows its output when it has ended.
-fn run_task(folder: &Path, task: &[&str]) -> anyhow::Result<(String, bool)> {
-    let (start, name) = (Instant::now(), task[0]);
+/// Runs a lane in a process of its own. With a `folder`, its output goes there, and is shown when the lane has ended.
+fn run_lane(lane: Lane, folder: Option<&Path>) -> anyhow::Result<Report> {
+    let (start, name) = (Instant::now(), lane.name());
     eprintln!("{name}: started");
-    let path = folder.join(name);
-    let output = File::create(&path)?;
-    let status =
-        Command::new(std::env::current_exe()?).args(task).stdout(output.try_clone()?).stderr(output).status()?;
-    eprintln!("\n{name}:\n{}", String::from_utf8_lossy(&std::fs::read(&path)?));
-    Ok((line(name, start, status.success()), status.success()))
+    let mut command = Command::new(own_program()?);
+    command.args(["lane", &name]);
+    let path = folder.map(|folder| folder.join(&name));
+    if let Some(path) = &path {
+        let output = File::create(path)?;
+        command.stdout(output.try_clone()?).stderr(output);
+    }
+    let verdict = Verdict::of(command.status()?.code());
+    if let Some(path) = &path {
+        eprintln!("\n{name}:\n{}", String::from_utf8_lossy(&std::fs::read(path)?));
+    }
+    Ok(Report { lane, seconds: start.elapsed().as_secs(), verdict })
+}
+
+/// The path of this program. A lane may have built it again, and Linux then marks the path of the running one.
+fn own_program() -> anyhow::Result<String> {
+    Ok(std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)").to_owned())
 }
 
 /// Runs the long version of a test that is short in CI.
 pub(crate) fn soak(sh: &Shell, package: &str, binary: &str, test: &str) -> anyhow::Result<()> {
     let test = ["--package", package, "--test", binary, test];
     Ok(cmd!(sh, "cargo test --release {test...} -- --ignored --nocapture").run()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_two_calls_of_ci_run_each_lane_once() {
+        let quick = Arguments { lanes: vec![], all: false, except: vec![] }.chosen();
+        let mut lanes = Arguments { lanes: vec![], all: true, except: quick.clone() }.chosen();
+        lanes.extend(&quick);
+        lanes.sort();
+        assert_eq!(lanes, Lane::value_variants());
+        let names: Vec<String> = quick.iter().map(|lane| lane.name()).collect();
+        assert!(include_str!("../../.ci/run").contains(&format!("./run test --all --except {}\n", names.join(","))));
+    }
+
+    #[test]
+    fn the_workflow_runs_every_lane() {
+        let workflow = include_str!("../../.github/workflows/pull-request.yml");
+        let matrix = workflow.lines().find_map(|line| line.trim().strip_prefix("lanes: ")).expect("a matrix");
+        let named: Vec<&str> = matrix.split(|letter: char| !letter.is_alphabetic()).collect();
+        assert!(Lane::value_variants().iter().all(|lane| named.contains(&lane.name().as_str())), "{matrix}");
+    }
+
+    #[test]
+    fn a_skipped_lane_fails_only_in_ci() {
+        let skipped = Verdict::of(Some(skip::EXIT_CODE.into()));
+        assert_eq!((skipped.is_acceptable(false), skipped.is_acceptable(true)), (true, false));
+        assert!([Some(1), None].into_iter().all(|code| !Verdict::of(code).is_acceptable(false)));
+    }
 }

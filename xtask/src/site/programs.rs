@@ -11,6 +11,7 @@ use anyhow::{Context, ensure};
 use xshell::{Shell, cmd};
 
 use super::steps::{Language, Step, steps};
+use crate::{skip, test::PROGRAM_PACKAGES};
 
 /// The address of the server in all programs.
 const ADDRESS: &str = "\"http://127.0.0.1:7070\"";
@@ -108,8 +109,8 @@ impl Programs {
     }
 
     fn rust(&mut self, sh: &Shell) -> anyhow::Result<()> {
-        // With all packages, so that their dependencies have the same features as in other builds.
-        cmd!(sh, "cargo build --workspace --example guides").run()?;
+        // With these packages, so that their dependencies have the same features as in other builds.
+        cmd!(sh, "cargo build {PROGRAM_PACKAGES...} --example guides").run()?;
         self.languages.push(Language::Rust);
         Ok(())
     }
@@ -117,7 +118,7 @@ impl Programs {
     fn python(&mut self, sh: &Shell) -> anyhow::Result<()> {
         let (tools, settings) = (self.root.join(PYTHON), "clients/python/pyproject.toml");
         if !sh.path_exists(&tools) {
-            eprintln!("the Python client is not installed, so its programs are not tested; run `cargo xtask clients`");
+            skip::note("the Python client is not installed, so its programs are not tested; run `./run test clients`");
             return Ok(());
         }
         let folder = "target/guides/python";
@@ -129,7 +130,7 @@ impl Programs {
 
     fn typescript(&mut self, sh: &Shell) -> anyhow::Result<()> {
         if !sh.path_exists("clients/typescript/dist") {
-            eprintln!("the TypeScript client is not built, so its programs are not tested; run `cargo xtask clients`");
+            skip::note("the TypeScript client is not built, so its programs are not tested; run `./run test clients`");
             return Ok(());
         }
         let _folder = sh.push_dir(TYPESCRIPT);
@@ -142,7 +143,7 @@ impl Programs {
 
     fn go(&mut self, sh: &Shell) -> anyhow::Result<()> {
         if cmd!(sh, "go version").quiet().ignore_stderr().read().is_err() {
-            eprintln!("Go is missing, so its programs are not tested");
+            skip::note("Go is missing, so its programs are not tested");
             return Ok(());
         }
         let _folder = sh.push_dir("target/guides/go");

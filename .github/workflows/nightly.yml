@@ -1,0 +1,33 @@
+# Runs what is too slow for a pull request.
+name: nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - cargo xtask simulate --seeds 1000
+          - cargo xtask simulate --bugs
+          - cargo xtask chaos
+          - cargo xtask fuzz-api
+          - cargo xtask fuzz-http --seconds 1800
+          - cargo xtask soak-pages && cargo xtask soak-window && cargo xtask soak-outage
+          - cargo build --package willow && cargo xtask proxies
+          - cargo build --package willow && cargo xtask kubernetes
+          - cargo build --package willow && cargo xtask keycloak
+          # Without the variable, this includes the test that compiles an API server of Kubernetes.
+          - env -u CI ./run test go
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - run: ${{ matrix.command }}
