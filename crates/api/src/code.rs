@@ -94,12 +94,12 @@ error_codes! {
     // The request itself.
     InvalidJson "INVALID_JSON" 400 Never "The body is not valid JSON";
     InvalidField "INVALID_FIELD" 400 Never "A field of the body is missing, unknown or of the wrong type";
-    OutOfBounds "OUT_OF_BOUNDS" 400 Never "A value is out of its bounds";
-    JsonTooDeep "JSON_TOO_DEEP" 400 Never "The JSON is nested too deep";
+    OutOfBounds "OUT_OF_BOUNDS" 400 Never "A value is out of bounds";
+    JsonTooDeep "JSON_TOO_DEEP" 400 Never "The JSON is nested too deeply";
     InvalidKeyValues "INVALID_KEY_VALUES" 400 Never "The key values are not valid";
     ReservedKey "RESERVED_KEY" 403 Never "A key is reserved";
     InvalidName "INVALID_NAME" 400 Never "The name is not valid";
-    InvalidId "INVALID_ID" 400 Never "The path does not have an id where it needs one";
+    InvalidId "INVALID_ID" 400 Never "An id in the path is not valid";
     InvalidParameter "INVALID_PARAMETER" 400 Never "A query parameter or header is not valid";
     InvalidQuery "INVALID_QUERY" 400 Never "The query is not valid";
     PageTokenMismatch "PAGE_TOKEN_MISMATCH" 400 Never "The page token belongs to another query";
@@ -107,26 +107,26 @@ error_codes! {
     RequestIdReused "REQUEST_ID_REUSED" 422 Never "The request id was used for another request";
     RouteNotFound "ROUTE_NOT_FOUND" 404 Never "The API has no such path";
     MethodNotAllowed "METHOD_NOT_ALLOWED" 405 Never "The path does not support this method";
-    RequestTimeout "REQUEST_TIMEOUT" 408 ByCaller "The request arrived too slowly";
+    RequestTimeout "REQUEST_TIMEOUT" 408 ByCaller "The request timed out";
     BodyTooLarge "BODY_TOO_LARGE" 413 Never "The body is too large";
-    Unauthenticated "UNAUTHENTICATED" 401 Never "The server does not know who you are";
-    Forbidden "FORBIDDEN" 403 Never "You may not do this";
+    Unauthenticated "UNAUTHENTICATED" 401 Never "Authentication is required";
+    Forbidden "FORBIDDEN" 403 Never "Permission denied";
     HttpsRequired "HTTPS_REQUIRED" 400 Never "The server accepts only HTTPS";
     HostNotAllowed "HOST_NOT_ALLOWED" 403 Never "The server does not accept this host name";
-    OriginNotAllowed "ORIGIN_NOT_ALLOWED" 403 Never "Web pages of other origins may not call the server";
+    OriginNotAllowed "ORIGIN_NOT_ALLOWED" 403 Never "Cross-origin requests are not allowed";
     UnsupportedMediaType "UNSUPPORTED_MEDIA_TYPE" 415 Never "The body is not declared as JSON";
     RevisionMismatch "REVISION_MISMATCH" 412 Never "The resource has changed since it was read";
-    AlreadyExists "ALREADY_EXISTS" 409 Never "The name or the key values are taken";
-    KeyValuesImmutable "KEY_VALUES_IMMUTABLE" 409 Never "Key values never change";
-    StillWaiting "STILL_WAITING" 202 Soon "You are still waiting, and keep your place";
+    AlreadyExists "ALREADY_EXISTS" 409 Never "The name or the key values are already in use";
+    KeyValuesImmutable "KEY_VALUES_IMMUTABLE" 409 Never "Key values are immutable";
+    StillWaiting "STILL_WAITING" 202 Soon "The request is still waiting, and keeps its position";
     WaitCancelled "WAIT_CANCELLED" 409 ByCaller "The wait was cancelled";
     // Locker.
     LockHeld "LOCK_HELD" 409 ByCaller "The lock is held";
-    LockNotFound "LOCK_NOT_FOUND" 404 Never "Nobody holds this lock or waits for it";
+    LockNotFound "LOCK_NOT_FOUND" 404 Never "The lock has no holders or waiters";
     LockNotHeld "LOCK_NOT_HELD" 409 Never "The session does not hold the lock";
     StaleToken "STALE_TOKEN" 409 Never "The fencing token is stale";
     LockModeMismatch "LOCK_MODE_MISMATCH" 409 ByCaller "The lock is in use in another mode";
-    LockUpgradeDeadlock "LOCK_UPGRADE_DEADLOCK" 409 Never "Two sessions want to upgrade the lock";
+    LockUpgradeDeadlock "LOCK_UPGRADE_DEADLOCK" 409 Never "The lock upgrade would deadlock";
     DuplicateLock "DUPLICATE_LOCK" 400 Never "The request names a lock twice";
     TooManyLocks "TOO_MANY_LOCKS" 409 Never "The session holds the maximum number of locks";
     SessionExpired "SESSION_EXPIRED" 410 Never "The session has expired or never existed";
@@ -137,7 +137,7 @@ error_codes! {
     CounterNotFound "COUNTER_NOT_FOUND" 404 Never "There is no such counter";
     HoldNotFound "HOLD_NOT_FOUND" 404 Never "There is no such hold";
     OverrideNotNarrower "OVERRIDE_NOT_NARROWER" 400 Never "The override is not narrower than its rule";
-    CounterUnderflow "COUNTER_UNDERFLOW" 409 Never "You cannot take that much from the counter";
+    CounterUnderflow "COUNTER_UNDERFLOW" 409 Never "The decrement exceeds the available amount";
     CounterOverflow "COUNTER_OVERFLOW" 409 Never "The counter would exceed 64 bits";
     TooManyRules "TOO_MANY_RULES" 409 Never "The maximum number of rules or overrides is reached";
     // Queue.
@@ -145,20 +145,20 @@ error_codes! {
     QueueNotFound "QUEUE_NOT_FOUND" 404 Never "There is no such queue";
     QueueDeleting "QUEUE_DELETING" 409 ByCaller "The queue is being deleted";
     QueueFull "QUEUE_FULL" 429 Soon "The queue is full";
-    BacklogFull "BACKLOG_FULL" 429 Soon "A rule allows no more items to wait";
-    QueueDraining "QUEUE_DRAINING" 409 Never "The queue takes no new items";
+    BacklogFull "BACKLOG_FULL" 429 Soon "The backlog limit is reached";
+    QueueDraining "QUEUE_DRAINING" 409 Never "The queue is draining";
     ChannelNotFound "CHANNEL_NOT_FOUND" 404 Never "There is no such channel";
     ScheduleNotFound "SCHEDULE_NOT_FOUND" 404 Never "There is no such schedule";
     TooManySchedules "TOO_MANY_SCHEDULES" 409 Never "The queue has too many schedules";
-    AlreadyAdded "ALREADY_ADDED" 409 Never "The queue has had this item before";
-    EarlierItemRefused "EARLIER_ITEM_REFUSED" 409 ByCaller "An earlier item of the call was refused";
+    AlreadyAdded "ALREADY_ADDED" 409 Never "The item was already added";
+    EarlierItemRefused "EARLIER_ITEM_REFUSED" 409 ByCaller "An earlier item of the request was refused";
     PositionPassed "POSITION_PASSED" 409 Never "The source has passed the position of this item";
     TooManySources "TOO_MANY_SOURCES" 409 Never "The queue has items of too many sources";
     ItemNotFound "ITEM_NOT_FOUND" 404 Never "There is no such item";
     StaleLease "STALE_LEASE" 409 Never "The lease token is stale";
     ItemCancelled "ITEM_CANCELLED" 409 Never "The work on the item was cancelled";
     PauseNotFound "PAUSE_NOT_FOUND" 404 Never "There is no such pause";
-    RulesAreShared "RULES_ARE_SHARED" 409 Never "Rules count the queue together with others";
+    RulesAreShared "RULES_ARE_SHARED" 409 Never "The queue shares rules with other queues or counters";
     TooManyPauses "TOO_MANY_PAUSES" 409 Never "The queue has the maximum number of pauses";
     TaintNotFound "TAINT_NOT_FOUND" 404 Never "There are no taints for this query";
     TooManyTaints "TOO_MANY_TAINTS" 409 Never "The queue has taints for too many queries";
@@ -178,19 +178,19 @@ error_codes! {
     InvalidGrant "INVALID_GRANT" 400 Never "The grant is not valid";
     NoAdministrator "NO_ADMINISTRATOR" 409 Never "There would be no administrator";
     // The service.
-    RightsChanged "RIGHTS_CHANGED" 503 Soon "Your rights have just changed";
+    RightsChanged "RIGHTS_CHANGED" 503 Soon "Your permissions have just changed";
     QuotaReached "QUOTA_REACHED" 429 Soon "You have reached your quota";
-    TooManyWaiters "TOO_MANY_WAITERS" 429 Soon "Too many calls are waiting";
+    TooManyWaiters "TOO_MANY_WAITERS" 429 Soon "Too many requests are waiting";
     Overloaded "OVERLOADED" 503 Soon "The server is overloaded";
     ShuttingDown "SHUTTING_DOWN" 503 Restart "The server is shutting down";
     DiskFull "DISK_FULL" 503 ElsewhereOrLater "The disk is full";
-    MemoryFull "MEMORY_FULL" 503 ByCaller "The memory is full";
+    MemoryFull "MEMORY_FULL" 503 ByCaller "The memory limit is reached";
     StorageFailed "STORAGE_FAILED" 503 ElsewhereOrLater "The log cannot be written";
-    NotLeader "NOT_LEADER" 503 Election "Another node leads";
+    NotLeader "NOT_LEADER" 503 Election "Another node is the leader";
     NoQuorum "NO_QUORUM" 503 Election "The node cannot reach a majority";
     NoLeader "NO_LEADER" 503 Election "No leader is known";
-    OutcomeUnknown "OUTCOME_UNKNOWN" 503 Election "It is not known whether the change was made";
-    Internal "INTERNAL" 500 Never "There is a fault in Willow itself";
+    OutcomeUnknown "OUTCOME_UNKNOWN" 503 Election "The outcome of the request is unknown";
+    Internal "INTERNAL" 500 Never "Internal error";
 }
 
 /// The derived schema would have the names of the variants, not those of the API.

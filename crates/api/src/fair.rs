@@ -100,7 +100,7 @@ impl PartialSchema for Fair {
             .item(key)
             .item(Ref::from_schema_name(WeightedFair::name()))
             .description(Some(
-                "A key, or `metadata.` and a metadata key. Or an object, if some of its values have weights.",
+                "A key, or `metadata.` and a metadata key. Use an object to give weights to some of its values.",
             ))
             .into()
     }

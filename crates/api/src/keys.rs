@@ -249,9 +249,10 @@ impl PartialSchema for KeyValuesSchema {
                     .max_length(Some(willow_model::limits::KEY_BYTES)),
             ))
             .description(Some(
-                "1 to 32 keys with their values. Keys are 1 to 128 bytes. Keys that start with `_` are reserved: \
-                 to set them, you need the permission `reserved_keys.set`. Up to 7 of them do not count. Whether the wildcard `{\"any\": true}` is allowed depends on the call: only patterns (rules and \
-                 overrides) may have it.",
+                "1 to 32 keys with their values. Keys are 1 to 128 bytes. Keys that start with `_` are reserved: to \
+                 set them, you need the permission `reserved_keys.set`. Up to 7 of them do not count. Whether the \
+                 wildcard `{\"any\": true}` is allowed depends on the endpoint: only patterns (rules and overrides) \
+                 may have it.",
             ))
             .examples([serde_json::json!({"os": "linux", "cpu": {"u8": 4}})])
             .into()

@@ -472,8 +472,8 @@ impl Blocking {
         let (name, within) = (self.name(), self.window().unwrap_or_else(|| "in all".to_owned()));
         (requested > limit).then(|| {
             format!(
-                "{requested} is more than {name:?} allows {within} ({limit}); waiting helps only if somebody raises the \
-                 limit"
+                "{requested} is more than {name:?} allows {within} ({limit}); waiting helps only if an operator \
+                 raises the limit"
             )
         })
     }
@@ -491,7 +491,7 @@ impl Blocking {
     pub fn has_room_again(&self) -> Option<String> {
         let (name, limit, within) = (self.name(), self.limit, self.window()?);
         let wait = wait(self.retry_after_ms?);
-        Some(format!("{name:?} allows {limit} {within}, and has room again in {wait}"))
+        Some(format!("{name:?} allows {limit} {within}, and has capacity again in {wait}"))
     }
 
     /// Whether it counts what has begun within a window, and not what is in use.

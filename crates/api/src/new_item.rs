@@ -54,8 +54,8 @@ fn idempotency_key() -> Object {
         .min_length(Some(1))
         .max_length(Some(IDEMPOTENCY_KEY_BYTES))
         .description(Some(format!(
-            "If you enqueue with the same key again within ten minutes, you get the first item as the answer, and \
-             nothing is added. At most {IDEMPOTENCY_KEY_BYTES} bytes."
+            "Deduplication: if you enqueue with the same key again within ten minutes, the response has the first \
+             item, and nothing is added. At most {IDEMPOTENCY_KEY_BYTES} bytes."
         )))
         .build()
 }

@@ -115,10 +115,10 @@ pub enum Refusal {
     #[error(transparent)]
     Access(#[from] access::Error),
     /// The identity of the caller has lost rights, and its node did not know this yet.
-    #[error("your rights have just changed; repeat the call")]
+    #[error("your permissions have just changed; retry the request")]
     RightsChanged,
     /// The call would wait for itself.
-    #[error("this call would wait for ever, because it closes a circle")]
+    #[error("the request would deadlock")]
     Circle(Box<chain::Circle>),
 }
 

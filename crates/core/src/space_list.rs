@@ -181,7 +181,7 @@ pub enum Error {
     #[error("the space `default` always exists, and cannot be deleted")]
     IsDefault,
     /// The space `default` cannot be isolated.
-    #[error("the space `default` stays where it is; isolate the spaces that need nodes of their own")]
+    #[error("the space `default` cannot be moved; isolate the spaces that need dedicated nodes")]
     DefaultStays,
     /// The space was just created.
     #[error("the space {name} has just been created; try again")]
@@ -190,21 +190,21 @@ pub enum Error {
         name: Box<str>,
     },
     /// A queue is just leaving the space.
-    #[error("a queue of the space {name} is just being isolated; retry later")]
+    #[error("a queue of the space {name} is being isolated; retry later")]
     LosesQueue {
         /// The name.
         name: Box<str>,
     },
     /// The space has nodes of its own, so its queues have, too.
-    #[error("the space {name} has nodes of its own already; move the whole space, or create the queue in another one")]
+    #[error("the space {name} already has dedicated nodes; move the whole space, or create the queue in another one")]
     IsIsolated {
         /// The name.
         name: Box<str>,
     },
     /// The name cannot be a part of a URL.
     #[error(
-        "the name of a space must have 1 to {NAME_LEN} characters: letters, digits, `-`, `_` and `.`; it must begin with a \
-         letter or a digit"
+        "the name of a space must have 1 to {NAME_LEN} characters: letters, digits, `-`, `_` and `.`; it must start \
+         with a letter or a digit"
     )]
     BadName,
     /// The limit is [`limits::SPACES`].

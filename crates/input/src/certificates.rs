@@ -45,13 +45,13 @@ pub fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     }
 }
 
-const PASSPHRASE: &str = "its private key has a passphrase, which nobody can type here; `openssl pkey -in OLD -out NEW` makes a \
-                          copy without one";
+const PASSPHRASE: &str = "its private key has a passphrase, which cannot be entered here; `openssl pkey -in OLD -out \
+                          NEW` makes a copy without one";
 
 /// What files can have instead, recognized by a text in it.
 const OTHERS: [(&str, &str); 7] = [
-    ("-----BEGIN CERTIFICATE REQUEST", ", but a request for a certificate; a CA has to sign it"),
-    ("-----BEGIN NEW CERTIFICATE REQUEST", ", but a request for a certificate; a CA has to sign it"),
+    ("-----BEGIN CERTIFICATE REQUEST", ", but a certificate signing request; a CA has to sign it"),
+    ("-----BEGIN NEW CERTIFICATE REQUEST", ", but a certificate signing request; a CA has to sign it"),
     ("-----BEGIN TRUSTED CERTIFICATE", " in the usual format; `openssl x509 -in OLD -out NEW` converts it"),
     ("-----BEGIN PKCS7", ", but a PKCS#7 file; `openssl pkcs7 -print_certs -in OLD -out NEW` converts it"),
     ("-----BEGIN OPENSSH", " for TLS, but one for SSH; `openssl genpkey -algorithm ed25519` makes one for TLS"),

@@ -8,10 +8,10 @@ pub fn mistake(value: &str) -> Option<&'static str> {
     const QUOTES: [char; 2] = ['"', '\''];
     if value.contains('\r') {
         Some(
-            "it ends with a carriage return, because its file has the line ends of Windows; remove them, as `dos2unix` does",
+            "it ends with a carriage return, because its file has Windows line endings; remove them, as `dos2unix` does",
         )
     } else if value.contains(char::is_control) {
-        Some("it contains a character that cannot be seen; write it anew")
+        Some("it contains an invisible character; retype it")
     } else if value.starts_with(QUOTES) || value.ends_with(QUOTES) {
         Some("it has quotes, and only a shell would remove them; write it without quotes")
     } else if value.trim() != value {
@@ -28,7 +28,7 @@ pub fn mistake_in_path(path: &Path) -> Option<&'static str> {
     if path.as_os_str().is_empty() {
         Some("it is empty; write a path")
     } else if path.as_os_str().as_encoded_bytes().starts_with(b"~") || path.components().any(is_for_shells) {
-        Some("only a shell replaces ~ and variables; write the whole path")
+        Some("only a shell expands ~ and variables; write the whole path")
     } else {
         mistake(&path.to_string_lossy())
     }
@@ -43,8 +43,8 @@ mod tests {
         for (path, reason) in [
             ("\"/var/lib/willow\"", "quotes"),
             ("'data'", "quotes"),
-            ("data\r", "line ends of Windows"),
-            ("data\t", "cannot be seen"),
+            ("data\r", "Windows line endings"),
+            ("data\t", "invisible character"),
             ("data ", "a space"),
             (" /data", "a space"),
             ("~", "the whole path"),

@@ -65,8 +65,8 @@ pub fn decode_any(bytes: &[u8], encoding: Option<&str>) -> Result<(String, &'sta
             .ok_or_else(|| format!("there is no encoding {name:?}; write it like windows-1252 or shift_jis"))?,
         None => {
             match decode(bytes) {
-                _ if bytes.starts_with(b"%PDF") => return Err("this is no text".to_owned()),
-                Ok(text) if text.contains('\0') => return Err("this is no text".to_owned()),
+                _ if bytes.starts_with(b"%PDF") => return Err("this is not text".to_owned()),
+                Ok(text) if text.contains('\0') => return Err("this is not text".to_owned()),
                 Ok(text) => return Ok((text, "UTF-8 or UTF-16")),
                 Err(_) => {}
             }
@@ -82,7 +82,7 @@ pub fn decode_any(bytes: &[u8], encoding: Option<&str>) -> Result<(String, &'sta
     };
     let (text, encoding, is_wrong) = encoding.decode(bytes);
     if is_wrong || text.contains('\0') {
-        return Err(format!("this is no text in {}; save it as UTF-8", encoding.name()));
+        return Err(format!("this is not text in {}; save it as UTF-8", encoding.name()));
     }
     Ok((text.into_owned(), encoding.name()))
 }

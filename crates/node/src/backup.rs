@@ -112,7 +112,7 @@ pub enum BackupError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     /// This node is receiving a newer snapshot from the leader.
-    #[error("this node is still catching up with the leader; use another node, or try again later")]
+    #[error("this node is still catching up with the leader; use another node, or retry later")]
     CatchingUp,
     /// A chosen space does not exist.
     #[error("there is no space {0}")]
@@ -126,7 +126,7 @@ pub enum BackupError {
         reason: String,
     },
     /// Spaces were moved from one group to another all the time.
-    #[error("a space is being moved to another group; try again later")]
+    #[error("a space is being moved to another group; retry later")]
     Moving,
 }
 

@@ -11,7 +11,7 @@ use crate::NodeId;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Unavailable {
     /// There is no space for the log. When there is, the node accepts writes again.
-    #[error("the disk is full; free some space, and writes continue by themselves")]
+    #[error("the disk is full; free some space, and writes resume automatically")]
     DiskFull,
     /// The log could not be written or synced. After a failed sync, it is unknown what is on disk. So it is not
     /// repeated, and only a restart ends this state.
@@ -135,7 +135,7 @@ pub enum ReadError {
         leader: Option<NodeId>,
     },
     /// No majority has confirmed that this node still leads.
-    #[error("no majority has confirmed that the leader still leads; retry")]
+    #[error("no majority has confirmed the leadership; retry")]
     NoQuorum,
     /// Consensus has stopped.
     #[error("consensus stopped; restart this node")]
@@ -185,9 +185,9 @@ pub enum StartError {
     Diverged(String),
     /// A member of a cluster was started without a transport.
     #[error(
-        "this data directory belongs to node {0} of a cluster with other nodes, but the node was started without its peer \
-         settings. Start it with --peer-listen and the other options that it had. If the other nodes are lost for good, make \
-         a backup with `willow cluster backup --data-dir`, and restore it"
+        "this data directory belongs to node {0} of a cluster with other nodes, but the node was started without its \
+         peer settings. Start it with --peer-listen and the other options that it had. If the other nodes are \
+         permanently lost, make a backup with `willow cluster backup --data-dir`, and restore it"
     )]
     PeersMissing(NodeId),
     /// The newest snapshot cannot be read.

@@ -378,7 +378,7 @@ impl Group {
     /// This node was removed from the cluster.
     pub(crate) fn mark_removed(&self) {
         if self.health.get() != Health::ReadOnly(Unavailable::Removed) {
-            tracing::error!(group = %self.id, reason = %Unavailable::Removed, "this node stops to serve requests");
+            tracing::error!(group = %self.id, reason = %Unavailable::Removed, "this node stops serving requests");
         }
         self.health.set_cluster_problem(Some(Unavailable::Removed));
     }

@@ -272,11 +272,11 @@ impl GroupLog {
         let group = self.group;
         let written = move |result: Result<(), WriteError>| {
             if let Err(error) = result {
-                tracing::warn!(%group, %error, what, "not written; this will be tried again later");
+                tracing::warn!(%group, %error, what, "not written; it will be retried later");
             }
         };
         if let Err(error) = self.log.submit(records, written) {
-            tracing::warn!(%group, %error, what, "not written; this will be tried again later");
+            tracing::warn!(%group, %error, what, "not written; it will be retried later");
         }
     }
 

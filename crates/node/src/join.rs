@@ -88,7 +88,7 @@ impl ClusterSearch<'_> {
                     match self.join(addr).await {
                         Ok(joined) => return JoinResult::Joined(joined),
                         Err(reason) if round.is_multiple_of(ROUNDS_QUIET) => {
-                            tracing::warn!(%addr, %reason, "a member refuses to add this node; trying again");
+                            tracing::warn!(%addr, %reason, "a member refuses to add this node; retrying");
                         }
                         Err(_logged_before) => {}
                     }

@@ -381,7 +381,7 @@ impl SnapshotJob {
             return Ok(ControlFlow::Continue(()));
         };
         if snapshots.is_stopped() {
-            return Err(failed("given up, because the node stops"));
+            return Err(failed("aborted, because the node is stopping"));
         }
         let (chunk, took, is_cancelled) = self.replica.blocking_write(|state| {
             let started = Instant::now();

@@ -18,10 +18,10 @@ pub enum TimetableError {
     )]
     NoSuchTimeZone(String),
     /// This is no time.
-    #[error("{0:?} is no time with its distance from UTC; write it like \"2026-12-24T08:00:00+01:00\"")]
+    #[error("{0:?} is not a timestamp with a UTC offset; write it like \"2026-12-24T08:00:00+01:00\"")]
     NoTime(String),
-    /// This is no cron expression.
-    #[error("{expression:?} is no cron expression: {reason}; for example, \"0 2 * * MON-FRI\" is 02:00 on weekdays")]
+    /// This is not a cron expression.
+    #[error("{expression:?} is not a cron expression: {reason}; for example, \"0 2 * * MON-FRI\" is 02:00 on weekdays")]
     NoCronExpression {
         /// The expression.
         expression: String,
@@ -307,11 +307,11 @@ mod tests {
         let refused = |cron, zone| next_due(&timetable(&[cron], zone), 0).unwrap_err().to_string();
         assert_eq!(
             refused("0 25 * * *", "UTC"),
-            "\"0 25 * * *\" is no cron expression: its hour is \"25\", but can be 0 to 23; * means every hour, and 1,3 or 1-3 or \
+            "\"0 25 * * *\" is not a cron expression: its hour is \"25\", but can be 0 to 23; * means every hour, and 1,3 or 1-3 or \
              */3 some of them; for example, \"0 2 * * MON-FRI\" is 02:00 on weekdays"
         );
         for (expression, reason) in [
-            ("0 2 * *", "\"0 2 * *\" is no cron expression: it needs five parts: minute, hour,"),
+            ("0 2 * *", "\"0 2 * *\" is not a cron expression: it needs five parts: minute, hour,"),
             ("nightly", "it needs five parts"),
             ("60 2 * * *", "its minute is \"60\""),
             ("0 2 * * MONDAY", "its day of the week is \"MONDAY\""),

@@ -44,7 +44,7 @@ pub enum TransportError {
         reason: String,
     },
     /// The other node may have got the request and executed it.
-    #[error("the connection to {addr} broke before the answer came: {reason}")]
+    #[error("the connection to {addr} broke before the response arrived: {reason}")]
     Broken {
         /// The address.
         addr: String,

@@ -276,7 +276,7 @@ pub(crate) fn last_end(file: &[u8]) -> Result<SystemTime, String> {
     let mut last = SystemTime::UNIX_EPOCH;
     for certificate in willow_input::certificates(file)? {
         let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).map_err(|error| error.to_string())?;
-        last = last.max(end_of(&certificate).ok_or("its end is too far in the future")?);
+        last = last.max(end_of(&certificate).ok_or("its expiry is too far in the future")?);
     }
     Ok(last)
 }

@@ -104,7 +104,7 @@ impl Connection {
             self.outbox.push_control(
                 Kind::Refused,
                 header.id,
-                "it has too many requests of other nodes; try again later",
+                "it has too many requests from other nodes; retry later",
             );
             return Ok(());
         };

@@ -112,7 +112,7 @@ impl Link {
         if calls.by_id.len() >= MAX_CALLS {
             drop(calls);
             self.outbox.give_back(room);
-            let reason = format!("{MAX_CALLS} calls are already waiting for it; try again later");
+            let reason = format!("{MAX_CALLS} calls are already waiting for it; retry later");
             return Err(CallError::Failed(self.unreachable(reason)));
         }
         let id = calls.next_id;

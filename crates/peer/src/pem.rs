@@ -128,8 +128,8 @@ impl<F: Clone + PartialEq> Renewal<F> {
                 if self.fault.as_ref() != Some(&error) {
                     tracing::warn!(
                         %error,
-                        "the new certificates cannot be used, so the old ones stay in use; correct this file, and the \
-                         server tries again"
+                        "the new certificates cannot be used, so the old ones stay in use; correct this file, and \
+                         the server retries"
                     );
                 }
                 self.fault = Some(error);

@@ -53,30 +53,30 @@ impl Metrics {
     fn registry(&self) -> Registry {
         let mut registry = Registry::with_prefix("willow_relay");
         for (name, help, gauge) in [
-            ("rows_waiting", "Rows that no queue has yet; a million stands for all above", &self.waiting),
-            ("rows_held", "Those of them whose channel or queue is held back", &self.held),
+            ("rows_waiting", "Rows that are not enqueued yet; capped at one million", &self.waiting),
+            ("rows_held", "Waiting rows whose channel or queue is held back", &self.held),
             ("rows_set_aside", "Refused rows that stay in the table", &self.set_aside),
-            ("active", "1 for the relay that works, 0 for those that would take over", &self.active),
+            ("active", "1 for the active relay, 0 for a standby", &self.active),
             ("database_up", "1 while the database answers", &self.database_up),
         ] {
             registry.register(name, help, gauge.clone());
         }
         for (name, help, gauge) in [
-            ("oldest_row", "How long ago the transaction of the oldest waiting row has begun", &self.oldest),
+            ("oldest_row", "Age of the transaction of the oldest waiting row", &self.oldest),
             ("measured_timestamp", "When the rows were last counted, since the Unix epoch", &self.measured_at),
         ] {
             registry.register_with_unit(name, help, Unit::Seconds, gauge.clone());
         }
         for (name, help, counter) in [
-            ("rows_brought_over", "Rows that this relay has brought into queues", &self.brought_over),
+            ("rows_brought_over", "Rows that this relay has enqueued", &self.brought_over),
             (
                 "rows_duplicate",
-                "Those of them that added no item, by `once_per` or `idempotency_key`",
+                "Enqueued rows that added no item, by `once_per` or `idempotency_key`",
                 &self.duplicates,
             ),
-            ("rows_updating", "Those of them that replaced the data of an updatable item", &self.updates),
-            ("rows_refused", "Rows that were refused while this relay worked", &self.refused),
-            ("server_failures", "Calls that Willow did not serve", &self.server_failures),
+            ("rows_updating", "Enqueued rows that replaced the data of an updatable item", &self.updates),
+            ("rows_refused", "Rows that were refused while this relay was active", &self.refused),
+            ("server_failures", "Requests that Willow did not serve", &self.server_failures),
         ] {
             registry.register(name, help, counter.clone());
         }

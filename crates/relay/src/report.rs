@@ -77,28 +77,29 @@ impl Report {
     pub(crate) fn database_fails(&mut self, error: &Error) {
         self.metrics.is_active(false);
         self.metrics.is_database_up(false);
-        self.begins("database", &format!("the database cannot be used now, and the relay tries again: {error}"));
+        self.begins("database", &format!("the database is unavailable, and the relay retries: {error}"));
     }
 
     pub(crate) fn database_works(&mut self) {
         self.metrics.is_database_up(true);
         self.backoff = Backoff::default();
-        self.ends("database", "the database can be used again");
+        self.ends("database", "the database is available again");
     }
 
     pub(crate) fn stands_by(&mut self, process: i32) {
         let text = format!(
-            "another relay works for this table (process {process} of the database); this one goes on when that one ends. If no \
-             other relay runs, a connection pooler has kept its lock: `SELECT pg_terminate_backend({process})` releases it"
+            "another relay is active for this table (process {process} of the database); this one takes over when \
+             that one stops. If no other relay runs, a connection pooler has kept its lock: `SELECT \
+             pg_terminate_backend({process})` releases it"
         );
         self.begins("other", &text);
     }
 
     pub(crate) fn takes_over(&mut self) {
         self.metrics.is_active(true);
-        self.ends("other", "the other relay has ended; this one works now");
+        self.ends("other", "the other relay has stopped; this one is active now");
         if !std::mem::replace(&mut self.has_begun, true) {
-            say("rows of willow_outbox are brought over as soon as they are committed");
+            say("rows of willow_outbox are enqueued as soon as they are committed");
         }
     }
 
@@ -118,7 +119,7 @@ impl Report {
         if time >= SUMMARY_EVERY {
             let Summary { rows, duplicates, updates, .. } = std::mem::take(&mut self.summary);
             self.summary_since = Instant::now();
-            let text = format!("{rows} rows were brought over in the last {} s", time.as_secs());
+            let text = format!("{rows} rows were relayed in the last {} s", time.as_secs());
             if duplicates + updates > 0 {
                 say(&format!(
                     "{text}; {duplicates} of them were duplicates, and {updates} replaced the data of an item"
@@ -135,23 +136,21 @@ impl Report {
         let queue_trouble = match result {
             Err(Trouble::Server(reason)) => {
                 self.metrics.server_failed();
-                return self.begins("server", &format!("Willow does not answer, and the relay tries again: {reason}"));
+                return self.begins("server", &format!("Willow does not answer, and the relay retries: {reason}"));
             }
             Err(Trouble::Queue(reason)) => Some(reason),
             Ok(()) => progress.held.get(&batch.lane).cloned(),
         };
         self.ends("server", "the server answers again");
         if let Some(reason) = queue_trouble {
-            self.begins(&topic, &format!("queue {queue} takes nothing now, and the relay tries again: {reason}"));
+            self.begins(&topic, &format!("queue {queue} accepts no items now, and the relay retries: {reason}"));
         } else if !progress.added.is_empty() {
             self.ends(&topic, &format!("queue {queue}: items are added again"));
         }
         if let Some((_, reason)) = progress.held.iter().find(|(lane, _)| **lane != batch.lane)
             && self.summary.held.insert(queue.clone())
         {
-            say(&format!(
-                "queue {queue}: the rows of some channels are held back, and the relay tries again: {reason}"
-            ));
+            say(&format!("queue {queue}: the rows of some channels are held back, and the relay retries: {reason}"));
         }
     }
 

@@ -101,8 +101,8 @@ impl Who {
         if consistency == Consistency::Linearizable || !matches!(self, Self::Identity(_)) || !app.is_cut_off() {
             return Ok(());
         }
-        let detail =
-            "this node has no contact to the others, and cannot know whether you may still read this; use another node";
+        let detail = "this node has no contact with the others, and cannot verify whether you may still read this; use \
+             another node";
         Err(Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into())
     }
 
@@ -125,7 +125,7 @@ impl Who {
     pub(crate) fn check_space(&self, space: &str) -> Result<(), Failure> {
         match self {
             Self::Identity(identity) if !identity.grants.iter().any(|grant| grant.is_in(space)) => {
-                let detail = format!("you may do nothing in the space {space}; ask an administrator for a grant");
+                let detail = format!("you have no permissions in the space {space}; ask an administrator for a grant");
                 Err(Problem::new(ErrorCode::Forbidden, detail).into())
             }
             _ => Ok(()),
@@ -207,7 +207,7 @@ fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificat
         return by_certificate
             .cloned()
             .map(Who::Identity)
-            .ok_or_else(|| needs_token("this server needs to know who you are").into());
+            .ok_or_else(|| needs_token("this server requires authentication").into());
     };
     if authorizations.next().is_some() {
         return Err(not_authenticated("the request has the header Authorization more than once; send it once").into());
@@ -276,7 +276,7 @@ impl Gate {
             return Ok(());
         }
         match &caller.who {
-            Who::Anybody if directory.is_on => Err(needs_token("access control has just begun")),
+            Who::Anybody if directory.is_on => Err(needs_token("access control has just been enabled")),
             who if self.0.has_lost_rights(who) => Err(refusal::problem(Refusal::RightsChanged).into()),
             _ => Ok(()),
         }

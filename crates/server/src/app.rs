@@ -328,13 +328,13 @@ impl BodyRoom {
 
 /// The answer to a call that still waits, and wants to hear so.
 fn still_waiting() -> Failure {
-    let detail = "you keep your place in line; send the same call again at once, with the same request_id";
+    let detail = "the request keeps its position in the wait queue; resend it immediately, with the same request_id";
     Problem::new(ErrorCode::StillWaiting, detail).into()
 }
 
 /// The answer to waiting calls, and to new requests, during a shutdown.
 pub(crate) fn shutting_down() -> Failure {
     let problem = Problem::new(ErrorCode::ShuttingDown, "the server is shutting down");
-    let problem = problem.advise("repeat the call, with the same `request_id` if it had one");
+    let problem = problem.advise("retry the request, with the same `request_id` if it had one");
     problem.with(|facts| facts.retry_after_ms = Some(1000)).into()
 }

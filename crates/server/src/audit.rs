@@ -137,7 +137,7 @@ fn write(entries: &Receiver<Entry>, mut file: impl Write, lost: &Counter, look: 
         if let Err(error) = &written {
             lost.inc();
             if !is_broken {
-                tracing::error!(%error, "the audit log cannot be written; calls go on without it");
+                tracing::error!(%error, "the audit log cannot be written; requests are served without it");
             }
         }
         is_broken = written.is_err();

@@ -30,7 +30,7 @@ pub(crate) async fn with_circle(app: &InSpace, Failure(mut problem): Failure) ->
     let circle = seen(app, circle).await.unwrap_or(nothing);
     let you = if circle.end == ChainEnd::Circle { " (that is you)" } else { "" };
     problem.detail = format!("{}: {circle}{you}", problem.detail);
-    let advice = "give back what you have before you wait, or let all programs ask in the same order";
+    let advice = "release what you hold before you wait, or acquire in the same order in all programs";
     problem.advise(advice).with(|facts| facts.circle = Some(circle)).into()
 }
 

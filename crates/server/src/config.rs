@@ -304,7 +304,10 @@ impl Config {
                 return refuse("tls_at_proxy", "it is for servers without a certificate, and tls_cert is set");
             }
             (None, None) if self.client_ca.is_some() => {
-                return refuse("client_ca", "clients show certificates only with TLS: set tls_cert and tls_key, too");
+                return refuse(
+                    "client_ca",
+                    "clients present certificates only with TLS: set tls_cert and tls_key, too",
+                );
             }
             _ => {}
         }
@@ -550,7 +553,7 @@ mod tests {
             assert_eq!(data_dir(path).unwrap_err().name, "data_dir", "{path:?}");
         }
         let audit = Config { audit_log: Some("~/audit".into()), ..Config::default() };
-        assert!(audit.validate().unwrap_err().to_string().contains("only a shell replaces ~"));
+        assert!(audit.validate().unwrap_err().to_string().contains("only a shell expands ~"));
     }
 
     #[test]

@@ -119,11 +119,11 @@ pub(crate) fn query(text: &str) -> Result<Query, Failure> {
     let query: Query = text.parse().map_err(|error: TextError| refused(error.to_string()))?;
     query.check_fields(&Fields::none("streams of events")).map_err(|error| refused(error.reason))?;
     if !convert::has_only_conditions(&query) {
-        return Err(refused("a stream is about everything that matches; write only conditions".to_owned()));
+        return Err(refused("a stream covers everything that matches; write only conditions".to_owned()));
     }
     if query.keys().count() > COMPARISONS {
         return Err(refused(format!(
-            "a stream can have at most {COMPARISONS} comparisons; follow more, and leave out the rest yourself"
+            "a stream can have at most {COMPARISONS} comparisons; use a broader query, and filter in the client"
         )));
     }
     if let Some(key) = query.keys().find(|key| key.starts_with(METADATA_PREFIX)) {

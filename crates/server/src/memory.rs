@@ -46,8 +46,8 @@ impl Memory {
             let is_full = resident().is_some_and(|bytes| bytes > most);
             if is_full != self.is_full.swap(is_full, Ordering::Relaxed) {
                 match is_full {
-                    true => tracing::error!(bytes = most, "the memory is full, so nothing more can be stored"),
-                    false => tracing::info!("there is memory again"),
+                    true => tracing::error!(bytes = most, "the memory limit is reached, so nothing more can be stored"),
+                    false => tracing::info!("memory is available again"),
                 }
             }
             if is_full {
@@ -68,7 +68,7 @@ impl Memory {
         if !self.is_full() || !command.stores_more() {
             return Ok(());
         }
-        let detail = "the server has no memory left for more; delete something, or give it more memory";
+        let detail = "the server has reached its memory limit; delete something, or give it more memory";
         Err(Problem::new(ErrorCode::MemoryFull, detail).with(|facts| facts.retry_after_ms = Some(5000)).into())
     }
 }

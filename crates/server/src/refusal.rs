@@ -148,7 +148,7 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
             let detail = "the queue is moving to other nodes; retry later";
             Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(500))
         }
-        Refusal::NoSuchSpace => Problem::new(ErrorCode::SpaceNotFound, "the space of this call was deleted"),
+        Refusal::NoSuchSpace => Problem::new(ErrorCode::SpaceNotFound, "the space of this request was deleted"),
         Refusal::NodeTooOld { .. } => Problem::new(ErrorCode::ChangePending, detail),
     }
 }
@@ -212,7 +212,7 @@ fn lock(error: locker::Error, detail: String) -> Problem {
         E::StaleToken { lock } => about(ErrorCode::StaleToken, lock),
         E::NoSuchLock { lock } => about(ErrorCode::LockNotFound, lock),
         E::ModeMismatch { lock } => Problem::new(ErrorCode::LockModeMismatch, "the lock is in use in another mode")
-            .advise("use the same")
+            .advise("use the same mode")
             .with(|facts| facts.lock = Some(lock)),
         E::UpgradeDeadlock { lock } => about(ErrorCode::LockUpgradeDeadlock, lock),
         E::OutOfBounds { field, bounds } => out_of_bounds(field, bounds),
@@ -309,7 +309,7 @@ fn queue(error: queue::Error, detail: String) -> Problem {
                 .advise("find channels with `POST /v1/queues/{queue}/channels/query`")
         }
         E::NoSuchItem => plain(ErrorCode::ItemNotFound)
-            .advise("find what was done lately with `POST /v1/queues/{queue}/history/query`"),
+            .advise("find recently finished items with `POST /v1/queues/{queue}/history/query`"),
         E::StaleLease { item } => plain(ErrorCode::StaleLease).with(|facts| facts.item = Some(item)),
         E::Cancelled { item } => plain(ErrorCode::ItemCancelled).with(|facts| facts.item = Some(item)),
         E::NoSuchPause => plain(ErrorCode::PauseNotFound),

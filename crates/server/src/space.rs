@@ -90,7 +90,7 @@ impl Part for InSpaces {
                 if who.check(permission, None)?.is_all() {
                     return Ok(Self::All(Arc::clone(app), who.clone()));
                 }
-                let detail = "you may not see everything in all spaces; name one space for this call";
+                let detail = "you may not see everything in all spaces; name one space for this request";
                 Err(Problem::new(ErrorCode::Forbidden, detail).into())
             }
             _ => InSpace::enter(app, space, who, permission).await.map(Self::One),
@@ -160,8 +160,8 @@ impl Part for InSpace {
             return Ok(Self { app, name: None, number: SpaceNumber::DEFAULT, who, scope });
         };
         if &*name.0 == ALL {
-            let detail = "`-` stands for all spaces; only queries of locks, rules, counters and queues accept it, so name \
-                one space for this call";
+            let detail = "`-` stands for all spaces; only queries of locks, rules, counters and queues accept it, so \
+                name one space for this request";
             return Err(Problem::new(ErrorCode::InvalidName, detail).into());
         }
         // This comes first, so that nobody learns whether a space exists that they may not see.
@@ -377,7 +377,7 @@ impl InSpace {
             let before = denied_by.len();
             denied_by.retain(|limit| limit.rule.is_some_and(|rule| shown[&rule]));
             if denied_by.len() < before {
-                "too many items wait, under limits that you may not see; enqueue again when consumers have taken some"
+                "too many items wait, under limits that you may not see; enqueue again when workers have taken some"
                     .clone_into(&mut problem.detail);
             }
         }

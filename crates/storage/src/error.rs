@@ -89,7 +89,7 @@ pub enum OpenError {
 pub enum WriteError {
     /// There is no space for another segment. Nothing was written, and all durable data is safe. Writing works again as
     /// soon as there is space: free some, or purge entries.
-    #[error("the disk is full, so the write was refused: {reason}; free some space, and writing continues by itself")]
+    #[error("the disk is full, so the write was refused: {reason}; free some space, and writing resumes automatically")]
     DiskFull {
         /// What ran out.
         reason: String,

@@ -53,18 +53,18 @@ pub enum NotAllowed {
     )]
     Names,
     /// The permission is not about queues.
-    #[error("{0} is not about queues; put it into another grant, without queues")]
+    #[error("{0} does not apply to queues; put it into another grant, without queues")]
     NotForQueues(Box<str>),
     /// The permission is about the cluster.
-    #[error("{0} is about the whole cluster; put it into another grant, without a space and without `where`")]
+    #[error("{0} applies to the whole cluster; put it into another grant, without a space and without `where`")]
     NotForSpace(Box<str>),
     /// The reserved keys are limited, but the grant does not allow to set any.
     #[error("a grant with reserved keys needs the permission reserved_keys.set")]
     NoReservedKeys,
     /// No key that somebody can set begins like this.
     #[error(
-        "a grant can name up to {RESERVED_KEYS} beginnings of reserved keys, such as `_ci_`, each with up to {} bytes; of those \
-         that begin with `_willow_`, only {} can be set",
+        "a grant can name up to {RESERVED_KEYS} prefixes of reserved keys, such as `_ci_`, each with up to {} bytes; \
+         of those that start with `_willow_`, only {} can be set",
         limits::KEY_BYTES,
         reserved::QUEUE_NAME
     )]

@@ -244,12 +244,12 @@ pub enum Error {
     },
     /// Without an administrator, nobody could change access control any more.
     #[error(
-        "this would leave the cluster without an administrator; create one first, with the role admin everywhere and a token \
-         that does not end, or a certificate"
+        "this would leave the cluster without an administrator; create one first, with the role admin everywhere and \
+         a token that does not expire, or a certificate"
     )]
     NoAdministrator,
     /// Somebody else was faster.
-    #[error("access control is on now; prove who you are")]
+    #[error("access control is on now; authenticate the request")]
     NotFirst,
     /// The name cannot be a part of a URL.
     #[error("a name must have 1 to 128 characters: letters, digits, `-`, `_`, `.`, `@` and `:`")]

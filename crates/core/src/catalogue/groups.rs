@@ -142,7 +142,7 @@ pub enum GroupError {
     #[error("a group needs 1 to {GROUP_NODES} different nodes, and all of them must be active")]
     BadNodes,
     /// The limit is [`GROUPS`].
-    #[error("the cluster has {GROUPS} groups and accepts no more; delete spaces that have nodes of their own")]
+    #[error("the cluster has {GROUPS} groups and accepts no more; delete spaces that have dedicated nodes")]
     TooMany,
 }
 

@@ -26,7 +26,7 @@ pub enum Error {
     #[error("no such counter: nothing is counted there")]
     NoSuchCounter,
     /// There is no such hold. It was released, or its lease ended.
-    #[error("no such hold: it was released or its lease ended")]
+    #[error("no such hold: it was released or its lease expired")]
     NoSuchHold,
     /// The name or the key values are already in use.
     #[error("{what} exists already, with this name or these key values; change it, delete it, or choose others")]
@@ -37,7 +37,7 @@ pub enum Error {
         what: Box<str>,
     },
     /// The revision in `If-Match` is out of date.
-    #[error("the revision is {current}; read it again, then repeat the edit")]
+    #[error("the revision is {current}; read it again, then retry the edit")]
     RevisionMismatch {
         /// The current revision.
         current: Revision,

@@ -36,14 +36,14 @@ pub enum Error {
         lock: Id,
     },
     /// Nobody holds the lock or waits for it.
-    #[error("no such lock: nobody holds it or waits for it")]
+    #[error("no such lock: it has no holders or waiters")]
     NoSuchLock {
         /// The id of the lock.
         lock: Id,
     },
     /// One side uses the lock as a semaphore, and the other does not. Before version 6 of the log, also if they use other
     /// `max_permits`.
-    #[error("the lock is in use in another mode; use the same")]
+    #[error("the lock is in use in another mode; use the same mode")]
     ModeMismatch {
         /// The id of the lock.
         lock: Id,
@@ -51,7 +51,7 @@ pub enum Error {
     /// Two sessions want to upgrade a shared lock to an exclusive one, or one session wants to do this together with
     /// other locks. They could wait for each other forever.
     #[error(
-        "waiting to upgrade this lock could take forever, because another session waits to upgrade it too or because the request has other locks; release it and acquire it again"
+        "waiting to upgrade this lock could deadlock, because another session waits to upgrade it too or because the request has other locks; release it and acquire it again"
     )]
     UpgradeDeadlock {
         /// The id of the lock.

@@ -15,7 +15,7 @@ pub enum Error {
     #[error("the queue is being deleted; retry when it is gone")]
     QueueDeleting,
     /// The machine has reached its limit of queues.
-    #[error("the limit for queues is reached; delete queues that nobody uses")]
+    #[error("the limit for queues is reached; delete unused queues")]
     TooManyQueues,
     /// The name is already in use.
     #[error("the queue {name:?} exists already; use it, change its settings, or choose another name")]
@@ -26,7 +26,7 @@ pub enum Error {
         name: Box<str>,
     },
     /// The revision in `If-Match` is out of date.
-    #[error("the revision is {current}; read it again, then repeat the edit")]
+    #[error("the revision is {current}; read it again, then retry the edit")]
     RevisionMismatch {
         /// The current revision.
         current: Revision,
@@ -49,7 +49,7 @@ pub enum Error {
     #[error("no such item: it was acknowledged or removed, or never existed")]
     NoSuchItem,
     /// The lease token does not belong to the current delivery.
-    #[error("the lease token is out of date, because the lease ended or the item was delivered again")]
+    #[error("the lease token is out of date, because the lease expired or the item was delivered again")]
     StaleLease {
         /// The item.
         item: Id,
@@ -109,7 +109,8 @@ pub enum Error {
     },
     /// An earlier item of the same call was refused. It has a source, so those after it have to wait.
     #[error(
-        "an earlier item of this call was refused, so this one was not tried; send it again after that one, or without it"
+        "an earlier item of this request was refused, so this one was not tried; send it again after that one, or \
+         without it"
     )]
     EarlierItemRefused,
     /// The queue has reached its limit of sources.
@@ -135,5 +136,5 @@ fn backlog_full(denied_by: &[Blocking]) -> String {
         format!("{} items wait{with}, and {name:?} allows {}", of.used, of.limit)
     };
     let limits: Vec<String> = denied_by.iter().map(limit).collect();
-    format!("{}; enqueue again when consumers have taken some, or raise the limit", limits.join("; "))
+    format!("{}; enqueue again when workers have taken some, or raise the limit", limits.join("; "))
 }

@@ -86,7 +86,7 @@ fn check_quotes(text: &str, separator: u8) -> Result<(), String> {
                 is_start = false;
                 if bytes.peek().is_some_and(|next| ![separator, b'\n', b'\r', b' '].contains(next)) {
                     return Err(format!(
-                        "line {begin}: a cell begins with a quote and goes on after the next one; {CURE}"
+                        "line {begin}: a cell starts with a quote and continues after the closing quote; {CURE}"
                     ));
                 }
             }
@@ -94,7 +94,7 @@ fn check_quotes(text: &str, separator: u8) -> Result<(), String> {
         }
     }
     match opened {
-        Some(begin) => Err(format!("line {begin}: a cell begins with a quote that does not end; {CURE}")),
+        Some(begin) => Err(format!("line {begin}: a cell starts with a quote that is not closed; {CURE}")),
         None => Ok(()),
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn is_spreadsheet(bytes: &[u8]) -> bool {
 /// All lines of a sheet, and its name.
 pub(super) fn read(file: Cursor<&[u8]>, wanted: Option<&str>) -> Result<(Vec<Row>, String), String> {
     let mut book: Sheets<_> = open_workbook_auto_from_rs(file)
-        .map_err(|error| format!("this is no spreadsheet that can be read ({error}); save it as XLSX or CSV"))?;
+        .map_err(|error| format!("this is not a readable spreadsheet ({error}); save it as XLSX or CSV"))?;
     let names = book.sheet_names();
     if let Some(wanted) = wanted
         && !names.iter().any(|name| name == wanted)
@@ -30,10 +30,7 @@ pub(super) fn read(file: Cursor<&[u8]>, wanted: Option<&str>) -> Result<(Vec<Row
     }
     if filled.len() > 1 {
         let list: Vec<&str> = filled.iter().map(|(name, _)| name.as_str()).collect();
-        return Err(format!(
-            "several sheets have something in them; name one of them with --sheet: {}",
-            list.join(", ")
-        ));
+        return Err(format!("several sheets have content; name one of them with --sheet: {}", list.join(", ")));
     }
     let (name, range) = filled.pop().ok_or("the spreadsheet is empty")?;
     let formulas = book.worksheet_formula(name).unwrap_or_default();

@@ -103,10 +103,10 @@ fn what_is_unclear_is_refused_with_the_line() {
         ("a,b\n1,#REF!", "line 2: a formula has the result #REF!"),
         ("a,b\n1,2\n1,2,3", "line 3: there is a value in column 3, which has no name"),
         ("a,b\n1,2\n1,2,3,4\n5,6\n", "line 3: there is a value in column 3, which has no name"),
-        ("a,b\n1,\"2\n3,4\n5,6\n", "line 2: a cell begins with a quote that does not end"),
-        ("a,b\n1,\"5 inch\n2,a\n4,\"6 inch\n", "line 2: a cell begins with a quote and goes on"),
+        ("a,b\n1,\"2\n3,4\n5,6\n", "line 2: a cell starts with a quote that is not closed"),
+        ("a,b\n1,\"5 inch\n2,a\n4,\"6 inch\n", "line 2: a cell starts with a quote and continues"),
         ("a,b\n", "there is nothing below the header in line 1"),
-        ("a\0b", "this is no text"),
+        ("a\0b", "this is not text"),
     ] {
         let error = read_text(text).unwrap_err();
         assert!(error.contains(reason), "{text:?}: {error}");

@@ -109,7 +109,7 @@ impl Reader {
         let mut bytes = Vec::new();
         (&mut self.file).take(length.into()).read_to_end(&mut bytes).map_err(bad)?;
         if bytes.len() as u64 != u64::from(length) {
-            return Err(bad("it is cut short"));
+            return Err(bad("it is truncated"));
         }
         self.hasher.update(&bytes);
         Ok(bytes)
@@ -124,7 +124,7 @@ impl Reader {
 
 fn cut_short(error: std::io::Error) -> RestoreError {
     match error.kind() {
-        ErrorKind::UnexpectedEof => bad("it is cut short"),
+        ErrorKind::UnexpectedEof => bad("it is truncated"),
         _ => bad(error),
     }
 }

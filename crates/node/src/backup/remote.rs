@@ -58,7 +58,7 @@ impl OpenParts {
     fn with<T>(&self, reader: u64, work: impl FnOnce(&mut OpenPart) -> T) -> Result<T, Refused> {
         let mut parts = self.0.lock();
         let part = parts.get_mut(&reader);
-        let part = part.ok_or_else(|| failed("it has closed the snapshot, because nobody read it"))?;
+        let part = part.ok_or_else(|| failed("it has closed the snapshot, because it was not read"))?;
         part.is_used = true;
         Ok(work(part))
     }

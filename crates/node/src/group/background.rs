@@ -177,7 +177,7 @@ pub(super) async fn write_snapshot(
 ) -> Result<(), SnapshotError> {
     while snapshots.write(replica, clock.monotonic_ms(), tasks).await? == Written::NotNow {
         if snapshots.is_stopped() {
-            return Err(SnapshotError::Failed("given up, because the node stops".to_owned()));
+            return Err(SnapshotError::Failed("aborted, because the node is stopping".to_owned()));
         }
         tasks.sleep(FOUNDING_PAUSE).await;
     }

@@ -210,7 +210,7 @@ impl Inner {
         }
         for right in missing {
             if let Err(error) = end_rights(Destination::Here(Arc::clone(group)), right).await {
-                tracing::debug!(group = %group.id, %error, "could not end the rights of an identity yet");
+                tracing::debug!(group = %group.id, %error, "could not revoke the permissions of an identity yet");
                 return;
             }
         }

@@ -60,8 +60,8 @@ impl Inner {
                     announcement.heard_by.clear();
                     tracing::warn!(
                         addr = claim.addr,
-                        "others have heard that this node is at another address. If this message comes again and again, two \
-                         nodes use copies of the same data directory"
+                        "others have heard that this node is at another address. If this message repeats, two nodes \
+                         use copies of the same data directory"
                     );
                 }
             } else if !removed.contains(&claim.node) {
@@ -167,7 +167,7 @@ impl Inner {
         let (vfs, dir, new) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone(), own.clone());
         match blocking(self.tasks.as_ref(), move || new.write(vfs.as_ref(), &dir)).await {
             Some(Ok(())) => self.announcement.lock().written = own,
-            Some(Err(error)) => tracing::debug!(%error, "could not write down the address of this node yet"),
+            Some(Err(error)) => tracing::debug!(%error, "could not persist the address of this node yet"),
             None => {}
         }
     }

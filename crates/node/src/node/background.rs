@@ -139,7 +139,7 @@ impl Inner {
         match blocking(self.tasks.as_ref(), move || new.write(vfs.as_ref(), &dir)).await {
             Some(Ok(())) => *self.clock_offsets.lock() = offsets,
             // The next look tries it again.
-            Some(Err(error)) => tracing::debug!(%error, "could not write down the offsets of the clocks"),
+            Some(Err(error)) => tracing::debug!(%error, "could not persist the offsets of the clocks"),
             None => {}
         }
     }

@@ -136,7 +136,7 @@ impl Inner {
                 _ => Ok(()),
             };
             if let Err(error) = changed {
-                tracing::warn!(%group, %error, "this node cannot change its groups as the catalogue says; trying again");
+                tracing::warn!(%group, %error, "this node cannot change its groups as the catalogue says; retrying");
             }
         }
     }

@@ -180,7 +180,7 @@ impl Inner {
             let begun = self.begin_group(group).await;
             self.listed.troubles.lock().remove(&id);
             if let Err((group, error)) = begun {
-                tracing::warn!(group = %id, %error, "this node cannot begin the group yet; trying again");
+                tracing::warn!(group = %id, %error, "this node cannot start the group yet; retrying");
                 self.listed.troubles.lock().insert(id, error.to_string());
                 self.listed.founding.lock().extend(group);
             }

@@ -44,8 +44,8 @@ impl Inner {
         if to != self.id.0 && !is_for_any {
             self.wrong_node_logged.call_once(|| {
                 tracing::warn!(
-                    "node {from} expects node {to} here, but the data directory belongs to node {}. This ends by itself if \
-                     nodes have new addresses. Otherwise, check whether the directory was copied",
+                    "node {from} expects node {to} here, but the data directory belongs to node {}. This resolves \
+                     itself if nodes have new addresses. Otherwise, check whether the directory was copied",
                     self.id
                 );
             });

@@ -173,7 +173,7 @@ impl Inner {
         let marking = blocking(self.tasks.as_ref(), move || repair::mark_diverged(&config, &evidence));
         let (marked, _stopped) = futures_util::join!(marking, join_all(groups.iter().map(|group| group.leave())));
         if let Some(Err(error)) = marked {
-            tracing::error!(%error, "could not write down that this node has diverged; do not start it again with its data");
+            tracing::error!(%error, "could not persist that this node has diverged; do not start it again with its data");
         }
     }
 }

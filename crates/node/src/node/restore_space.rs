@@ -134,7 +134,7 @@ impl Node {
         let late =
             nodes.filter(|node| !voters.contains(node)).map(|node| match inner.peers.disks.of(node, now_ms).room {
                 Room::Enough => format!("node {node} does not have all data of the space yet"),
-                _ => format!("node {node} has no room for the space on its disk"),
+                _ => format!("node {node} does not have enough free disk for the space"),
             });
         Some(late.collect::<Vec<_>>().join("; ")).filter(|late| !late.is_empty())
     }

@@ -148,7 +148,7 @@ impl Inner {
         tracing::warn!(
             space = &*record.name,
             group = record.group,
-            "a space is given up, because its nodes do not answer"
+            "a space is abandoned, because its nodes do not answer"
         );
         let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
         let revision = first_revision(record.after.max(deleted).0, self.config.clock.now_ms());

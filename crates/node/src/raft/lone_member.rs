@@ -148,7 +148,7 @@ impl Inner {
             this.machine.replica.wait_applied(entry.log_id.index() - 1).await;
             let applied = this.apply(entry).await;
             if let Err(error) = &applied {
-                tracing::error!(%error, "an entry cannot be applied, so this node stops to take commands");
+                tracing::error!(%error, "an entry cannot be applied, so this node stops accepting commands");
                 this.leadership
                     .send_modify(|leadership| (leadership.leader, leadership.role) = (None, Role::Candidate));
             }

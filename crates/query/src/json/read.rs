@@ -231,7 +231,7 @@ fn list<T>(json: &Json, most: usize, read: impl Fn(&Json) -> Result<T>) -> Resul
         return Err(Error::new("", "the list is empty; leave the field out"));
     }
     if list.len() > most {
-        return Err(Error::new("", format!("at most {most} fit; this has {}", list.len())));
+        return Err(Error::new("", format!("at most {most} are allowed; this has {}", list.len())));
     }
     let items = list.iter().enumerate();
     items.map(|(at, json)| read(json).map_err(|error| error.within(&format!("[{at}]")))).collect()

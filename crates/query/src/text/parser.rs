@@ -109,7 +109,7 @@ impl<'t> Parser<'t> {
         self.terms += 1;
         if self.terms > limits::QUERY_TERMS {
             let most = limits::QUERY_TERMS;
-            return Err(Fault::new(span, format!("at most {most} comparisons fit; use `in`")));
+            return Err(Fault::new(span, format!("at most {most} comparisons are allowed; use `in`")));
         }
         Ok(Filter::term(key, self.op()?))
     }
@@ -177,7 +177,7 @@ impl<'t> Parser<'t> {
         loop {
             if items.len() == most {
                 let span = self.span()?;
-                return Err(Fault::new(span, format!("at most {most} items fit into this list")));
+                return Err(Fault::new(span, format!("at most {most} items are allowed in this list")));
             }
             items.push(item(self)?);
             if !self.take(",")? {
@@ -322,7 +322,7 @@ fn number(text: &str, suffix: &str) -> std::result::Result<Value, String> {
 }
 
 fn needs_backquotes(word: &str) -> String {
-    format!("`{word}` is a word of the language; as a key it needs backquotes")
+    format!("`{word}` is a keyword; as a key it needs backquotes")
 }
 
 fn shorten(text: &str) -> String {

@@ -114,7 +114,10 @@ fn explain(error: &ureq::Error, host: &str, proxy: Option<&Proxy>) -> String {
         error => error,
     };
     let Some(proxy) = proxy else { return reason };
-    format!("{reason}; the call went through {proxy}; to connect directly, add {host} to {}", proxy.no_proxy_variable)
+    format!(
+        "{reason}; the request went through {proxy}; to connect directly, add {host} to {}",
+        proxy.no_proxy_variable
+    )
 }
 
 /// The URL that a `Location` header in the answer from `base` means (RFC 3986, 5.2).

@@ -113,7 +113,7 @@ pub(crate) fn key_set(json: &[u8]) -> Result<Arc<[Jwk]>, String> {
     struct Set {
         keys: Vec<Value>,
     }
-    let set: Set = serde_json::from_slice(json).map_err(|error| format!("this is no JSON Web Key Set: {error}"))?;
+    let set: Set = serde_json::from_slice(json).map_err(|error| format!("this is not a JSON Web Key Set: {error}"))?;
     let known = set.keys.into_iter().filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
     let known = known.filter(|key| key.common.public_key_use != Some(PublicKeyUse::Encryption));
     Ok(known.filter(|key| DecodingKey::from_jwk(key).is_ok()).collect())

@@ -170,7 +170,7 @@ fn outside(scope: &Scope) -> Failure {
 
 fn only_channels(scope: &Scope) -> Failure {
     let reason =
-        format!("this is about the whole queue, and you may see only its channels where {}", scope.condition());
+        format!("this applies to the whole queue, and you may see only its channels where {}", scope.condition());
     Problem::new(ErrorCode::Forbidden, reason).advise("list them with `POST /v1/queues/{queue}/channels/query`").into()
 }
 

@@ -122,7 +122,7 @@ fn token_call(issuer: &Issuer, provider: &Provider, attempt: &Attempt, code: &st
 async fn call(app: &App, call: Call) -> Result<Result<Value, String>, Failure> {
     let turn = tokio::time::timeout(TURN_TIMEOUT, app.provider_calls.0.clone().acquire_owned()).await;
     let Ok(Ok(turn)) = turn else {
-        return Err(reply::overloaded("too many logins wait for their provider; try again later"));
+        return Err(reply::overloaded("too many logins wait for their provider; retry later"));
     };
     let ca = app.config().issuer_ca.clone();
     let answer = tokio::task::spawn_blocking(move || {
@@ -135,7 +135,7 @@ async fn call(app: &App, call: Call) -> Result<Result<Value, String>, Failure> {
             Err(refusal(json["error"].as_str().unwrap_or_default(), json["error_description"].as_str()))
         }
         Ok(json) if status.is_success() && json.is_object() => Ok(json),
-        _ if status.is_success() => Err("its answer is no JSON object".to_owned()),
+        _ if status.is_success() => Err("its response is not a JSON object".to_owned()),
         _ => Err(format!("it answers with status {status}")),
     }))
 }
@@ -149,7 +149,7 @@ fn refusal(error: &str, description: Option<&str>) -> String {
             "; ask an administrator to allow these scopes for the client, or to name others, as in `willow access provider put \
              --scope email,profile`"
         }
-        "invalid_grant" => "; a login can be finished only once, and only for some minutes, so begin again",
+        "invalid_grant" => "; a login can be finished only once, and only for a few minutes, so start again",
         _ => "",
     };
     let description = description.map(|text| format!(" ({text:.300})")).unwrap_or_default();

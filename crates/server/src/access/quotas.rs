@@ -54,13 +54,13 @@ impl Quotas {
         let account = Account { identity: identity.right.identity, is_for_watches: is_watch };
         let usage = usages.entry(account).or_insert(Usage { calls: 0, paced_until: now });
         if let Some(most) = quotas.calls_at_once.filter(|most| usage.calls >= *most) {
-            return Err(reached(&format!("you have {most} calls at once, which is your quota"), BURST));
+            return Err(reached(&format!("you have {most} concurrent requests, which is your quota"), BURST));
         }
         if let Some(rate) = quotas.calls_per_second {
             let paced_until = usage.paced_until.max(now) + Duration::from_secs(1) / rate;
             let ahead = paced_until - now;
             if ahead > BURST {
-                return Err(reached(&format!("your quota is {rate} calls per second"), ahead - BURST));
+                return Err(reached(&format!("your quota is {rate} requests per second"), ahead - BURST));
             }
             usage.paced_until = paced_until;
         }
@@ -82,7 +82,7 @@ impl Drop for Counted {
 }
 
 fn reached(what: &str, after: Duration) -> Failure {
-    let detail = format!("{what}; send fewer calls, or ask an administrator for more");
+    let detail = format!("{what}; send fewer requests, or ask an administrator for a higher quota");
     let after = after.saturating_sub(HELD_BACK);
     let retry_after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX).max(1);
     Problem::new(ErrorCode::QuotaReached, detail).with(|facts| facts.retry_after_ms = Some(retry_after_ms)).into()

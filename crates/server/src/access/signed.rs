@@ -97,7 +97,8 @@ impl SignedTokens {
         let (header, claims) = read(token)?;
         let url = claims["iss"].as_str().ok_or_else(|| "the token has no issuer (`iss`)".to_owned())?;
         let mut refused = match directory.issuers.iter().any(|issuer| *issuer.url == *url) {
-            true => "the tokens of a provider prove nothing by themselves; log in with `willow login`".to_owned(),
+            true => "the tokens of a provider cannot be used for authentication directly; log in with `willow login`"
+                .to_owned(),
             false => {
                 format!("this cluster does not know the issuer {url:.200}; add it with `willow access issuer put`")
             }
@@ -221,7 +222,7 @@ fn proved_by(
     let claim = |name: &str| text(&claims[name]).filter(|_| name != EMAIL || is_verified);
     let identity = directory.by_claims(&issuer.name, claim).cloned().ok_or_else(|| {
         let is_ignored = !is_verified && !claims[EMAIL].is_null();
-        let note = if is_ignored { "; its `email` does not count, because `email_verified` is not true" } else { "" };
+        let note = if is_ignored { "; its `email` is ignored, because `email_verified` is not true" } else { "" };
         format!("the token of {} is valid, but no identity has its claims (`sub` is {sub:.200}){note}", issuer.name)
     })?;
     Ok((ends_ms, identity))
@@ -236,17 +237,17 @@ fn valid_until(claims: &Value, issuer: &Issuer, now_ms: u64) -> Result<u64, Stri
         _ => false,
     };
     if !is_for_us {
-        return Err(format!("the token is for somebody else: its audience (`aud`) must be {audience}"));
+        return Err(format!("the token is for another service: its audience (`aud`) must be {audience}"));
     }
-    claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token names nobody (`sub`)")?;
-    let ends_ms = claims["exp"].as_f64().ok_or("the token has no end (`exp`)")?;
+    claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token has no subject (`sub`)")?;
+    let ends_ms = claims["exp"].as_f64().ok_or("the token has no expiry (`exp`)")?;
     let ends_ms = ((ends_ms * 1000.0) as u64).saturating_add(CLOCK_SKEW_MS);
     if now_ms >= ends_ms {
-        return Err("the token has ended; get a new one".to_owned());
+        return Err("the token has expired; get a new one".to_owned());
     }
     let begins_ms = match &claims["nbf"] {
         Value::Null => 0,
-        at => (at.as_f64().ok_or("the token has a begin (`nbf`) that is no number")? * 1000.0) as u64,
+        at => (at.as_f64().ok_or("the `nbf` claim of the token is not a number")? * 1000.0) as u64,
     };
     if begins_ms > now_ms.saturating_add(CLOCK_SKEW_MS) {
         return Err("the token is not valid yet; check the clocks".to_owned());
@@ -369,7 +370,7 @@ mod tests {
         let name = |now_ms| tokens.identify(&directory, &token, now_ms).map(|identity| identity.name.to_string());
         assert_eq!(name(NOW_MS), Ok("shop".to_owned()));
         assert_eq!(tokens.checked.lock().len(), 1);
-        let ended = "the token has ended; get a new one".to_owned();
+        let ended = "the token has expired; get a new one".to_owned();
         assert_eq!(name(NOW_MS + 60_000 + CLOCK_SKEW_MS), Err(ended.into()));
     }
 
@@ -428,16 +429,16 @@ mod tests {
         assert!(refused(1, &json!({"alg": "none"}), &good()).contains("not a valid JWT"));
         assert!(with("iss", json!("https://evil.example")).contains("does not know the issuer"));
         for audience in [json!("other"), json!(null), json!(["other"]), json!({"willow": 1})] {
-            assert!(with("aud", audience).contains("somebody else"));
+            assert!(with("aud", audience).contains("another service"));
         }
         // Claims of the wrong type must not count as absent.
         for end in [json!(null), json!("9999999999"), json!([9_999_999_999_u64])] {
             let error = with("exp", end);
-            assert!(error.contains("no end") || error.contains("not a valid JWT"), "{error}");
+            assert!(error.contains("no expiry") || error.contains("not a valid JWT"), "{error}");
         }
         assert!(with("nbf", json!(NOW_MS / 1000 + 3600)).contains("not valid yet"));
-        assert!(with("nbf", json!("soon")).contains("no number"));
-        assert!(with("sub", json!("")).contains("names nobody"));
+        assert!(with("nbf", json!("soon")).contains("not a number"));
+        assert!(with("sub", json!("")).contains("no subject"));
         assert!(with("repository", json!("other/web")).contains("no identity has its claims"));
         let token = signed(1, &header, &good());
         let (text, signature) = token.rsplit_once('.').unwrap();

@@ -29,13 +29,15 @@ pub(crate) fn start(item: Id, state: Option<ItemState>, aged: Option<&Aged>) -> 
     };
     let Aged { forecast, age_ms } = match (state, aged) {
         (Some(ItemState::Waiting | ItemState::Delayed), Some(aged)) => aged,
-        (Some(ItemState::InFlight | ItemState::Cancelled), _) => return without(None, ("not_waiting", "it has begun")),
-        _ => return without(None, ("not_waiting", "it has ended")),
+        (Some(ItemState::InFlight | ItemState::Cancelled), _) => {
+            return without(None, ("not_waiting", "it has started"));
+        }
+        _ => return without(None, ("not_waiting", "it has finished")),
     };
     let Some(start) = forecast.items.get(&item) else {
         return without(
             None,
-            if forecast.lacks_items { unknown(Unknown::TooFar) } else { ("not_waiting", "it has begun") },
+            if forecast.lacks_items { unknown(Unknown::TooFar) } else { ("not_waiting", "it has started") },
         );
     };
     match start.times {
@@ -54,12 +56,12 @@ pub(crate) fn start(item: Id, state: Option<ItemState>, aged: Option<&Aged>) -> 
 
 const fn unknown(why: Unknown) -> (&'static str, &'static str) {
     match why {
-        Unknown::NoHistory => ("no_history", "no work has ended yet, so nobody knows how long it takes"),
+        Unknown::NoHistory => ("no_history", "no work has finished yet, so its duration is unknown"),
         Unknown::Paused => ("paused", "its channel is paused"),
-        Unknown::NoWorker => ("no_worker", "no worker is there that would take it"),
-        Unknown::AfterOthers => ("after_others", "it waits for other items, whose end is not known"),
-        Unknown::HeldBack => ("held_back", "a limit or a taint holds it back, and no end of this is known"),
-        Unknown::TooFar => ("too_far", "it is too far back to tell"),
+        Unknown::NoWorker => ("no_worker", "no worker is available that would take it"),
+        Unknown::AfterOthers => ("after_others", "it depends on other items, whose finish time is unknown"),
+        Unknown::HeldBack => ("held_back", "a limit or a taint holds it back for an unknown time"),
+        Unknown::TooFar => ("too_far", "it is too far back in the queue to estimate"),
     }
 }
 
@@ -71,7 +73,7 @@ pub(crate) fn check(request: &WhatIfRequest) -> Result<Option<Vec<String>>, Fail
         return Err(out_of_bounds(field, &format!("at most {CHANGES_MAX} changes")));
     }
     if request.queue.is_none() && (!request.workers.is_empty() || request.limits.len() + request.shares.len() == 0) {
-        return Err(misplaced("queue", "name the queue; only changes of limits and shares can do without it"));
+        return Err(misplaced("queue", "name the queue; only changes of limits and shares can omit it"));
     }
     let Some(keys) = &request.group_by else { return Ok(None) };
     if keys.len() > GROUP_KEYS_MAX {
@@ -85,7 +87,7 @@ pub(crate) fn check(request: &WhatIfRequest) -> Result<Option<Vec<String>>, Fail
 
 pub(crate) fn workers((at, change): (usize, &WhatIfWorkers)) -> Result<Change, Failure> {
     let too_many =
-        |field: &str| out_of_bounds(&format!("workers[{at}].{field}"), &format!("at most {PLACES_MAX} places"));
+        |field: &str| out_of_bounds(&format!("workers[{at}].{field}"), &format!("at most {PLACES_MAX} slots"));
     let places = match (change.add, change.places) {
         (Some(more), None) if more.unsigned_abs() > PLACES_MAX => return Err(too_many("add")),
         (None, Some(places)) if places > PLACES_MAX => return Err(too_many("places")),
@@ -99,9 +101,10 @@ pub(crate) fn workers((at, change): (usize, &WhatIfWorkers)) -> Result<Change, F
 pub(crate) fn refused(error: Error) -> Failure {
     match error {
         Error::Refused(refusal) => refusal::problem(refusal).into(),
-        Error::NoSuchConsumer(name) => {
-            misplaced("workers", &format!("the queue has had no consumer {name:?} lately; its history has their names"))
-        }
+        Error::NoSuchConsumer(name) => misplaced(
+            "workers",
+            &format!("the queue has had no consumer {name:?} recently; its history has their names"),
+        ),
     }
 }
 
@@ -132,25 +135,33 @@ const fn waits(Waits { mean_ms, median_ms, p90_ms, max_ms, still_waiting }: Wait
 fn gap(gap: Gap) -> WhatIfGap {
     let (reason, detail) = match gap {
         Gap::ShortHistory => {
-            ("short_history", "the history does not reach back so far; a queue can be given a larger one")
+            ("short_history", "the history does not reach back that far; a queue can be given a larger one")
         }
         Gap::PoorFit => (
             "poor_fit",
-            "without the change, the play differs much from what happened, so something else made work wait",
+            "without the change, the simulation differs widely from what happened, so something else made work wait",
         ),
-        Gap::RuleUnused => ("rule_unused", "a changed rule or override does not limit when any of this work begins"),
-        Gap::TooMuch => ("too_much", "there was too much to play, so some work, queues or rules are left out"),
+        Gap::RuleUnused => ("rule_unused", "a changed rule or override does not limit when any of this work starts"),
+        Gap::TooMuch => ("too_much", "there was too much to simulate, so some work, queues or rules are left out"),
         Gap::OtherUsers => ("other_users", "holds, counters or further queues use the same limits, and are left out"),
-        Gap::Places => ("places", "workers were all busy at times; they may have more places than they have ever used"),
+        Gap::Places => ("places", "workers were all busy at times; they may have more slots than they have ever used"),
         Gap::AssumedPlaces => (
             "places",
-            "nobody knows how many places some workers had, because they were never full; here they have enough",
+            "the number of slots of some workers is unknown, because they were never full; the simulation assumes \
+             enough",
         ),
-        Gap::Queries => ("queries", "some workers have not called since the server started; here they take any item"),
-        Gap::Options => ("options", "older entries have no priority and weight; here they have those of the queue"),
-        Gap::Durations => ("durations", "work that has not ended takes as long as like work did"),
+        Gap::Queries => (
+            "queries",
+            "some workers have sent no request since the server started; in the simulation they take any item",
+        ),
+        Gap::Options => {
+            ("options", "older entries have no priority and weight; the simulation uses those of the queue")
+        }
+        Gap::Durations => ("durations", "unfinished work is assumed to take as long as similar work did"),
         Gap::Cancelled => ("cancelled", "items that were cancelled or expired while they waited are left out"),
-        Gap::NotInHistory => ("not_in_history", "locks, holds, pauses and earlier settings are in no history"),
+        Gap::NotInHistory => {
+            ("not_in_history", "locks, holds, pauses and earlier settings are not recorded in the history")
+        }
     };
     WhatIfGap { reason: reason.into(), detail: detail.into() }
 }

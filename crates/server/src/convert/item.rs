@@ -55,7 +55,7 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         (None, None, key) => key.map(Into::into),
     };
     if item.traceparent.as_deref().is_some_and(|traceparent| !trace_context::is_valid(traceparent)) {
-        let why = "this is no `traceparent` of W3C Trace Context, such as \
+        let why = "this is not a W3C Trace Context `traceparent`, such as \
                    00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         return Err(misplaced("traceparent", why));
     }
@@ -295,11 +295,11 @@ pub(crate) fn dequeue(request: DequeueRequest, queue: Selector) -> Result<core::
 /// What to take after others were settled.
 pub(crate) fn next(request: DequeueRequest, queue: Selector) -> Result<core::Dequeue, Failure> {
     if request.wait_ms.is_some_and(|wait_ms| wait_ms > 0) {
-        let hint = "this call never waits for the next items; if there are none, call dequeue, which can wait";
+        let hint = "this request never waits for the next items; if there are none, call dequeue, which can wait";
         return Err(misplaced("next.wait_ms", hint));
     }
     if request.request_id.is_some() {
-        return Err(misplaced("next.request_id", "the id belongs to the whole call, beside `items`"));
+        return Err(misplaced("next.request_id", "the id belongs to the whole request, beside `items`"));
     }
     dequeue(request, queue)
 }

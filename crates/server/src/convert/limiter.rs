@@ -40,8 +40,8 @@ pub(crate) fn zone(
 ) -> Result<Option<Box<core::Zone>>, Failure> {
     match name {
         Some(_) if each.is_none() => {
-            let problem = Problem::new(ErrorCode::InvalidField, "a time zone says when a day, week or month begins");
-            Err(problem.advise("give `each` a period of the calendar, such as day or month").at("time_zone").into())
+            let problem = Problem::new(ErrorCode::InvalidField, "a time zone says when a day, week or month starts");
+            Err(problem.advise("give `each` a calendar period, such as day or month").at("time_zone").into())
         }
         None => Ok(None),
         Some(name) => {

@@ -59,7 +59,7 @@ pub(crate) fn query(input: &QueryInput, fields: &Fields) -> Result<Query, Failur
     match &query.pick {
         Some(Pick::RoundRobin { cursor }) if !can_choose(cursor) => {
             let field = "pick.round_robin.cursor";
-            Err(Problem::new(ErrorCode::InvalidQuery, format!("{field} must not begin with a zero byte"))
+            Err(Problem::new(ErrorCode::InvalidQuery, format!("{field} must not start with a zero byte"))
                 .at(field)
                 .into())
         }
@@ -69,7 +69,7 @@ pub(crate) fn query(input: &QueryInput, fields: &Fields) -> Result<Query, Failur
 
 /// Checks the name of a cursor or an idempotency key. Nobody may choose one that belongs to somebody else.
 pub(crate) fn chosen_name(name: &str, field: &str) -> Result<(), Failure> {
-    if can_choose(name) { Ok(()) } else { Err(out_of_bounds(field, "must not begin with a zero byte")) }
+    if can_choose(name) { Ok(()) } else { Err(out_of_bounds(field, "must not start with a zero byte")) }
 }
 
 /// Checks the query of a command in the field `query`, if it is there.

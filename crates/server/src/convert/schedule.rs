@@ -72,7 +72,7 @@ pub(crate) fn set(request: SetScheduleRequest, queue: Selector, now_ms: u64) -> 
     if due_ms.is_none() {
         return Err(misplaced(
             "cron",
-            "these expressions name no time in the next years; there is no 30 February, for example",
+            "these expressions match no time in the coming years; there is no 30 February, for example",
         ));
     }
     Ok(core::SetSchedule { queue, item, timetable, due_ms })
@@ -88,7 +88,7 @@ pub(crate) fn schedule(view: core::ScheduleView) -> Schedule {
                 (None, Some("a rule allowed no more items to wait".to_owned()))
             }
             Some(Err(error)) => (None, Some(error.to_string())),
-            None => (None, Some("the cluster was not there at this time".to_owned())),
+            None => (None, Some("the cluster was unavailable at this time".to_owned())),
         };
         LastDue { was_due_at: on_the_clock(due_ms, &time_zone), item, not_added }
     });

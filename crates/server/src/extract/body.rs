@@ -311,7 +311,7 @@ async fn collect(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -
 fn check_content_type(headers: &HeaderMap) -> Result<(), Failure> {
     let encoding = params::single(headers, &header::CONTENT_ENCODING)?;
     if encoding.is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"identity")) {
-        let detail = "send the body as it is, without a Content-Encoding";
+        let detail = "send the body uncompressed, without a Content-Encoding";
         return Err(Problem::new(ErrorCode::UnsupportedMediaType, detail).at("Content-Encoding").into());
     }
     let declared = params::single(headers, &header::CONTENT_TYPE)?;

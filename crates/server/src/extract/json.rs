@@ -42,7 +42,7 @@ pub(crate) fn check_depth(bytes: &[u8], most: usize) -> Result<(), Problem> {
 pub(super) fn refuse_null(bytes: &[u8], field: &str) -> Result<(), Problem> {
     let body: Value = serde_json::from_slice(bytes).unwrap_or_default();
     let Some(path) = body.get(field).and_then(|value| path_of_null(value, field)) else { return Ok(()) };
-    let detail = "`null` does not say what to do; leave the field out to keep its value, or give the new value";
+    let detail = "`null` is ambiguous; leave the field out to keep its value, or give the new value";
     Err(Problem::new(ErrorCode::InvalidField, detail).at(path))
 }
 

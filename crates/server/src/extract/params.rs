@@ -33,7 +33,7 @@ pub(super) fn refuse_unread(call: &Call) -> Result<(), Failure> {
         return Ok(());
     }
     let name = query.split(['=', '&']).next().unwrap_or_default();
-    let detail = "this call has no query parameters; put the fields into the body";
+    let detail = "this endpoint has no query parameters; put the fields into the body";
     Err(Problem::new(ErrorCode::InvalidParameter, detail).at(name).into())
 }
 

@@ -27,7 +27,8 @@ impl FromCall for Within {
         let values = call.head.headers.get_all(NAME).iter().map(|value| value.to_str().map_err(|_| HoldingError));
         let list = values.collect::<Result<Vec<_>, _>>().and_then(|values| Holding::read_list(&values.join(",")));
         list.map(Self).map_err(|error| {
-            let detail = format!("the header Willow-Within names an item, a lock or a hold in a wrong way; {error}");
+            let detail =
+                format!("the header Willow-Within has a malformed reference to an item, a lock or a hold; {error}");
             Problem::new(ErrorCode::InvalidParameter, detail).at("Willow-Within").into()
         })
     }

@@ -79,7 +79,7 @@ impl Metrics {
         let requests = Family::default();
         let durations: Durations = Family::new_with_constructor(|| Histogram::new(LATENCY_BOUNDS));
         let (in_flight, long_polls, connections) = (Gauge::default(), Gauge::default(), Gauge::default());
-        let (refused, timed_out, shed) = (Counter::default(), Counter::default(), Counter::default());
+        let (refused, timed_out) = (Counter::default(), Counter::default());
         registry.register(
             "http_requests",
             "Requests answered, by route, method and status; 499 is a client that went away; each call inside of /v1/calls counts, too",
@@ -94,7 +94,7 @@ impl Metrics {
         registry.register("http_requests_in_flight", "Requests being served", in_flight.clone());
         registry.register(
             "http_long_polls",
-            "Requests that wait for a lock, for room or for an item",
+            "Requests that wait for a lock, for capacity under a limit or for an item",
             long_polls.clone(),
         );
         registry.register("http_connections", "Open connections", connections.clone());
@@ -106,23 +106,24 @@ impl Metrics {
         );
         registry.register(
             "http_connections_refused",
-            "Connections closed at once, too many being open",
+            "Connections closed immediately because too many were open",
             refused.clone(),
         );
         registry.register(
             "http_connections_timed_out",
-            "Connections closed because a client was too slow to send a head or to take a reply",
+            "Connections closed because a client was too slow to send its headers or to read a response",
             timed_out.clone(),
         );
         let audit_lost = counter(&mut registry, "audit_lost", "Entries that could not be written to the audit log");
         let certificate_ends = Family::default();
         registry.register_with_unit(
             "certificate_end_timestamp",
-            "When the certificate in use for clients or for nodes ends, since 1970",
+            "When the certificate in use for clients or for nodes expires, as Unix time",
             Unit::Seconds,
             Family::clone(&certificate_ends),
         );
-        registry.register("http_requests_refused", "Requests answered 503, too many being served", shed.clone());
+        let shed =
+            counter(&mut registry, "http_requests_refused", "Requests answered 503 because too many were in progress");
         Self {
             of_rows: crate::routes::table::all().map(|_| OnceLock::new()).collect(),
             short_way_requests: counter(

@@ -111,8 +111,8 @@ impl Collector for Moment {
         out.histogram("node_durable", "From proposing a batch until it was on disk", seconds, &stats.durable_us, 1e6)?;
         out.histogram("node_apply", "From being on disk until a batch was answered", seconds, &stats.apply_us, 1e6)?;
         out.gauge("node_queue_depth", "Commands waiting to be proposed", stats.queue_depth)?;
-        out.gauge("node_waiters", "Callers waiting for a wait to end", stats.waiting_callers)?;
-        out.counter("node_overloaded", "Proposals refused, too many being queued", stats.overloaded)?;
+        out.gauge("node_waiters", "Requests that are waiting", stats.waiting_callers)?;
+        out.counter("node_overloaded", "Proposals refused because too many were queued", stats.overloaded)?;
         out.counter("node_snapshots", "Snapshots written", stats.snapshots)?;
         out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
         out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
@@ -139,12 +139,12 @@ impl Collector for Moment {
             out.gauge("node_disk_free_bytes", "Free bytes on the disk of the data directory", free_bytes)?;
         }
         // Prometheus compares it with its own clock.
-        out.seconds("node_time", "The clock of this machine, since 1970", since_1970(SystemTime::now()))?;
+        out.seconds("node_time", "The clock of this machine, as Unix time", since_1970(SystemTime::now()))?;
         out.groups(&report.groups)?;
         let Some(queues) = queues else { return Ok(()) };
         out.gauge("queues", "Queues", queues.queues)?;
         out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
-        out.gauge("queue_consumers_waiting", "Consumers waiting for an item", queues.consumers)?;
+        out.gauge("queue_consumers_waiting", "Workers waiting for an item", queues.consumers)?;
         let oldest = queues.oldest_waiting_ms as f64 / 1e3;
         out.seconds("queue_oldest_waiting", "How long the oldest item has waited; paused ones do not count", oldest)?;
         let by_state = [
@@ -171,7 +171,7 @@ struct Process {
 impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut out = Out(&mut encoder);
-        out.seconds("process_start_time", "Start of the process, since 1970", since_1970(self.started))?;
+        out.seconds("process_start_time", "Start of the process, as Unix time", since_1970(self.started))?;
         let bytes = memory::resident().unwrap_or_default();
         out.gauge("process_resident_memory_bytes", "Memory that the process needs", bytes)?;
         if let Some(open) = open_files::count() {

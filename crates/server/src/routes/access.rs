@@ -173,7 +173,7 @@ pub(crate) async fn can(app: Allowed<Nothing, InCluster>, body: Body<CanRequest>
         (Who::Identity(_), false, _) => {
             format!("the grants with this permission are about other resources: {}", texts(grants.iter().copied()))
         }
-        _ => "access control is off, so everybody may do everything".to_owned(),
+        _ => "access control is off, so every request is allowed".to_owned(),
     };
     let identity = who.name().to_owned();
     Ok(reply::json(&CanReply { identity, allowed, reason, grants: grants.into_iter().map(to::shown).collect() }))
@@ -190,7 +190,7 @@ fn check_grants(who: &Who, grants: &[Grant]) -> Result<(), Failure> {
     match grants.iter().find_map(|grant| Grant::exceeds(grant, &own.grants)) {
         None => Ok(()),
         Some(permission) => {
-            let detail = format!("this is about {} beyond your own grants; ask an administrator", permission.as_str());
+            let detail = format!("this involves {} beyond your own grants; ask an administrator", permission.as_str());
             Err(Problem::new(ErrorCode::Forbidden, detail).into())
         }
     }

@@ -103,7 +103,7 @@ pub(crate) async fn what_if(
     for name in names.iter().skip(queues.len()) {
         if !app.scope_of(Permission::QueuesRead).of_queue(&Selector::Name(name.as_str().into())).is_all() {
             let detail =
-                "this work shares a limit with a queue that you may not see; ask somebody who may see all queues";
+                "this work shares a limit with a queue that you may not see; ask a user who may see all queues";
             return Err(Problem::new(ErrorCode::Forbidden, detail).into());
         }
     }
@@ -171,7 +171,7 @@ async fn queues_under(app: &InSpace, rules: &[RuleView], consistency: Consistenc
     if found.is_empty() {
         let problem = Problem::new(ErrorCode::InvalidField, "no queue has work under this rule in its history");
         return Err(problem
-            .advise("holds and counters have no history, so only the work of queues can be played")
+            .advise("holds and counters have no history, so only the work of queues can be simulated")
             .into());
     }
     Ok((found, all.next_page_token.is_some()))

@@ -119,8 +119,8 @@ async fn check_rules(app: &InSpace, queue: &str) -> Result<(), Failure> {
     shared.truncate(RULES_NAMED);
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     let detail = format!(
-        "these rules do not count only this queue: {}{more}; after the move, the queue and all others would each have the whole \
-         limit. If that is fine, repeat the call with copy_rules (--copy-rules)",
+        "these rules do not count only this queue: {}{more}; after the move, the queue and all others would each \
+         have the whole limit. If that is fine, retry the request with copy_rules (--copy-rules)",
         shared.join(", ")
     );
     Err(Problem::new(ErrorCode::RulesAreShared, detail).at("copy_rules").into())

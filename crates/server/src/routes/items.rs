@@ -356,7 +356,7 @@ pub(crate) async fn query_items(
     body: Body<QueryInput>,
 ) -> Answer {
     if params.states.0.contains(&ItemState::Dead) {
-        return Err(Problem::new(ErrorCode::InvalidParameter, "dead items are no longer in their channels")
+        return Err(Problem::new(ErrorCode::InvalidParameter, "dead letters are no longer in their channels")
             .advise("list them with `POST /v1/queues/{queue}/dead-letters/query`")
             .at("states")
             .into());
@@ -441,6 +441,6 @@ fn say_if_forgotten(failure: Failure) -> Failure {
         return failure;
     }
     let detail = "nothing is known of this item any more: it was done or removed, or never existed";
-    let advice = "a queue keeps results as long as its history has room, so make `history_bytes` larger";
+    let advice = "a queue keeps results as long as its history has capacity, so make `history_bytes` larger";
     Problem::new(ErrorCode::ItemNotFound, detail).advise(advice).into()
 }

@@ -46,7 +46,7 @@ pub(super) fn check(config: &Config) -> io::Result<()> {
             refuse("a token needs at least 32 characters; `openssl rand -hex 32` makes one")
         }
         Ok(token) if !token.trim().bytes().all(|byte| byte.is_ascii_graphic()) => {
-            refuse("a token has only letters, digits and signs, and no spaces; `openssl rand -hex 32` makes one")
+            refuse("a token has only letters, digits and punctuation, and no spaces; `openssl rand -hex 32` makes one")
         }
         Ok(_) => Ok(()),
         Err(error) => refuse(&error.to_string()),

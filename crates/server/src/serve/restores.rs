@@ -126,8 +126,8 @@ fn wait_for_answer(folder: &Path, says: &impl Fn(&str), is_stopped: &impl Fn() -
         }
         if stopping_since.is_some_and(|since| since.elapsed() > STOP_TIMEOUT) {
             return timed_out(
-                "the server has not said in time that it has stopped, so it may still complete the space. `willow space list` \
-                 shows it then. Otherwise, try again",
+                "the server did not confirm in time that it has stopped, so it may still complete the space. `willow \
+                 space list` shows it then. Otherwise, try again",
             );
         }
         if began.elapsed() > ACCEPT_TIMEOUT && folder.join(REQUEST).exists() {
@@ -218,7 +218,7 @@ async fn answer(app: &App, folder: &Path) {
         .map(|space| RestoredSpace { name: space.name.into(), number: space.space.0, group: space.group })
         .inspect_err(|error| tracing::warn!(error, "the space was not restored"));
     if let Err(error) = write(folder, ANSWER, &restored) {
-        tracing::warn!(%error, "the command cannot hear about the space");
+        tracing::warn!(%error, "the command cannot be notified about the space");
         // Otherwise, it would wait for ever.
         drop(Folder(folder.to_owned()));
     }

@@ -60,7 +60,7 @@ impl ClientCertificate {
             }
             _ => None,
         };
-        let ends = end_of(&certificate).ok_or_else(|| io::Error::other("its end is too far in the future"))?;
+        let ends = end_of(&certificate).ok_or_else(|| io::Error::other("its expiry is too far in the future"))?;
         Ok(Self { names: names.filter_map(text).collect(), ends })
     }
 
@@ -164,7 +164,7 @@ impl Tls {
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let certificate = shown.map(ClientCertificate::read).transpose()?;
         if let Some(ClientCertificate { names, .. }) = &certificate {
-            tracing::debug!(?names, "a client has shown its certificate");
+            tracing::debug!(?names, "a client has presented its certificate");
         }
         Ok(Secured { stream: Stream::Right(Box::new(stream)), certificate, end })
     }
@@ -251,8 +251,8 @@ impl Files {
         let of_nodes = self.node_ca.as_ref().map_or(Ok(Vec::new()), PemFile::certificates)?;
         if file.certificates()?.iter().any(|certificate| of_nodes.contains(certificate)) {
             return Err(file.fault(
-                "it contains the CA of the nodes, but whoever has a certificate of that CA can do everything; make \
-                 another CA with `willow tls`",
+                "it contains the CA of the nodes, but any certificate from that CA gives full access; make another \
+                 CA with `willow tls`",
             ));
         }
         Ok(Some((file, file.roots()?)))

@@ -55,13 +55,13 @@ async fn a_circle_is_named_as_far_as_the_caller_may_see_it() {
             post_within(server, admin, INCREMENT, &within, room.clone()).await.problem(ErrorCode::LimitReached);
         assert_eq!(
             refused.facts.reason.as_deref().unwrap(),
-            "this call would wait for ever, because it closes a circle: the limit gpu for pool=a ← worker-3 with the item job=1 \
+            "the request would deadlock: the limit gpu for pool=a ← worker-3 with the item job=1 \
              pool=a of builds ← waits for the lock deploy=prod ← ci-7 (that is you)"
         );
         assert_eq!((refused.facts.circle.unwrap().back_to, refused.facts.retry_after_ms), (Some(0), None));
         let refused = post_within(server, &stranger, INCREMENT, &within, room).await.problem(ErrorCode::LimitReached);
         let all = serde_json::to_string(&refused).unwrap();
-        assert!(all.contains("closes a circle") && !all.contains("worker-3") && !all.contains("builds"), "{all}");
+        assert!(all.contains("would deadlock") && !all.contains("worker-3") && !all.contains("builds"), "{all}");
 
         let overview = get(admin, "/v1/overview").await;
         let causes = overview["causes"].as_array().unwrap().iter().map(|cause| (&cause["kind"], &cause["waiting"]));

@@ -27,7 +27,7 @@ async fn a_rule_limits_how_many_items_wait() {
     let problem = server.post(ITEMS, &item).await.problem(ErrorCode::BacklogFull);
     assert_eq!(
         problem.detail,
-        "2 items wait with team=a, and \"backlog\" allows 2; enqueue again when consumers have taken some, or raise the limit"
+        "2 items wait with team=a, and \"backlog\" allows 2; enqueue again when workers have taken some, or raise the limit"
     );
     let counter = json!({"key_values": {"team": "a", "_willow_queue_waiting": true}});
     let explained = server.post("/v1/limiter/explain", &counter).await.ok(200);
@@ -52,7 +52,7 @@ async fn whoever_may_only_add_items_does_not_see_the_rules() {
     assert_eq!(hidden.facts.denied_by, Some(vec![]));
     assert!(!hidden.detail.contains("backlog"), "{}", hidden.detail);
     let batch = guarded.post(&producer, &format!("{ITEMS}/batch"), json!({"items": [item()]})).await.ok(200);
-    assert!(!batch.to_string().contains("backlog"), "{batch}");
+    assert!(!batch.to_string().replace(ErrorCode::BacklogFull.title(), "").contains("backlog"), "{batch}");
 }
 
 #[tokio::test]

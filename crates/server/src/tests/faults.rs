@@ -170,7 +170,7 @@ async fn without_memory_the_server_makes_room_but_stores_nothing_more() {
         assert!(began.elapsed() < PATIENCE);
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
-    assert!(refused.detail.contains("no memory"));
+    assert!(refused.detail.contains("memory limit"));
     if let Some(held) = held {
         server.post("/v1/sessions/end", &json!({"session": held["session"]})).await.ok(200);
     }

@@ -174,9 +174,9 @@ async fn redirects_are_followed_but_never_without_tls() {
 async fn keys_that_cannot_check_signatures_are_refused_at_once() {
     let guarded = Guarded::start().await;
     for (keys, reason) in [
-        (json!({"jwks_uri": "https://ci.example/keys"}), "no JSON Web Key Set"),
+        (json!({"jwks_uri": "https://ci.example/keys"}), "not a JSON Web Key Set"),
         (json!({"keys": [{"kty": "AKP", "alg": "ML-DSA-65"}]}), "none of these keys"),
-        (Value::from("text"), "no JSON Web Key Set"),
+        (Value::from("text"), "not a JSON Web Key Set"),
     ] {
         let issuer = json!({"url": "https://ci.example", "audience": "willow", "keys": keys});
         let put = guarded.server.call_as(&guarded.admin, Method::PUT, "/v1/access/issuers/ci", &issuer).await;

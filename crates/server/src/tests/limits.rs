@@ -122,7 +122,7 @@ async fn counters_count_within_limits() {
         .problem(ErrorCode::LimitReached);
     assert_eq!(
         problem.detail,
-        "100 is more than \"per-branch\" allows in all (5); waiting helps only if somebody raises the limit"
+        "100 is more than \"per-branch\" allows in all (5); waiting helps only if an operator raises the limit"
     );
     let made = server.post(INCREMENT, &json!({"key_values": main_branch(), "amount": 4})).await.ok(200);
     assert_eq!(made["counter"]["amount"], 4);
@@ -180,7 +180,7 @@ async fn a_rule_with_a_window_limits_what_begins() {
     server.post("/v1/limiter/counters/decrement", &amount(2)).await.ok(200);
     server.clock.advance(20_000);
     let problem = server.post(INCREMENT, &amount(1)).await.problem(ErrorCode::LimitReached);
-    assert_eq!(problem.detail, "\"per-branch\" allows 2 within 60 s, and has room again in 40 s");
+    assert_eq!(problem.detail, "\"per-branch\" allows 2 within 60 s, and has capacity again in 40 s");
     assert_eq!(problem.facts.retry_after_ms, Some(40_000));
     let denied = &problem.facts.denied_by.unwrap()[0];
     assert_eq!((denied.used, denied.per_ms, denied.retry_after_ms), (2, Some(60_000), Some(40_000)));
@@ -219,7 +219,11 @@ async fn a_quota_for_a_month_stands_beside_a_limit_at_once() {
         server.post("/v1/limiter/counters/decrement", &one).await.ok(200);
     }
     let problem = server.post(INCREMENT, &one).await.problem(ErrorCode::LimitReached);
-    assert!(problem.detail.starts_with("\"quota\" allows 2 each month, and has room again in "), "{}", problem.detail);
+    assert!(
+        problem.detail.starts_with("\"quota\" allows 2 each month, and has capacity again in "),
+        "{}",
+        problem.detail
+    );
     // A change of the limit keeps the window.
     let path = format!("{RULES}/quota");
     assert_eq!(server.put(&path, &json!({"limit": 2, "mode": "enforce"})).await.ok(200)["each"], "month");

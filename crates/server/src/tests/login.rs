@@ -180,7 +180,7 @@ async fn somebody_without_a_group_is_told_why() {
     for (claims, text) in [
         (
             ann(&["football", "chess"]),
-            "you are ann@example.com, but may do nothing here: none of your groups (football, chess) has",
+            "you are ann@example.com, but have no permissions here: none of your groups (football, chess) has",
         ),
         (ann(&[]), "you are in no group"),
         (json!({"email": "ann@example.com"}), "(your `sub` is 1)"),
@@ -215,7 +215,7 @@ async fn claims_can_have_other_names_and_come_from_the_userinfo() {
         (&revoked["person"], &revoked["tokens"]),
         (&json!({"provider": "acme", "subject": "1", "groups": ["ops"]}), &Value::Null)
     );
-    says(&with_userinfo(about("2", true)).await, ErrorCode::Forbidden, "about somebody else");
+    says(&with_userinfo(about("2", true)).await, ErrorCode::Forbidden, "for another subject");
     says(&with_userinfo(Value::Null).await, ErrorCode::Forbidden, "userinfo cannot be read");
 }
 
@@ -251,7 +251,7 @@ async fn an_id_token_must_be_right_in_every_part() {
         ("iss", json!("https://other.example"), "`iss`"),
         ("aud", json!("other"), "`aud`"),
         ("azp", json!("other"), "`azp`"),
-        ("exp", json!(EPOCH_MS / 1000 - 600), "has ended"),
+        ("exp", json!(EPOCH_MS / 1000 - 600), "has expired"),
         ("sub", json!(""), "`sub`"),
         ("email_verified", json!(false), "not verified"),
         ("email", Value::Null, "no claim `email`"),
@@ -262,7 +262,7 @@ async fn an_id_token_must_be_right_in_every_part() {
     }
     let claims = json!({"iss": company.provider.url, "aud": "willow", "sub": "1", "exp": EPOCH_MS / 1000 + 600, "groups": "dev"});
     let by_itself = company.can(&signed(0, &json!({"alg": "EdDSA"}), &claims), "locks.use").await;
-    says(&by_itself, ErrorCode::Unauthenticated, "prove nothing by themselves");
+    says(&by_itself, ErrorCode::Unauthenticated, "cannot be used for authentication");
 }
 
 #[tokio::test]
@@ -326,7 +326,7 @@ async fn wrong_settings_are_refused_at_once() {
     let settings = json!({"url": url, "client_id": "own"});
     company.guarded.server.call_as(&helper, Method::PUT, ACME, &settings).await.problem(ErrorCode::Forbidden);
     company.provider.state.lock().unwrap().document["token_endpoint"] = json!("http://id.example/token");
-    refused(json!({}), "no https URL").await;
+    refused(json!({}), "not an https URL").await;
     company.provider.state.lock().unwrap().document["issuer"] = json!("https://id.example");
     refused(json!({}), "calls itself https://id.example").await;
 }

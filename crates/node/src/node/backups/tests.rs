@@ -213,7 +213,7 @@ fn a_backup_ends_with_an_error_if_a_group_cannot_be_read() {
         assert_eq!(backup.next().await, Ok(None));
         let config = Computer::new(20, &cluster.network).config(Start::Join { members: vec![] });
         let error = restore(&config, &write(&folder, &part), "", &[]).unwrap_err().to_string();
-        assert!(error.contains("it is cut short"), "{error}");
+        assert!(error.contains("it is truncated"), "{error}");
 
         // The group has no majority now. So nobody can be sure to have everything.
         let error = cluster.node(1).backup(vec![]).await.unwrap_err().to_string();

@@ -76,7 +76,7 @@ impl<'a> Claims<'a> {
     pub(super) fn add(&mut self, userinfo: Value) -> Result<(), String> {
         // OpenID Connect Core 1.0, 5.3.2.
         if userinfo["sub"] != self.all["sub"] {
-            return Err("it is about somebody else (`sub`)".to_owned());
+            return Err("it is for another subject (`sub`)".to_owned());
         }
         self.email = Verification::of_both(&self.all, &userinfo);
         if let (Value::Object(all), Value::Object(more)) = (&mut self.all, userinfo) {
@@ -218,12 +218,13 @@ impl Account {
         let name = self.name.as_deref().unwrap_or(subject);
         let about_email = match self.is_email_ignored {
             true => {
-                "your email address does not count, because the provider does not call it verified (`email_verified`); "
+                "your email address is ignored, because the provider does not mark it as verified (`email_verified`); "
             }
             false => "",
         };
         let detail = format!(
-            "you are {name:.200}, but may do nothing here: {about_email}{about_groups} (your `sub` is {subject:.200})"
+            "you are {name:.200}, but have no permissions here: {about_email}{about_groups} (your `sub` is \
+             {subject:.200})"
         );
         Problem::new(ErrorCode::Forbidden, detail.replace(char::is_control, " ")).into()
     }

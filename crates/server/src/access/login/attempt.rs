@@ -57,7 +57,7 @@ impl Attempt {
     /// Reads what [`Attempt::begin`] has written.
     pub(crate) fn read(text: &str) -> Result<Self, Failure> {
         BASE64.decode(text).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).ok_or_else(|| {
-            let detail = "send the attempt as the beginning of the login has returned it";
+            let detail = "send the attempt exactly as it was returned when the login started";
             Problem::new(ErrorCode::InvalidField, detail).at("attempt").into()
         })
     }
@@ -72,17 +72,17 @@ impl Attempt {
         let value =
             |name: &str| form_urlencoded::parse(answer.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value);
         if value("state").is_none_or(|state| state != self.state()) {
-            return Err("this answer belongs to another login (`state`); begin again".to_owned());
+            return Err("this response belongs to another login (`state`); start again".to_owned());
         }
         // RFC 9207: the code of one provider must not go to another.
         if value("iss").is_some_and(|url| *url != *issuer.url) {
-            return Err(format!("this answer is not from {} (`iss`); begin again", issuer.url));
+            return Err(format!("this response is not from {} (`iss`); start again", issuer.url));
         }
         if let Some(error) = value("error") {
             let reason = super::refusal(&error, value("error_description").as_deref());
-            return Err(format!("the provider has not let you in: {reason}"));
+            return Err(format!("the provider denied the login: {reason}"));
         }
-        value("code").map(Into::into).ok_or_else(|| "the provider's answer has no code; begin again".to_owned())
+        value("code").map(Into::into).ok_or_else(|| "the provider's response has no code; start again".to_owned())
     }
 
     /// What proves to the provider that a code was made for this attempt.
@@ -93,7 +93,7 @@ impl Attempt {
     /// Checks that an ID token was made for this attempt (OpenID Connect Core 1.0, 3.1.3.7).
     pub(super) fn check_id_token(&self, issuer: &Issuer, claims: &Value) -> Result<(), &'static str> {
         if claims["nonce"] != self.nonce() {
-            return Err("the provider's ID token belongs to another login (`nonce`); begin again");
+            return Err("the provider's ID token belongs to another login (`nonce`); start again");
         }
         if !claims["azp"].is_null() && claims["azp"] != *issuer.audience {
             return Err("the provider's ID token was made for another client (`azp`)");

@@ -80,9 +80,7 @@ fn is_known_to_select_accounts(authorization_url: &str) -> bool {
 async fn read(app: &App, url: &str) -> Result<Document, Failure> {
     let refused = |detail: String| Failure::from(Problem::new(ErrorCode::InvalidField, detail).at("url"));
     if !is_protected(url) {
-        return Err(refused(
-            "the URL must begin with https://; only a provider on this machine can do without".to_owned(),
-        ));
+        return Err(refused("the URL must begin with https://; only a provider on this machine is exempt".to_owned()));
     }
     let place = format!("{url}{DOCUMENT}");
     let unread = |reason: String| {
@@ -101,7 +99,7 @@ async fn read(app: &App, url: &str) -> Result<Document, Failure> {
     let not_safe = urls.into_iter().chain(&document.userinfo_endpoint).find(|other| !is_safe(other)).cloned();
     match not_safe {
         Some(other) => {
-            Err(refused(format!("the provider names {other:.300}, which is no https URL; check its settings")))
+            Err(refused(format!("the provider names {other:.300}, which is not an https URL; check its settings")))
         }
         None => Ok(document),
     }

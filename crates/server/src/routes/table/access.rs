@@ -85,7 +85,7 @@ endpoints! { "access"
     post "/v1/access/can" access::can {
         allowed: Nothing, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [CanRequest],
-        answers: [200 "The answer, and its reason" CanReply],
+        answers: [200 "The decision, and its reason" CanReply],
         errors: [InvalidGrant, InvalidKeyValues, IdentityNotFound],
     }
 }

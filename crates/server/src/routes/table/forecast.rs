@@ -23,7 +23,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/items/when" forecast::estimate_starts {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Large,
         parameters: [ReadParams], body: [ItemStartsRequest],
-        answers: [200 "An answer for each item" ItemStarts],
+        answers: [200 "One result for each item" ItemStarts],
         errors: [OutOfBounds, QueueNotFound],
     }
 
@@ -34,7 +34,7 @@ endpoints! { "queue"
     post "/v1/what-if" forecast::what_if {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Large,
         parameters: [ReadParams], body: [WhatIfRequest],
-        answers: [200 "The waits, as they were and as they would have been" WhatIfReply],
+        answers: [200 "The actual and the simulated wait times" WhatIfReply],
         errors: [OutOfBounds, InvalidKeyValues, QueueNotFound, RuleNotFound, OverrideNotFound],
     }
 }

@@ -100,7 +100,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/history/count" history::count_history {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<CountHistoryRequest>],
-        answers: [200 "The numbers of entries" HistoryCounts],
+        answers: [200 "The entry counts" HistoryCounts],
         errors: [QueueNotFound, InvalidQuery, InvalidKeyValues, OutOfBounds],
     }
 
@@ -139,7 +139,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/items/batch" items::enqueue_items {
         allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [EnqueueBatchRequest],
-        answers: [200 "One answer for each item" EnqueueBatchReply],
+        answers: [200 "One result for each item" EnqueueBatchReply],
         errors: [OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting],
     }
 
@@ -151,7 +151,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/sources/resolve" sources::resolve_sources {
         allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [ResolveSourcesRequest],
-        answers: [200 "One answer for each item" ResolveSourcesReply],
+        answers: [200 "One result for each item" ResolveSourcesReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting],
     }
 
@@ -163,7 +163,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/dequeue" items::dequeue_items {
         allowed: ItemsTake, effect: Grants, time: Short, reply: Large,
         parameters: [], body: [Option<DequeueRequest>],
-        answers: [200 "The items. There are none if none came in time." DequeueReply],
+        answers: [200 "The items. Empty if none arrived before the timeout." DequeueReply],
         errors: [
             OutOfBounds, InvalidQuery, InvalidKeyValues, QueueNotFound, QueueDeleting, WaitCancelled, StillWaiting,
             TooManyWaiters,
@@ -176,7 +176,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/items/ack" items::ack_items {
         allowed: ItemsTake, effect: Changes, time: Long, reply: Small,
         parameters: [], body: [AckBatchRequest],
-        answers: [200 "One answer for each item" AckBatchReply],
+        answers: [200 "One result for each item" AckBatchReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting],
     }
 
@@ -187,7 +187,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/settle" items::settle_items {
         allowed: ItemsTake, effect: Grants, time: Short, reply: LargeWithNext,
         parameters: [], body: [SettleRequest],
-        answers: [200 "One answer for each delivery, and the next items" SettleReply],
+        answers: [200 "One result for each delivery, and the next items" SettleReply],
         errors: [OutOfBounds, InvalidQuery, InvalidKeyValues, QueueNotFound, QueueDeleting],
     }
 
@@ -252,7 +252,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/dead-letters/{item}/correct" bulk::correct_dead_letter {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [CorrectItemRequest],
-        answers: [200 "It waits again" DoneReply],
+        answers: [200 "The item is waiting again" DoneReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting, QueueFull, ItemNotFound],
     }
 
@@ -263,7 +263,7 @@ endpoints! { "queue"
     get "/v1/queues/{queue}/items/{item}/result" items::get_item_result {
         allowed: ItemsAdd, effect: Reads, time: Short, reply: Small,
         parameters: [ResultParams], body: [],
-        answers: [200 "The result, or how far the work is" ItemResult],
+        answers: [200 "The result, or the progress" ItemResult],
         errors: [OutOfBounds, QueueNotFound, ItemNotFound],
     }
 
@@ -328,7 +328,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/items/{item}/nack" items::nack_item {
         allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [NackRequest],
-        answers: [200 "What happens with the item" NackReply],
+        answers: [200 "The new status of the item" NackReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
     }
 
@@ -338,7 +338,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/items/{item}/release" items::release_item {
         allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [LeaseRequest],
-        answers: [200 "The item waits again" DoneReply],
+        answers: [200 "The item is waiting again" DoneReply],
         errors: [QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
     }
 
@@ -370,7 +370,7 @@ endpoints! { "queue"
     get "/v1/queues/{queue}/items/{item}/explain" explain::explain_item {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],
-        answers: [200 "Its place, and the reasons" ItemExplanation],
+        answers: [200 "Its position, and the reasons" ItemExplanation],
         errors: [QueueNotFound, ItemNotFound, ChannelNotFound],
     }
 }

@@ -165,7 +165,7 @@ endpoints! { "limiter"
     post "/v1/limiter/counters/decrement" counters::decrement_counter {
         allowed: LimitsUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [DecrementRequest],
-        answers: [200 "The amount was taken" Counter],
+        answers: [200 "The amount was subtracted" Counter],
         errors: [OutOfBounds, InvalidKeyValues, ReservedKey, CounterNotFound, CounterUnderflow],
     }
 
@@ -245,7 +245,7 @@ endpoints! { "limiter"
     post "/v1/limiter/holds/release" counters::release_hold {
         allowed: LimitsUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [ReleaseHoldRequest],
-        answers: [200 "It was released" ReleaseHoldReply],
+        answers: [200 "The hold was released" ReleaseHoldReply],
         errors: [HoldNotFound],
     }
 
@@ -256,7 +256,7 @@ endpoints! { "limiter"
     post "/v1/limiter/explain" counters::explain_limits {
         allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [ExplainRequest],
-        answers: [200 "The answer and its reasons" Explanation],
+        answers: [200 "The decision and its reasons" Explanation],
         errors: [OutOfBounds, InvalidName, InvalidKeyValues, ReservedKey, CounterOverflow],
     }
 }

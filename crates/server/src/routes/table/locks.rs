@@ -108,7 +108,7 @@ endpoints! { "locks"
     delete "/v1/locks/{lock}" locks::force_release_lock {
         allowed: LocksForce, effect: Changes, time: Short, reply: Small,
         parameters: [ForceParams], body: [],
-        answers: [200 "The lock was taken away" ForceReleaseReply],
+        answers: [200 "The lock was force-released" ForceReleaseReply],
         errors: [OutOfBounds, InvalidParameter, LockNotFound],
     }
 
@@ -128,7 +128,7 @@ endpoints! { "locks"
     post "/v1/locks/{lock}/release" locks::release_lock {
         allowed: LocksUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [HeldLockRequest],
-        answers: [200 "It was released" ReleaseReply],
+        answers: [200 "The hold was released" ReleaseReply],
         errors: [SessionExpired, LockNotHeld, LockNotFound, StaleToken],
     }
 

@@ -47,7 +47,7 @@ endpoints! { "access"
     post "/v1/access/login/begin" login::begin_login {
         allowed: Public, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [BeginLoginRequest],
-        answers: [200 "Where the person logs in" BeginLoginReply],
+        answers: [200 "The login URL" BeginLoginReply],
         errors: [IdentityNotFound],
     }
 

@@ -50,7 +50,7 @@ endpoints! { "operations"
     post "/v1/requests/cancel" requests::cancel_request {
         allowed: Nothing, effect: Cancels, time: Short, reply: Small,
         parameters: [], body: [CancelRequest],
-        answers: [200 "It neither waits nor holds anything now" CancelReply],
+        answers: [200 "The request neither waits nor holds anything now" CancelReply],
         errors: [],
     }
 
@@ -63,7 +63,7 @@ endpoints! { "operations"
     post "/v1/calls" calls::send_calls {
         allowed: Nothing, effect: Carries, time: Short, reply: Small,
         parameters: [], body: [CallsRequest],
-        answers: [200 "One answer for each call" CallsReply],
+        answers: [200 "One response for each request" CallsReply],
         errors: [OutOfBounds],
     }
 
@@ -74,7 +74,7 @@ endpoints! { "operations"
     post "/v1/query/parse" query_text::parse_query {
         allowed: Nothing, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [ParseQueryRequest],
-        answers: [200 "The query, or the mistake" ParseQueryReply],
+        answers: [200 "The query, or the syntax error" ParseQueryReply],
         errors: [],
     }
 
@@ -117,7 +117,7 @@ endpoints! { "operations"
     post "/v1/cluster/groups/{group}/transfer-leader" cluster::transfer_leader {
         allowed: ClusterManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [TransferLeaderRequest],
-        answers: [200 "The node leads" LeaderReply],
+        answers: [200 "The node is the leader" LeaderReply],
         errors: [NodeNotFound, GroupNotFound, CannotLead, ChangePending],
     }
 

@@ -140,7 +140,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/isolate" isolate::isolate_queue {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<IsolateQueueRequest>],
-        answers: [202 "The queue moves" Space],
+        answers: [202 "The queue is moving" Space],
         errors: [
             QueueNotFound, InvalidName, AlreadyExists, RulesAreShared, NodeNotFound, TooManySpaces, SpaceDeleting,
             ChangePending,

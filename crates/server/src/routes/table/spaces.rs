@@ -56,7 +56,7 @@ endpoints! { "spaces"
     post "/v1/spaces/{space}/isolate" isolate::isolate_space {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<IsolateSpaceRequest>],
-        answers: [202 "The space moves" Space],
+        answers: [202 "The space is moving" Space],
         errors: [SpaceNotFound, SpaceDeleting, InvalidName, NodeNotFound, TooManySpaces, ChangePending],
     }
 }

@@ -78,7 +78,7 @@ async fn an_email_gives_rights_only_if_the_id_token_or_the_userinfo_calls_it_ver
     refused(log_in(Value::Null, Value::Null).await, "userinfo cannot be read");
     // A provider that never says so: the address is only a name.
     assert_eq!(groups(log_in(Value::Null, about(BOB, Value::Null)).await), json!(["dev"]));
-    says(&company.log_in(json!({"email": BOB})).await, ErrorCode::Forbidden, "your email address does not count");
+    says(&company.log_in(json!({"email": BOB})).await, ErrorCode::Forbidden, "your email address is ignored");
 
     company.provider.state.lock().unwrap().userinfo = about(BOB, json!(false));
     refused(company.log_in(json!({"email_verified": true, "groups": "dev"})).await, "not verified");
