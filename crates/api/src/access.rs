@@ -10,7 +10,7 @@ use crate::{
     login::{Person, Provider},
 };
 
-/// Allows something. Grants only add, and nothing is allowed without one.
+/// A set of permissions. Grants are additive, and nothing is allowed without one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"allow": ["items.take", "locks.use"], "space": "ci", "where": "team = \"payments\""}))]
@@ -22,41 +22,41 @@ pub struct Grant {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 64, nullable = false)]
     pub space: Option<String>,
-    /// Only these queues. Then the grant is about nothing else.
+    /// Only these queues. Then the grant applies to nothing else.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 64)]
     pub queues: Vec<String>,
     /// Only resources with these key values: up to 8 keys, joined by `and`, each with `=`, `in`, `prefix` or `exists`.
     #[serde(default, rename = "where", skip_serializing_if = "String::is_empty")]
     pub condition: String,
-    /// Only for `reserved_keys.set`: which reserved keys may be set. Each text is the beginning of some, such as `_ci_`.
-    /// Without this, it is all of them.
+    /// Only for `reserved_keys.set`: which reserved keys may be set. Each entry is a prefix, such as `_ci_`. Without
+    /// this, it is all of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 16)]
     pub reserved_keys: Vec<String>,
 }
 
-/// A signed token (JWT) that proves an identity.
+/// A signed token (JWT) that authenticates an identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"issuer": "github", "claims": {"repository": "acme/shop", "ref": "refs/heads/*"}}))]
 pub struct Claims {
     /// The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
     pub issuer: String,
-    /// Each claim must have this value. If a value ends with `*`, the claim must begin with it.
+    /// Each claim must have this value. If a value ends with `*`, the claim must start with it.
     pub claims: BTreeMap<String, String>,
 }
 
-/// Limits for an identity, at each node.
+/// The rate limit and concurrency limit of an identity, per node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"calls_per_second": 1000, "calls_at_once": 200}))]
 pub struct Quotas {
-    /// The most calls per second.
+    /// Rate limit: the maximum number of requests per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, nullable = false)]
     pub calls_per_second: Option<u32>,
-    /// The most calls at the same time, including those that wait.
+    /// Concurrency limit: the maximum number of concurrent requests, including those that wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, nullable = false)]
     pub calls_at_once: Option<u32>,
@@ -74,24 +74,24 @@ pub struct CreateIdentityRequest {
     #[serde(default)]
     #[schema(max_items = 32)]
     pub grants: Vec<Grant>,
-    /// Names of client certificates that prove this identity.
+    /// Names of client certificates that authenticate this identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 30)]
     pub certificates: Vec<String>,
-    /// Signed tokens that prove this identity.
+    /// Signed tokens that authenticate this identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 30)]
     pub claims: Vec<Claims>,
-    /// When its token ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
-    /// others. An identity with certificates or claims gets a token only if this is set.
+    /// When its token expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days
+    /// for others. An identity with certificates or claims gets a token only if this is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_expires_in_ms: Option<u64>,
-    /// Its limits.
+    /// Its quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<Quotas>,
 }
 
-/// Changes an identity. What is absent stays as it is.
+/// Changes an identity. Omitted fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"grants": [{"allow": ["worker"], "space": "ci"}], "revoke_tokens": true}))]
@@ -104,14 +104,14 @@ pub struct UpdateIdentityRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 30)]
     pub certificates: Option<Vec<String>>,
-    /// Signed tokens that prove this identity. This replaces all of them.
+    /// Signed tokens that authenticate this identity. This replaces all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 30)]
     pub claims: Option<Vec<Claims>>,
-    /// Whether all of its tokens end now.
+    /// Whether to revoke all of its tokens now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revoke_tokens: bool,
-    /// Its limits.
+    /// Its quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quotas: Option<Quotas>,
 }
@@ -121,10 +121,11 @@ pub struct UpdateIdentityRequest {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"expires_in_ms": 2592000000u64, "old_expires_in_ms": 86400000}))]
 pub struct CreateTokenRequest {
-    /// When it ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for others.
+    /// When it expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
+    /// others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
-    /// When the old token ends, in ms from now. Until then, both are valid. The default is one hour.
+    /// When the old token expires, in ms from now. Until then, both are valid. The default is one hour.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_expires_in_ms: Option<u64>,
 }
@@ -165,7 +166,7 @@ crate::object::object!(
 pub struct TokenInfo {
     /// How old it is, in ms.
     pub age_ms: u64,
-    /// When it ends, in ms. Absent if it does not.
+    /// When it expires, in ms. Absent if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_in_ms: Option<u64>,
@@ -190,20 +191,20 @@ pub struct Identity {
     /// Its tokens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tokens: Vec<TokenInfo>,
-    /// Names of client certificates that prove this identity.
+    /// Names of client certificates that authenticate this identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub certificates: Vec<String>,
-    /// Signed tokens that prove this identity.
+    /// Signed tokens that authenticate this identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claims>,
-    /// Its limits.
+    /// Its quotas.
     pub quotas: Quotas,
     /// Who changed it last. Empty if access control was off.
     pub changed_by: String,
     /// How long ago, in ms.
     pub changed_ago_ms: u64,
-    /// Only in the answer to a change: Raft groups that could not be reached. What the identity has lost, a node that cannot be
-    /// reached either may still allow there.
+    /// Only in the response to a change: Raft groups that could not be reached. In these groups, an unreachable node
+    /// may still honour the revoked permissions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pending_groups: Vec<u32>,
     /// Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
@@ -216,18 +217,18 @@ pub struct Identity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({}))]
 pub struct DeletedIdentity {
-    /// Raft groups that could not be reached. A node that cannot be reached either may still serve the identity there.
+    /// Raft groups that could not be reached. In these groups, an unreachable node may still serve the identity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pending_groups: Vec<u32>,
 }
 
-/// An identity with a new token. Nobody can read the token again.
+/// An identity with a new token. The token cannot be retrieved again.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"token": "willow_…", "name": "ops"}))]
 pub struct IdentityWithToken {
     /// The name of the identity.
     pub name: String,
-    /// The token. Absent if the identity has other proofs.
+    /// The token. Absent if the identity has other credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub token: Option<String>,
@@ -243,7 +244,7 @@ impl std::fmt::Debug for IdentityWithToken {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"is_on": false, "identities": [], "issuers": []}))]
 pub struct AccessList {
-    /// Whether callers have to prove who they are. They do as soon as there is an identity.
+    /// Whether authentication is required. It is as soon as an identity exists.
     pub is_on: bool,
     /// By name.
     pub identities: Vec<Identity>,
@@ -275,7 +276,8 @@ pub struct Issuer {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"identity": "payments-worker", "permission": "locks.use", "key_values": {"team": "payments"}}))]
 pub struct CanRequest {
-    /// The identity. Without this, the question is about yourself. Only who may change access control can ask about others.
+    /// The identity. Without this, the question is about yourself. Asking about others requires permission to change
+    /// access control.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub identity: Option<String>,

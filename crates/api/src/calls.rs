@@ -8,7 +8,7 @@ use crate::{item::RawJson, object::object};
 /// The most calls in one request.
 pub const MAX_CALLS: usize = 1000;
 
-/// Calls that travel together.
+/// A batch of requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"calls": [
@@ -16,12 +16,12 @@ pub const MAX_CALLS: usize = 1000;
     {"path": "/v1/sessions", "body": {"ttl_ms": 30000}, "request_id": "7d1e6c1a-2b54-4f0e-8a77-0c9a4b3e2f10"},
 ]}))]
 pub struct CallsRequest {
-    /// 1 to 1000 calls. They do not depend on each other, and have no order.
+    /// 1 to 1000 requests. They do not depend on each other, and have no order.
     #[schema(min_items = 1, max_items = 1000)]
     pub calls: Vec<InnerCall>,
 }
 
-/// One of several calls. Its method is `POST`.
+/// One request of a batch. Its method is `POST`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"path": "/v1/sessions", "body": {"ttl_ms": 30000}}))]
@@ -41,21 +41,21 @@ pub struct InnerCall {
     pub traceparent: Option<String>,
 }
 
-/// The answers to calls that have travelled together.
+/// The responses to a batch of requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"answers": [{"status": 200, "body": {"expires_in_ms": 30000}}]}))]
 pub struct CallsReply {
-    /// One for each call, in the same order.
+    /// One for each request, in the same order.
     pub answers: Vec<InnerAnswer>,
 }
 
-/// The answer to one of several calls.
+/// The response to one request of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"status": 200, "body": {"expires_in_ms": 30000}}))]
 pub struct InnerAnswer {
-    /// The status that the call would have had alone.
+    /// The status that the request would have had alone.
     pub status: u16,
-    /// Its reply, or a problem if the status is 400 or more.
+    /// Its response, or a problem if the status is 400 or more.
     #[schema(value_type = serde_json::Value)]
     pub body: RawJson,
 }

@@ -10,7 +10,7 @@ use crate::{
     page::{QueryInput, QuerySchema},
 };
 
-/// Something that keeps work from running, with how much waits because of it.
+/// A cause that blocks work, with the amount of work that it blocks.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "kind": "limit", "waiting": 10, "queues": [{"queue": "builds", "waiting": 10}],
@@ -32,14 +32,14 @@ pub struct Cause {
     pub waiting: u64,
     /// The queues of these items, the one with the most first. At most 5.
     pub queues: Vec<QueueOfCause>,
-    /// The limit that has no room.
+    /// The limit that is at capacity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub limit: Option<Bucket>,
-    /// Some of those who use the limit.
+    /// Some of the holders that use the limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<LimitHolder>,
-    /// The lock that somebody has, with its first holders and waiters.
+    /// The lock that is held, with its first holders and waiters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lock: Option<Lock>,
@@ -60,19 +60,19 @@ pub struct Cause {
     pub consumers_waiting: Option<u64>,
 }
 
-/// What keeps work from running.
+/// What blocks the work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CauseKind {
-    /// A limit has no room.
+    /// A limit is at capacity.
     Limit,
-    /// Somebody has a lock.
+    /// A lock is held.
     Lock,
     /// A pause.
     Pause,
     /// Only workers that tolerate some taints may take the items.
     Taints,
-    /// An earlier item of the same channel has to end first.
+    /// An earlier item of the same channel has to finish first.
     EarlierItem,
     /// No free worker asks for the items.
     NoWorker,

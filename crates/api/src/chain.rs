@@ -13,7 +13,7 @@ pub const WITHIN_HEADER: &str = "willow-within";
 /// The environment variable in which a program passes them on to its commands.
 pub const WITHIN_VARIABLE: &str = "WILLOW_WITHIN";
 
-/// What somebody waits for, who has it, what this one waits for, and so on.
+/// A wait chain: what a client waits for, who holds it, what that holder waits for, and so on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "links": [
@@ -33,17 +33,18 @@ pub const WITHIN_VARIABLE: &str = "WILLOW_WITHIN";
     "end": "circle", "back_to": 0
 }))]
 pub struct Chain {
-    /// The party of each link waits for what the next link names. There are none if no lock and no limit is in the way.
+    /// The party of each link waits for what the next link names. There are none if no lock and no limit blocks the
+    /// work.
     pub links: Vec<ChainLink>,
-    /// Why the chain does not go on.
+    /// Why the chain ends.
     pub end: ChainEnd,
-    /// In a circle: the last party waits for what the link with this number names, from 0.
+    /// In a deadlock: the last party waits for what the link with this number names, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub back_to: Option<u32>,
 }
 
-/// A limit or a lock that somebody waits for, and somebody who is in the way there.
+/// A limit or a lock that a client waits for, and the party that blocks it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChainLink {
     /// The limit, unless it is a lock.
@@ -54,15 +55,15 @@ pub struct ChainLink {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lock: Option<AwaitedLock>,
-    /// Who is in the way. It can only be absent in the last link.
+    /// The blocking party. It can only be absent in the last link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub party: Option<Party>,
-    /// How many others have a part of it, and wait for ever, too.
+    /// How many other parties hold a part of it, and are also blocked forever.
     pub others_stuck: u64,
 }
 
-/// A limit that has no room for somebody.
+/// A limit that has no capacity for a waiter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AwaitedLimit {
     /// The id of the rule.
@@ -79,7 +80,7 @@ pub struct AwaitedLimit {
     pub limit: u64,
 }
 
-/// A lock that somebody cannot have.
+/// A lock that a waiter cannot acquire.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AwaitedLock {
     /// Its id.
@@ -90,10 +91,10 @@ pub struct AwaitedLock {
     pub key_values: KeyValues,
 }
 
-/// Somebody who is in the way.
+/// A party that blocks a waiter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Party {
-    /// How it is in the way.
+    /// How it blocks the waiter.
     pub kind: PartyKind,
     /// The name that it gave itself, as `consumer` or `owner`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -111,53 +112,54 @@ pub struct Party {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
     pub key_values: Option<KeyValues>,
-    /// For how long it has had the item, the lock or the hold, in ms.
+    /// For how long it has held the item, the lock or the hold, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub for_ms: Option<u64>,
 }
 
-/// How somebody is in the way.
+/// How a party blocks a waiter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartyKind {
     /// It works on an item that counts under the limit.
     Item,
-    /// It has the lock.
+    /// It holds the lock.
     Holder,
     /// It has a hold under the limit.
     Hold,
     /// It has incremented a counter without a hold.
     Counter,
-    /// It is first in the line of the lock.
+    /// It is first in the wait queue of the lock.
     FirstInLine,
 }
 
-/// Why a chain does not go on.
+/// Why a chain ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ChainEnd {
     /// The last party waits for no lock and no limit.
     Works,
-    /// The last party waits for something earlier in the chain. Nobody in this circle can go on.
+    /// Deadlock: the last party waits for something earlier in the chain. No party in the cycle can proceed.
     Circle,
-    /// The last party does not say who it is, so nobody knows whether it waits.
+    /// The last party is anonymous, so it is unknown whether it waits.
     Unnamed,
-    /// A call with the name of the last party waits, but does not say within which work it runs.
+    /// A request with the name of the last party waits, but does not say within which work it runs.
     Unlinked,
-    /// Nobody is in the way who could give something back: the limit has a window, allows too little, or keeps its room for others.
+    /// No party holds anything that it could release: the limit has a window, allows too little, or keeps its capacity
+    /// for others.
     Nobody,
-    /// There is more than one answer can look at.
+    /// The chain is longer than one request can examine.
     TooLong,
     /// You may not see the rest.
     Hidden,
 }
 
-/// Calls that wait for each other.
+/// The deadlocks: requests that wait for each other.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"circles": [], "is_cut_short": false}))]
 pub struct Deadlocks {
-    /// At most 20. Of the circles through the same locks and limits, there is only one.
+    /// At most 20 cycles. Cycles through the same locks and limits are listed once.
     pub circles: Vec<Chain>,
     /// Whether there may be more.
     pub is_cut_short: bool,

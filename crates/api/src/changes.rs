@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::keys::{Id, IdSchema};
 
-/// A kind of thing that people change.
+/// A kind of resource that users change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Changed {
@@ -13,7 +13,7 @@ pub enum Changed {
     Rule,
     /// Overrides of rules.
     Override,
-    /// Locks that were taken away from their holders.
+    /// Locks that were force-released.
     Lock,
     /// Queues, and their channels and schedules.
     Queue,
@@ -25,16 +25,16 @@ pub enum Changed {
     Space,
 }
 
-/// Asks who has changed something. All fields are optional.
+/// Queries the change journal. All fields are optional.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"of": "rule", "limit": 20}))]
 pub struct QueryChangesRequest {
-    /// Only changes of this kind of thing.
+    /// Only changes of this kind of resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Changed>,
-    /// Only changes of the thing with this id or name, and of what belongs to it. It may be deleted by now. Locks, channels and
-    /// schedules have no names.
+    /// Only changes of the resource with this id or name, and of what belongs to it. It may be deleted by now. Locks,
+    /// channels and schedules have no names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// Only changes in the queue with this id or name. If it is isolated, only this finds its changes since then.
@@ -67,25 +67,25 @@ pub struct Changes {
     pub next: Option<u64>,
 }
 
-/// Something that somebody has changed.
+/// A change in the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Change {
     /// Later changes in the same space have greater numbers.
     pub number: u64,
     /// When it was, in UTC.
     pub at: String,
-    /// Who it was: the name of the identity. Without access control, only whoever takes away a lock can give a name.
+    /// Who it was: the name of the identity. Without access control, only a force-release of a lock can carry a name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub by: Option<String>,
-    /// The kind of thing, and what was done with it, such as `rule.created`, `queue.paused` or `lock.force_released`. There may be
-    /// new ones in the future.
+    /// The kind of resource, and what was done with it, such as `rule.created`, `queue.paused` or
+    /// `lock.force_released`. There may be new ones in the future.
     pub what: String,
-    /// What is different now, as text for people.
+    /// A human-readable summary of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub summary: Option<String>,
-    /// The id of the thing. Spaces have none.
+    /// The id of the resource. Spaces have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<IdSchema>)]
     pub id: Option<Id>,
@@ -99,7 +99,7 @@ pub struct Change {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub queue: Option<String>,
-    /// Why somebody has taken a lock away, if they said so.
+    /// The reason for a force-release of a lock, if one was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,

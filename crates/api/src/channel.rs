@@ -14,7 +14,7 @@ use crate::{
     queue::ItemCounts,
 };
 
-/// A mark on a channel. Only consumers that tolerate it get items from this channel.
+/// A mark on a channel. Only workers that tolerate it get items from this channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"key": "gpu", "value": "a100", "effect": "NoSchedule"}))]
@@ -53,7 +53,8 @@ pub struct TaintChannelsRequest {
     /// The new taints, which replace those for the same query. At most 32. An empty list removes the old ones.
     #[schema(max_items = 32)]
     pub taints: Vec<Taint>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -126,7 +127,8 @@ pub struct PatchMetadataRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 32)]
     pub taints: Option<Vec<Taint>>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -148,7 +150,8 @@ pub struct PrepareChannelRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_items = 32)]
     pub taints: Option<Vec<Taint>>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -194,7 +197,7 @@ pub struct PatchMetadataReply {
     pub channel: Option<Channel>,
 }
 
-/// Why consumers get no items from a channel. It lists all reasons.
+/// Why workers get no items from a channel. It lists all reasons.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "revision": 40,
@@ -210,16 +213,16 @@ pub struct PatchMetadataReply {
     "ahead": {"in_channel": 0, "in_queue": 17, "more": false}
 }))]
 pub struct ChannelExplanation {
-    /// The revision of the data behind this answer.
+    /// The revision of the data behind this response.
     #[schema(value_type = u64)]
     pub revision: Revision,
     /// The channel.
     pub channel: Channel,
-    /// Whether a consumer would get an item now, if its query and its tolerations match.
+    /// Whether a worker would get an item now, if its query and its tolerations match.
     pub eligible: bool,
     /// The reasons, and other facts that matter.
     pub reasons: Vec<Reason>,
-    /// How many waiting consumers match, by their query and their tolerations. Willow checks at most 5,000 different
+    /// How many waiting workers match, by their query and their tolerations. Willow checks at most 5,000 different
     /// queries.
     pub matching_consumers: u64,
     /// How many items are delivered before its next one. Absent if none waits.
@@ -228,8 +231,8 @@ pub struct ChannelExplanation {
     pub ahead: Option<ItemsAhead>,
 }
 
-/// How many waiting items are delivered before an item, if consumers take the most urgent first. Items that a limit holds back count,
-/// too, but not those that are paused, or tainted for others. Only items that you may see are counted.
+/// How many waiting items are delivered before an item, if workers take the most urgent first. Items that a limit
+/// blocks count, too, but not those that are paused, or tainted for others. Only items that you may see are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"in_channel": 2, "in_queue": 17, "more": false}))]
 pub struct ItemsAhead {
@@ -241,7 +244,7 @@ pub struct ItemsAhead {
     pub more: bool,
 }
 
-/// Why an item is not being worked on.
+/// Why an item is not in flight.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "item": {
@@ -260,13 +263,13 @@ pub struct ItemExplanation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub ahead: Option<ItemsAhead>,
-    /// Why consumers get no items from its channel. Absent for a dead letter, which has left its channel.
+    /// Why workers get no items from its channel. Absent for a dead letter, which has left its channel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub channel: Option<ChannelExplanation>,
 }
 
-/// A reason why consumers get no items from a channel.
+/// A reason why workers get no items from a channel.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum Reason {
@@ -282,7 +285,7 @@ pub enum Reason {
         /// The pauses.
         pauses: Vec<PauseScope>,
     },
-    /// It has taints, so only consumers that tolerate them get items.
+    /// It has taints, so only workers that tolerate them get items.
     Tainted {
         /// All of its taints, also those for queries.
         taints: Vec<Taint>,
@@ -290,22 +293,23 @@ pub enum Reason {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         by_query: Vec<QueryTaints>,
     },
-    /// There is not enough room under some limits.
+    /// Some limits do not have enough capacity.
     Limited {
         /// The limits.
         denied_by: Vec<Blocking>,
     },
-    /// No waiting consumer matches, by its query and its tolerations.
+    /// No waiting worker matches, by its query and its tolerations.
     NoConsumerMatches {
-        /// How many consumers wait for an item of this queue.
+        /// How many workers wait for an item of this queue.
         waiting: u64,
     },
-    /// Its items are to begin after others.
+    /// Its items have unfinished dependencies.
     After {
-        /// Some of the others, without their data. Empty if you may not see all items.
+        /// Some of the dependencies, without their data. Empty if you may not see all items.
         items: Vec<Item>,
     },
-    /// An item is in flight, and the next one waits until it is done, because they are updatable or done in order.
+    /// An item is in flight, and the next one waits until it is done, because they are updatable or processed in FIFO
+    /// order.
     InFlight {
         /// The number.
         items: u64,

@@ -22,10 +22,10 @@ use crate::keys::{Id, IdSchema, Revision};
     "groups": [{"id": 1, "name": "data", "leader": 1, "term": 3, "committed_index": 512, "voters": [1, 2], "learners": []}]
 }))]
 pub struct Cluster {
-    /// Its id, drawn at random when it was founded.
+    /// Its id, generated at random when it was created.
     #[schema(value_type = IdSchema)]
     pub id: Id,
-    /// The node that answers. All of this is what it knows.
+    /// The node that answers. The response reflects its view.
     #[serde(default)]
     pub answered_by: u64,
     /// Version of the software of the node that answers.
@@ -33,14 +33,15 @@ pub struct Cluster {
     /// The newest revision that the answering node knows of.
     #[schema(value_type = u64)]
     pub revision: Revision,
-    /// How many calls wait for a lock, for room under a limit, or for an item, as far as the answering node knows.
+    /// How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node
+    /// knows.
     pub waiting: u64,
     /// Its nodes, in the order of their ids, without those that were removed.
     pub nodes: Vec<Node>,
     /// Its Raft groups, by id.
     #[serde(default)]
     pub groups: Vec<Group>,
-    /// Problems that only a person can solve, each with its cause and what to do.
+    /// Problems that only an operator can solve, each with its cause and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -102,7 +103,7 @@ pub struct NodeGroup {
     pub role: Role,
     /// The node's term.
     pub term: u64,
-    /// The node that leads the group, as far as this node knows.
+    /// The leader of the group, as far as this node knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leader: Option<u64>,
@@ -123,10 +124,10 @@ pub struct NodeGroup {
 pub struct Group {
     /// Its id.
     pub id: u32,
-    /// What it has: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others that
-    /// were not isolated), or the name of a space that was isolated.
+    /// What it stores: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
+    /// that were not isolated), or the name of a space that was isolated.
     pub name: String,
-    /// The node that leads it. Absent if no node that answers says that it leads.
+    /// Its leader. Absent if no reachable node reports that it is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leader: Option<u64>,
@@ -153,9 +154,9 @@ pub enum HealthState {
     Ready,
     /// It cannot write to its disk, or has no leader. In a cluster, others do its work, if they can.
     ReadOnly,
-    /// It is shutting down, and accepts no new calls.
+    /// It is shutting down, and accepts no new requests.
     Stopping,
-    /// It did not answer the node that you have asked.
+    /// It did not respond to the node that received the request.
     Unreachable,
 }
 
@@ -164,17 +165,17 @@ pub enum HealthState {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"node": 2}))]
 pub struct TransferLeaderRequest {
-    /// The node that is to lead. It must vote in the group.
+    /// The new leader. It must be a voter in the group.
     pub node: u64,
 }
 
-/// A node leads a group.
+/// The leader of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"group": 1, "leader": 2}))]
 pub struct LeaderReply {
     /// The group.
     pub group: u32,
-    /// The node that leads it.
+    /// Its leader.
     pub leader: u64,
 }
 
@@ -184,11 +185,11 @@ pub struct LeaderReply {
 pub struct LeavingReply {
     /// The node.
     pub node: u64,
-    /// `leaving`: it has left as soon as the cluster no longer lists it. `removed`: it had left before this call.
+    /// `leaving`: it has left as soon as the cluster no longer lists it. `removed`: it had left before this request.
     pub state: NodeState,
 }
 
-/// Answer of `/livez` and `/readyz`.
+/// The response of `/livez` and `/readyz`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"status": "ready"}))]
 pub struct HealthReply {

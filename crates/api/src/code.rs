@@ -6,7 +6,7 @@ use utoipa::{
     openapi::{ObjectBuilder, RefOr, Schema, Type},
 };
 
-/// What can happen if a refused call is sent again, unchanged. The client uses this to decide on retries.
+/// What can happen if a refused request is sent again, unchanged. The client uses this to decide on retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Retry {
     /// It will be refused again.
@@ -19,7 +19,7 @@ pub enum Retry {
     ElsewhereOrLater,
     /// It may succeed at another server of the cluster, but never at this one.
     Elsewhere,
-    /// This server is shutting down. The call may succeed at another one now, and at this one after its restart.
+    /// This server is shutting down. The request may succeed at another one now, and at this one after its restart.
     Restart,
     /// It may succeed as soon as the cluster has elected a leader. This takes a few seconds at most.
     Election,

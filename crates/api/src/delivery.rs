@@ -18,13 +18,14 @@ use crate::{
 pub struct LeaseRequest {
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
 }
 
-/// Reports several items as done. Each gets its own answer.
+/// Acknowledges several items. Each gets its own result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({
@@ -34,7 +35,8 @@ pub struct AckBatchRequest {
     /// 1 to 1000 deliveries.
     #[schema(min_items = 1, max_items = 1000)]
     pub items: Vec<Delivered>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -51,7 +53,7 @@ pub struct Delivered {
     pub lease_token: LeaseToken,
 }
 
-/// One answer for each item, in order.
+/// One result for each item, in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "acked": true}]}))]
 pub struct AckBatchReply {
@@ -59,7 +61,7 @@ pub struct AckBatchReply {
     pub results: Vec<AckResult>,
 }
 
-/// What became of one ack of a batch.
+/// The result of one ack in a batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AckResult {
     /// The item.
@@ -80,30 +82,31 @@ pub struct AckResult {
 pub struct NackRequest {
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
-    /// The time until the next attempt, in ms. It replaces the backoff.
+    /// The retry delay, in ms. It replaces the backoff.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 31622400000_i64)]
     pub delay_ms: Option<u64>,
-    /// Its new place in the channel. It replaces `retry_position`.
+    /// Its new position in the channel. It replaces `retry_position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// Why it failed. Willow stores this text with the item. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 256)]
     pub reason: Option<String>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
 }
 
-/// What became of a failed item.
+/// The outcome of a nack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"status": "retry", "delay_ms": 1000}))]
 pub struct NackReply {
     /// Where it went.
     pub status: NackStatus,
-    /// The time until it is tried again, in ms.
+    /// The retry delay, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub delay_ms: Option<u64>,
@@ -113,9 +116,9 @@ pub struct NackReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum NackStatus {
-    /// It is tried again.
+    /// It is retried.
     Retry,
-    /// It had its last attempt, and is now a dead letter.
+    /// It had its last attempt, and is dead-lettered.
     DeadLetter,
     /// A newer item waits in its place. The failed one is gone.
     Superseded,
@@ -123,7 +126,7 @@ pub enum NackStatus {
     Cancelled,
 }
 
-/// Settles several deliveries, and takes the next items in the same call.
+/// Settles several deliveries, and takes the next items in the same request.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({
@@ -134,11 +137,12 @@ pub struct SettleRequest {
     /// 1 to 1000 deliveries.
     #[schema(min_items = 1, max_items = 1000)]
     pub items: Vec<Settlement>,
-    /// What to take afterwards. The call never waits for the next items, because you must know at once whether you have
-    /// settled the others. So `wait_ms` is not allowed here.
+    /// What to take afterwards. The request never waits for the next items, because you must know at once whether you
+    /// have settled the others. So `wait_ms` is not allowed here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<DequeueRequest>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -155,15 +159,15 @@ pub struct Settlement {
     pub lease_token: LeaseToken,
     /// What to do with it.
     pub action: SettleAction,
-    /// With `ack`: the item has to be done again after so many ms. Earlier failures no longer count.
+    /// With `ack`: the item is delivered again after this delay, in ms. Earlier failures no longer count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 31622400000_i64)]
     pub again_in_ms: Option<u64>,
-    /// With `nack`: the time until the next attempt, in ms. It replaces the backoff.
+    /// With `nack`: the retry delay, in ms. It replaces the backoff.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 31622400000_i64)]
     pub delay_ms: Option<u64>,
-    /// With `nack`: its new place in the channel. It replaces `retry_position`.
+    /// With `nack`: its new position in the channel. It replaces `retry_position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes.
@@ -174,15 +178,16 @@ pub struct Settlement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 2592000000_i64)]
     pub lease_ms: Option<u64>,
-    /// With `ack` or `nack`: what the work has returned, any JSON of at most 16 KiB. Whoever has added the item can get it, and the
+    /// With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
     /// history keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(value_type = serde_json::Value)]
     pub output: Option<RawJson>,
-    /// With `nack`: the item is never tried again, and becomes a dead letter at once.
+    /// With `nack`: the item is not retried, and is dead-lettered immediately.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub give_up: bool,
-    /// With `extend`: how far the work is, as a text for people, such as `40%`, or a link to its log. At most 256 bytes.
+    /// With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most
+    /// 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 256)]
     pub progress: Option<String>,
@@ -204,11 +209,11 @@ impl Settlement {
 pub enum SettleAction {
     /// The work is done.
     Ack,
-    /// The work has failed. The item is tried again, or becomes a dead letter.
+    /// The work has failed. The item is retried, or is dead-lettered.
     Nack,
-    /// The item goes back to its old place. This does not count as an attempt.
+    /// The item goes back to its old position. This does not count as an attempt.
     Release,
-    /// The work goes on, and the lease is renewed.
+    /// The work continues, and the lease is renewed.
     Extend,
 }
 
@@ -225,7 +230,7 @@ impl SettleAction {
     }
 }
 
-/// What became of the deliveries, and the next items.
+/// The outcomes of the deliveries, and the next items.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "status": "done"}],
@@ -238,7 +243,7 @@ pub struct SettleReply {
     pub next: Vec<Delivery>,
 }
 
-/// What became of one delivery. It has either `status` or `error`.
+/// The outcome of one delivery. It has either `status` or `error`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SettleResult {
     /// The item.
@@ -248,11 +253,11 @@ pub struct SettleResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub status: Option<SettleStatus>,
-    /// With `retry`: the time until it is tried again, in ms.
+    /// With `retry`: the retry delay, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub delay_ms: Option<u64>,
-    /// With `extended`: the time left until the lease ends, in ms.
+    /// With `extended`: the time left until the lease expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_in_ms: Option<u64>,
@@ -260,8 +265,8 @@ pub struct SettleResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub superseded: Option<bool>,
-    /// With `extended`: whether others need the room that it has borrowed. Then save the work and return the item: its lease is not
-    /// renewed beyond this time.
+    /// With `extended`: whether others need the capacity that it has borrowed (preemption). If so, save the work and
+    /// return the item: its lease is not renewed beyond this time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wanted_back: bool,
     /// Why nothing happened.
@@ -270,7 +275,7 @@ pub struct SettleResult {
     pub error: Option<Box<Problem>>,
 }
 
-/// What became of a delivery.
+/// The outcome of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SettleStatus {
@@ -278,9 +283,9 @@ pub enum SettleStatus {
     Done,
     /// It waits once more, because of `again_in_ms`.
     Again,
-    /// It has failed, and is tried again.
+    /// It has failed, and is retried.
     Retry,
-    /// It had its last attempt, and is now a dead letter.
+    /// It had its last attempt, and is dead-lettered.
     DeadLetter,
     /// A newer item waits in its place. This one is gone.
     Superseded,
@@ -292,7 +297,7 @@ pub enum SettleStatus {
     Cancelled,
 }
 
-/// What became of a cancelled item.
+/// The outcome of cancelling an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = CancelItemReply, example = json!({"status": "stopping"}))]
 pub struct CancelReply {
@@ -300,14 +305,14 @@ pub struct CancelReply {
     pub status: CancelStatus,
 }
 
-/// What became of a cancelled item.
+/// The outcome of cancelling an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum CancelStatus {
     /// It was removed.
     Removed,
-    /// A consumer has it, and hears of it with its next call for the item. Until then, or until the lease ends, the item
-    /// counts under the limits.
+    /// It is in flight, and its worker is notified by its next request for the item. Until then, or until the lease
+    /// expires, the item counts under the limits.
     Stopping,
 }
 
@@ -322,7 +327,8 @@ pub struct ExtendRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 2592000000_i64)]
     pub lease_ms: Option<u64>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -339,7 +345,7 @@ pub struct WatchRequest {
     /// 1 to 1000 deliveries.
     #[schema(min_items = 1, max_items = 1000)]
     pub items: Vec<Delivered>,
-    /// How long to wait, in ms, at most 60000. With 0, the default, the call does not wait.
+    /// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 60000)]
     pub wait_ms: Option<u64>,

@@ -5,21 +5,22 @@ use utoipa::ToSchema;
 
 use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
 
-/// An event of a stream. Whoever applies all of them has the present list: `reset` empties it, `changed` adds or replaces a
-/// resource, and `removed` removes one.
+/// An event of a stream. A client that applies all of them has the current list: `reset` empties it, `changed` adds or
+/// replaces a resource, and `removed` removes one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event<T> {
-    /// Forget what you know. A `changed` for each present resource follows, then `ready`. A stream begins like this, unless it
-    /// continues an earlier one. It also comes if the changes in between are not known any more.
+    /// Discard your cached state. A `changed` for each existing resource follows, then `ready`. A stream starts with
+    /// this event, unless it continues an earlier one. It is also sent if the changes in between are not known any
+    /// more.
     Reset,
-    /// The resource is new, or has changed. This is its present state. Changes that follow each other quickly may come as one
-    /// event.
+    /// The resource is new, or has changed. This is its current state. Changes that follow each other quickly may be
+    /// coalesced into one event.
     Changed {
         /// The resource.
         resource: T,
     },
-    /// The resource is gone. You may not have heard of it before.
+    /// The resource is gone. You may not have received it before.
     Removed {
         /// Its id.
         #[schema(value_type = IdSchema)]
@@ -28,6 +29,7 @@ pub enum Event<T> {
         #[schema(value_type = KeyValuesSchema)]
         key_values: KeyValues,
     },
-    /// Since the last `reset`, you have heard of all present resources. From now on, events come when something changes.
+    /// Since the last `reset`, you have received all existing resources. From now on, events are sent when something
+    /// changes.
     Ready,
 }

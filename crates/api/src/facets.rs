@@ -23,7 +23,7 @@ pub struct FacetsRequest {
     /// this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// The most values of each key. The default is 10.
+    /// The maximum number of values of each key. The default is 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 100)]
     pub limit: Option<u32>,

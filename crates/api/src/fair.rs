@@ -12,7 +12,8 @@ use utoipa::{
 };
 use willow_model::Value;
 
-/// A key whose values take turns. In JSON, it is the key alone, or an object if some values have weights.
+/// A key whose values take turns (fair queuing). In JSON, it is the key alone, or an object if some values
+/// have weights.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fair {
     /// The key, or `metadata.` and a metadata key.
@@ -21,7 +22,7 @@ pub struct Fair {
     pub weights: Vec<FairWeight>,
 }
 
-/// A key whose values take turns, some of them more than one in a row.
+/// A key whose values take turns, some of them more than one in a row (weighted fair queuing).
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct WeightedFair {

@@ -11,7 +11,7 @@ use crate::{
     limiter::Limit,
 };
 
-/// When an item begins. It has either `estimate` or `unknown`.
+/// When an item will start. It has either `estimate` or `unknown`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "item": "0190163d-8694-739b-aea5-966c26f8ad99", "ahead": 2,
@@ -21,12 +21,12 @@ pub struct ItemStart {
     /// The item.
     #[schema(value_type = IdSchema)]
     pub item: Id,
-    /// How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this is how many
-    /// have their turn before it. Absent if it does not wait, or if too many are before it.
+    /// How many of the items that wait now start before it, and could go to the same workers. Without an estimate, this
+    /// is how many have their turn before it. Absent if it does not wait, or if too many are before it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub ahead: Option<u64>,
-    /// When a consumer gets it.
+    /// When a worker gets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub estimate: Option<StartEstimate>,
@@ -36,27 +36,27 @@ pub struct ItemStart {
     pub unknown: Option<UnknownStart>,
 }
 
-/// When a consumer gets an item, in ms from now.
+/// When a worker gets an item, in ms from now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StartEstimate {
-    /// It begins before this as often as after it.
+    /// The median: the item is as likely to start before this as after it.
     pub likely_in_ms: u64,
-    /// The beginning of a range in which about four of five items begin.
+    /// The start of a range in which about four out of five items start.
     pub earliest_in_ms: u64,
     /// The end of this range.
     pub latest_in_ms: u64,
 }
 
-/// Why nobody can say when an item begins.
+/// Why the start of an item cannot be estimated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UnknownStart {
     /// `not_waiting`, `no_history`, `paused`, `no_worker`, `after_others`, `held_back` or `too_far`. Later versions may have more.
     pub reason: String,
-    /// The same for people, as a part of a sentence.
+    /// The reason as a human-readable phrase.
     pub detail: String,
 }
 
-/// Asks when some items begin.
+/// Asks when some items will start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"items": ["0190163d-8694-739b-aea5-966c26f8ad99"]}))]
@@ -66,23 +66,24 @@ pub struct ItemStartsRequest {
     pub items: Vec<Id>,
 }
 
-/// When some items begin.
+/// The estimated starts of some items.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"items": [{
     "item": "0190163d-8694-739b-aea5-966c26f8ad99", "ahead": 0,
     "unknown": {"reason": "paused", "detail": "its channel is paused"}
 }]}))]
 pub struct ItemStarts {
-    /// An answer for each item, in the same order. Items that are gone have the reason `not_waiting`.
+    /// One result for each item, in the same order. Items that are gone have the reason `not_waiting`.
     pub items: Vec<ItemStart>,
 }
 
-/// Asks who would have waited how long with other limits, shares or workers.
+/// Simulates past wait times with other limits, shares or workers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"queue": "builds", "since_ms": 86400000, "workers": [{"add": 2}], "group_by": ["repo"]}))]
 pub struct WhatIfRequest {
-    /// The name or id of the queue. Without it, the queues are played whose history has work under the changed rules.
+    /// The name or id of the queue. Without it, the simulation covers the queues whose history has work under the
+    /// changed rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queue: Option<String>,
     /// From when, in ms before now. By default, as far as the history reaches.
@@ -132,24 +133,26 @@ pub struct WhatIfShare {
     pub guarantee: u64,
 }
 
-/// Other places of workers. A worker has a place for each item that it can have at the same time. Give either `add` or `places`.
+/// A different number of worker slots. A worker has a slot for each item that it can have at the same time. Give either
+/// `add` or `places`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct WhatIfWorkers {
-    /// So many more, or fewer if it is negative.
+    /// The number of slots to add, or to remove if it is negative.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = -100000, maximum = 100000)]
     pub add: Option<i32>,
-    /// So many in all.
+    /// The total number of slots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 100000)]
     pub places: Option<u32>,
-    /// The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their proportions.
+    /// The name of a worker. Only workers that ask for the same items change. Without it, all kinds of workers keep
+    /// their proportions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
 }
 
-/// Who waited how long, and how long they would have waited.
+/// The actual and the simulated wait times.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "since_ms": 86400000, "queues": [{"name": "builds", "places": 4, "changed_places": 6}], "group_by": [], "groups": [],
@@ -162,26 +165,26 @@ pub struct WhatIfWorkers {
     "gaps": [{"reason": "not_in_history", "detail": "locks, holds, pauses and earlier settings are not recorded in the history"}]
 }))]
 pub struct WhatIfReply {
-    /// How far the answer reaches back, in ms.
+    /// How far the response reaches back, in ms.
     pub since_ms: u64,
-    /// The queues that were played.
+    /// The queues that were simulated.
     pub queues: Vec<WhatIfQueue>,
     /// The keys of the groups.
     pub group_by: Vec<String>,
-    /// At most 100 groups. Those for which most changes come first.
+    /// At most 100 groups. Those that change most come first.
     pub groups: Vec<WhatIfGroup>,
     /// All work.
     pub total: WhatIfGroup,
-    /// What the answer could not know, the most important first.
+    /// The limitations of the simulation, the most important first.
     pub gaps: Vec<WhatIfGap>,
 }
 
-/// A queue that was played.
+/// A queue that was simulated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WhatIfQueue {
     /// Its name.
     pub name: String,
-    /// How many items its workers can have at once, as far as they have shown it.
+    /// The number of slots of its workers, as far as it was observed.
     pub places: u32,
     /// The same with the changes.
     pub changed_places: u32,
@@ -197,34 +200,34 @@ pub struct WhatIfGroup {
     pub count: u64,
     /// What really happened.
     pub real: WhatIfWaits,
-    /// The same work, played without the changes. The nearer this is to `real`, the more you can trust `changed`.
+    /// The same work, simulated without the changes. The closer this is to `real`, the more you can trust `changed`.
     pub unchanged: WhatIfWaits,
-    /// The same work, played with the changes.
+    /// The same work, simulated with the changes.
     pub changed: WhatIfWaits,
 }
 
-/// How long some work waited, in ms. Work that has not begun counts with its wait until now.
+/// How long some work waited, in ms. Work that has not started counts with its wait until now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WhatIfWaits {
     /// The average.
     pub mean_ms: u64,
-    /// Half waited no longer.
+    /// The median.
     pub median_ms: u64,
-    /// Nine in ten waited no longer.
+    /// The 90th percentile.
     pub p90_ms: u64,
     /// The longest wait.
     pub max_ms: u64,
-    /// How many have not begun until now.
+    /// How many have not started yet.
     pub still_waiting: u64,
 }
 
-/// Something that an answer could not know.
+/// A limitation of a simulation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WhatIfGap {
     /// `short_history`, `poor_fit`, `rule_unused`, `too_much`, `other_users`, `places`, `queries`, `options`, `durations`,
     /// `cancelled` or `not_in_history`. Later versions may have more.
     pub reason: String,
-    /// The same for people, as a part of a sentence.
+    /// The reason as a human-readable phrase.
     pub detail: String,
 }
 

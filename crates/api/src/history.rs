@@ -14,7 +14,7 @@ use crate::{
     page::{QueryInput, QuerySchema},
 };
 
-/// Work that has ended. If an item is tried again, each attempt has an entry.
+/// A finished attempt. If an item is retried, each attempt has an entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "item": "0190163d-8694-739b-aea5-966c26f8ad99", "key_values": {"repo": "willow", "os": "linux"}, "result": "failed",
@@ -30,11 +30,11 @@ pub struct HistoryEntry {
     pub key_values: KeyValues,
     /// How the work ended.
     pub result: WorkResult,
-    /// Why it failed, if the consumer said so.
+    /// Why it failed, if the worker said so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,
-    /// The name of the consumer, if it gave one.
+    /// The name of the worker, if it gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub consumer: Option<String>,
@@ -42,15 +42,15 @@ pub struct HistoryEntry {
     pub attempt: u32,
     /// How long the item had waited since it was due, in ms.
     pub waited_ms: u64,
-    /// How long the consumer had the item, in ms.
+    /// How long the worker had the item, in ms.
     pub worked_ms: u64,
     /// When the work ended, in ms before now.
     pub ended_ago_ms: u64,
-    /// What the work has returned.
+    /// The result that the worker returned.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(value_type = serde_json::Value)]
     pub output: Option<RawJson>,
-    /// What the consumer has said last about how far the work is, such as a link to its log.
+    /// The last progress that the worker reported, such as a link to its log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub progress: Option<String>,
@@ -61,7 +61,8 @@ pub struct HistoryEntry {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"query": {"where": {"repo": {"eq": "willow"}}}, "group_by": ["_willow_result", "os"]}))]
 pub struct CountHistoryRequest {
-    /// Which entries to count. Leave it out for all. Its `limit` is the most groups in the answer, 100 by default.
+    /// Which entries to count. Leave it out for all. Its `limit` is the maximum number of groups in the response, 100
+    /// by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<QuerySchema>)]
     pub query: Option<QueryInput>,
@@ -92,7 +93,7 @@ pub struct HistoryGroup {
     pub values: BTreeMap<String, Value>,
     /// The number of entries.
     pub count: u64,
-    /// How long the work took in all, in ms.
+    /// How long the work took in total, in ms.
     pub worked_ms: u64,
 }
 
@@ -111,11 +112,11 @@ pub struct Activity {
 pub struct Minute {
     /// Items that were added.
     pub enqueued: u32,
-    /// Items that consumers got. An item that is tried again counts again.
+    /// Items that workers got. An item that is retried counts again.
     pub started: u32,
     /// Items that were acknowledged.
     pub done: u32,
-    /// Attempts that failed. The item is tried again, or a newer version replaces it.
+    /// Attempts that failed. The item is retried, or a newer version replaces it.
     pub failed: u32,
     /// Items that had their last attempt, or expired.
     pub dead: u32,

@@ -14,7 +14,8 @@ use crate::{
     queue::{Backoff, Position},
 };
 
-/// Adds several items. Each gets its own answer. If one is refused, the others are still added, unless it has a `source`.
+/// Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
+/// `source`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({
@@ -25,7 +26,8 @@ pub struct EnqueueBatchRequest {
     /// 1 to 1000 items.
     #[schema(min_items = 1, max_items = 1000)]
     pub items: Vec<NewItem>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -59,11 +61,11 @@ pub enum EnqueueStatus {
     Created,
     /// A waiting updatable item got new data.
     Updated,
-    /// The idempotency key was used before, so nothing was added.
+    /// Deduplicated: the idempotency key was used before, so nothing was added.
     Duplicate,
 }
 
-/// One answer for each item, in order.
+/// One result for each item, in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
@@ -77,7 +79,7 @@ pub struct EnqueueBatchReply {
     pub results: Vec<EnqueueResult>,
 }
 
-/// The answer for one item of a batch. A refused item has only `error`.
+/// The result for one item of a batch. A refused item has only `error`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum EnqueueResult {
@@ -98,7 +100,7 @@ pub struct ItemError {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DequeueOrder {
-    /// The channel whose next item was enqueued first, whatever its priority.
+    /// FIFO: the channel whose next item was enqueued first, whatever its priority.
     Oldest,
     /// The channel whose next item has the highest priority. Among equals, the oldest item goes first.
     #[default]
@@ -112,9 +114,9 @@ pub enum DequeueOrder {
     /// In the order of these keys, or of metadata as `metadata.<key>`. The channel id decides between equals. At most 8
     /// keys.
     OrderBy(Vec<OrderBy>),
-    /// The values of a key take turns, such as one item for each namespace, however many a namespace has queued. In its
-    /// turn, a value gives its item with the highest priority. Among equals, the oldest item goes first. Channels without
-    /// the key count as one value. Consumers with the same query and tolerations share their turns.
+    /// Fair queuing: the values of a key take turns, such as one item for each namespace, however many a namespace has
+    /// queued. In its turn, a value gives its item with the highest priority. Among equals, the oldest item goes first.
+    /// Channels without the key count as one value. Workers with the same query and tolerations share their turns.
     Fair(Fair),
 }
 
@@ -137,7 +139,7 @@ pub struct OrderBy {
     /// The direction. The default is `asc`.
     #[serde(default)]
     pub direction: Direction,
-    /// The place of channels without the key. The default is `last`.
+    /// The position of channels without the key. The default is `last`.
     #[serde(default)]
     pub missing: Missing,
 }
@@ -152,7 +154,7 @@ pub enum TolerationOperator {
     Exists,
 }
 
-/// Selects taints that a consumer tolerates, as in Kubernetes.
+/// Selects taints that a worker tolerates, as in Kubernetes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"key": "gpu", "operator": "Exists", "effect": "NoSchedule"}))]
@@ -189,34 +191,36 @@ pub struct DequeueRequest {
     /// {"cursor": …}}`, `{"order_by": […]}` or `{"fair": "namespace"}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<DequeueOrder>,
-    /// Taints that the consumer tolerates, at most 32.
+    /// Taints that the worker tolerates, at most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 32)]
     pub tolerations: Vec<Toleration>,
-    /// The most items to take, 1 to 1000. The default is 1. One call returns at most some hundred items, and fewer if
-    /// their data exceeds 16 MiB. Call again to get more.
+    /// The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
+    /// few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1000)]
     pub max_items: Option<u32>,
-    /// The lease, in ms. The default is that of the item.
+    /// The lease (visibility timeout), in ms. The default is that of the item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 2592000000_i64)]
     pub lease_ms: Option<u64>,
-    /// How long to wait for the first item, in ms. With 0, the default, the call does not wait.
+    /// The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not
+    /// wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 2592000000_i64)]
     pub wait_ms: Option<u64>,
-    /// A name of the consumer, shown to people. At most 256 bytes.
+    /// A display name for the worker. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 256)]
     pub consumer: Option<String>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
 }
 
-/// The items that were taken. There are none if none came in time.
+/// The items that were taken. Empty if none arrived before the timeout.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
@@ -237,7 +241,7 @@ pub struct DequeueReply {
     pub other_values: Option<KeyValues>,
 }
 
-/// An item that was handed to a consumer.
+/// An item that was handed to a worker.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Delivery {
     /// The item.
@@ -270,7 +274,7 @@ pub struct Delivery {
     pub revision: Revision,
     /// Needed to ack, nack, release or extend the delivery. The number before the hyphen is a fencing token.
     pub lease_token: LeaseToken,
-    /// The time left until the lease ends, in ms.
+    /// The time left until the lease expires, in ms.
     pub expires_in_ms: u64,
     /// Its priority.
     pub priority: i32,
@@ -284,9 +288,9 @@ pub struct Delivery {
 pub enum ItemState {
     /// It can be delivered.
     Waiting,
-    /// It waits for its time.
+    /// It is not due yet.
     Delayed,
-    /// A consumer has it, and the lease has not ended.
+    /// A worker holds it, and the lease has not expired.
     InFlight,
     /// It is a dead letter.
     Dead,
@@ -305,7 +309,7 @@ impl ItemState {
     }
 }
 
-/// An item as everybody can see it, without its lease token.
+/// An item in its public form, without its lease token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
@@ -326,8 +330,8 @@ pub struct Item {
     pub key_values: KeyValues,
     /// Its state.
     pub state: ItemState,
-    /// Whether the work on it was cancelled. The consumer that has it hears this with its next call for the item, and then the
-    /// item is gone.
+    /// Whether the work on it was cancelled. The worker that holds it is notified by its next request for the item, and
+    /// then the item is gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cancelled: bool,
     /// Its data, if it is JSON. Lists contain data only if you ask for it by `data=true`.
@@ -353,19 +357,19 @@ pub struct Item {
     pub updatable: bool,
     /// How many times it was delivered.
     pub attempts: u32,
-    /// After this many deliveries, it becomes a dead letter.
+    /// After this many deliveries, it is dead-lettered.
     pub max_attempts: Limit,
-    /// The delay between two attempts.
+    /// The retry backoff: the delay between two attempts.
     pub backoff: Backoff,
-    /// Its new place in the channel if an attempt fails.
+    /// Its new position in the channel if an attempt fails.
     pub retry_position: Position,
-    /// Lease of a delivery, ms.
+    /// The lease of a delivery (visibility timeout), in ms.
     pub lease_ms: u64,
     /// Its priority.
     pub priority: i32,
     /// How much it counts under the limits.
     pub weight: u32,
-    /// Whether the items of its channel are done strictly in order.
+    /// Whether the items of its channel are processed in strict FIFO order.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_order: bool,
     /// The time since it was enqueued, in ms.
@@ -378,31 +382,31 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_in_ms: Option<u64>,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lease_expires_in_ms: Option<u64>,
-    /// How long it has waited since it was due, in ms. If a consumer has it, this is how long it had waited before.
+    /// How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub waited_ms: Option<u64>,
-    /// How long its consumer has had it, in ms.
+    /// How long its worker has held it, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub worked_ms: Option<u64>,
-    /// The consumer that has it.
+    /// The worker that holds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub consumer: Option<String>,
-    /// The items that must end before it is due.
+    /// Its dependencies: the items that must finish before it is due.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(value_type = Vec<IdSchema>)]
     pub after: Vec<Id>,
-    /// What happens if one of them fails. Absent for `give_up`.
+    /// What happens if a dependency fails. Absent for `give_up`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub if_failed: Option<IfFailed>,
-    /// How far the work is, as the consumer has said.
+    /// The progress that the worker reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub progress: Option<String>,
@@ -410,7 +414,7 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,
-    /// Why it is dead.
+    /// Why it was dead-lettered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub death: Option<Death>,

@@ -64,8 +64,8 @@ impl<'de> Deserialize<'de> for KeyValuesInput {
     }
 }
 
-/// The secret that identifies a session. Everybody who knows it can use the locks of the session, so debug output hides
-/// it.
+/// The secret that identifies a session. Any client that knows it can use the locks of the session, so debug output
+/// hides it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(transparent)]
 #[schema(value_type = IdSchema)]
@@ -112,7 +112,7 @@ impl ToSchema for IdSchema {
     }
 }
 
-/// Identifies one delivery of an item. Consumers pass it on without looking at it.
+/// Identifies one delivery of an item. Workers pass it on without looking at it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseToken {
     /// The revision of the delivery, which is its fencing token.

@@ -105,7 +105,7 @@ pub enum RuleState {
     Deleting,
 }
 
-/// Adds a rule.
+/// Adds a rule: a concurrency limit, or a rate limit if it has a window.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({
@@ -123,27 +123,29 @@ pub struct CreateRuleRequest {
     pub key_values: KeyValuesInput,
     /// The limit of each bucket.
     pub limit: Limit,
-    /// Gives the rule a window of this length, in ms. The limit then counts what begins within any time of this length,
-    /// whatever has ended since. Without a window, it counts what is in use at the same time.
+    /// Makes the rule a rate limit with a sliding window of this length, in ms. The limit then counts what starts
+    /// within any interval of this length, even if it has finished since. Without a window, the rule is a concurrency
+    /// limit: it counts what is in use at the same time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 31622400000_i64)]
     pub per_ms: Option<u64>,
-    /// Gives the rule a window of the calendar in place of `per_ms`. For example, a quota for each `month` is full again on its first
-    /// day.
+    /// Makes the rule a rate limit with a calendar window, instead of `per_ms`. For example, a quota for each `month`
+    /// resets on the first day of the month.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<CalendarPeriod>,
     /// The time zone of `each`, such as `Europe/Berlin`. The default is `UTC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 64)]
     pub time_zone: Option<String>,
-    /// With `true`, other rules may have the same key values, if they have another window, or none. All of them are in force: 4 at
-    /// once, and 100 a minute.
+    /// With `true`, other rules may have the same key values, if they have another window, or none. All of them are
+    /// enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<bool>,
     /// Whether it refuses requests. The default is `enforce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<RuleMode>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -201,11 +203,11 @@ pub struct UpdateRuleRequest {
     pub key_values: Option<KeyValuesInput>,
     /// New limit.
     pub limit: Limit,
-    /// New length of the window, in ms. Leave it out to keep the old one. 0 takes the window away.
+    /// New length of the window, in ms. Leave it out to keep the old one. 0 removes the window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 31622400000_i64)]
     pub per_ms: Option<u64>,
-    /// New window of the calendar, in place of `per_ms`.
+    /// New calendar window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<CalendarPeriod>,
     /// The new time zone of the calendar, such as `Europe/Berlin`. Leave it out to keep the old one.
@@ -214,13 +216,14 @@ pub struct UpdateRuleRequest {
     pub time_zone: Option<String>,
     /// New mode.
     pub mode: RuleMode,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
 }
 
-/// A rule.
+/// A rule: a concurrency limit, or a rate limit if it has a window.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad92", "name": "one-build-per-branch",
@@ -231,7 +234,7 @@ pub struct Rule {
     /// Its id.
     #[schema(value_type = IdSchema)]
     pub id: Id,
-    /// The name of its space. Only in answers about all spaces.
+    /// The name of its space. Only in responses about all spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub space: Option<String>,
@@ -242,11 +245,12 @@ pub struct Rule {
     pub key_values: KeyValues,
     /// The limit of each bucket.
     pub limit: Limit,
-    /// The length of its window, in ms, if it has one. The limit then counts what begins within any time of this length.
+    /// The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
+    /// interval of this length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub per_ms: Option<u64>,
-    /// The period of the calendar that is the window, in place of `per_ms`.
+    /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub each: Option<CalendarPeriod>,
@@ -256,7 +260,7 @@ pub struct Rule {
     pub time_zone: Option<String>,
     /// Whether it refuses requests.
     pub mode: RuleMode,
-    /// Whether it is in force.
+    /// Whether it is active.
     pub state: RuleState,
     /// Revision of its last change; also the `ETag`.
     #[schema(value_type = u64)]
@@ -283,14 +287,16 @@ pub struct IncrementRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
     pub amount: Option<u64>,
-    /// Binds the amount to a lease. When the lease ends, the amount is given back.
+    /// Binds the amount to a lease. When the lease expires, the amount is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldSpec>,
-    /// How long to wait for room under the limits, in ms. With 0, the default, the call does not wait.
+    /// The timeout: how long to wait for capacity under the limits, in ms. With 0, the default, the request does not
+    /// wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 2592000000_i64)]
     pub wait_ms: Option<u64>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -331,10 +337,10 @@ pub struct IncrementReply {
 /// A hold as its owner sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Hold {
-    /// Its id. Keep it secret, because everybody who knows it can renew or release the hold.
+    /// Its id. Keep it secret, because any client that knows it can renew or release the hold.
     #[schema(value_type = IdSchema)]
     pub id: Id,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
 }
 
@@ -348,7 +354,7 @@ pub struct Counter {
     /// Its id.
     #[schema(value_type = IdSchema)]
     pub id: Id,
-    /// The name of its space. Only in answers about all spaces.
+    /// The name of its space. Only in responses about all spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub space: Option<String>,
@@ -364,7 +370,7 @@ pub struct Counter {
     pub revision: Revision,
 }
 
-/// Takes an amount from a counter. The part that belongs to holds and to items in flight stays.
+/// Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 1}))]
@@ -376,7 +382,8 @@ pub struct DecrementRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1)]
     pub amount: Option<u64>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -393,17 +400,18 @@ pub struct SetCounterRequest {
     pub key_values: KeyValuesInput,
     /// The new amount, without holds and items in flight. With 0, the counter is removed, unless it has such parts.
     pub amount: u64,
-    /// With `true`, the counter stays as it is, and `amount` is what has begun in the windows that count only these key values. So 0
-    /// gives a customer their whole quota back.
+    /// With `true`, the counter stays as it is, and `amount` is what has started in the windows that count only these
+    /// key values. So 0 resets the quota of a customer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_begun: Option<bool>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
 }
 
-/// A limit that does not have enough room.
+/// A limit that does not have enough capacity.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch",
@@ -425,32 +433,32 @@ pub struct Blocking {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub override_name: Option<String>,
-    /// The key values of the bucket. Absent if they would make the answer too long.
+    /// The key values of the bucket. Absent if they would make the response too long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
     pub bucket: Option<KeyValues>,
-    /// The amount in use. If there is a window, this has begun within it.
+    /// The amount in use. If there is a window, this has started within it.
     pub used: u64,
     /// The amount that you ask for.
     pub requested: u64,
-    /// The limit. If `requested` is larger, waiting helps only if somebody raises the limit.
+    /// The limit. If `requested` is larger, waiting helps only if the limit is raised.
     pub limit: u64,
     /// The length of the window, in ms, if the rule has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub per_ms: Option<u64>,
-    /// The period of the calendar that is the window, in place of `per_ms`.
+    /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub each: Option<CalendarPeriod>,
     /// How many callers wait for this bucket, and go first.
     pub waiting: u32,
-    /// When there will be room, in ms: when enough leases have ended, unless they are renewed, or when enough has left the
-    /// window. Absent if this is not known.
+    /// When there will be capacity, in ms: when enough leases have expired, unless they are renewed, or when enough has
+    /// left the window. Absent if this is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub retry_after_ms: Option<u64>,
-    /// The share that guarantees room to you, if others use this room now.
+    /// The share that guarantees capacity to you, if others use this capacity now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub share: Option<String>,
@@ -458,8 +466,9 @@ pub struct Blocking {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub lent: Option<u64>,
-    /// Who uses the limit, if you ask why something waits. At most 10 that you may see, for each of the first 10 limits. If
-    /// they use less than `used`, there are others. Absent if there is a window, which counts what has begun.
+    /// Who uses the limit, if you ask why something waits. At most 10 that you may see, for each of the first 10
+    /// limits. If they use less than `used`, there are others. Absent if there is a window, which counts what has
+    /// started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<LimitHolder>,
 }

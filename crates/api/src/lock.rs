@@ -9,10 +9,10 @@ use crate::keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revi
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum LockMode {
-    /// Nobody else holds it.
+    /// A mutex: it has a single holder.
     #[default]
     Exclusive,
-    /// Others may share it.
+    /// Others may share it, as with a read lock.
     Shared,
     /// There are `max_permits` permits, and each holder has some of them.
     Semaphore,
@@ -45,7 +45,7 @@ pub struct AcquireRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1000000)]
     pub max_permits: Option<u32>,
-    /// The session that is to hold it. Without it, Willow starts a new one.
+    /// The session that will hold it. Without it, Willow starts a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<SessionId>,
     /// The lease of the session, in ms. The default for a new session is 30 s. If you give a `session`, its lease
@@ -53,7 +53,7 @@ pub struct AcquireRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 2592000000_i64)]
     pub ttl_ms: Option<u64>,
-    /// How long to wait in line, in ms. With 0, the default, the call does not wait.
+    /// The timeout: how long to wait for the locks, in ms. With 0, the default, the request does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 2592000000_i64)]
     pub wait_ms: Option<u64>,
@@ -61,7 +61,8 @@ pub struct AcquireRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 256)]
     pub owner: Option<String>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -96,7 +97,7 @@ pub struct LockSpec {
 pub struct AcquireReply {
     /// The session that holds them. It is secret, and you need it to renew and release them.
     pub session: SessionId,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
     /// The locks, in the order of the request.
     pub locks: Vec<Grant>,
@@ -124,11 +125,11 @@ pub struct Grant {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_permits: Option<u32>,
-    /// How many times you must release it until it is free.
+    /// Reentrancy depth: how many times you must release it until it is free.
     pub depth: u32,
 }
 
-/// A lock as everybody can see it, without secrets.
+/// A lock in its public form, without secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad91", "key_values": {"repo": "willow", "branch": "main"}, "revision": 17,
@@ -142,7 +143,7 @@ pub struct Lock {
     /// Its id.
     #[schema(value_type = IdSchema)]
     pub id: Id,
-    /// The name of its space. Only in answers about all spaces.
+    /// The name of its space. Only in responses about all spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub space: Option<String>,
@@ -152,7 +153,7 @@ pub struct Lock {
     /// The revision at which it came into use.
     #[schema(value_type = u64)]
     pub revision: Revision,
-    /// Who holds it. The first in the list has had it the longest. At most 100.
+    /// Who holds it. The first in the list has held it the longest. At most 100.
     pub holders: Vec<Holder>,
     /// The number of all holders.
     pub holding: u32,
@@ -162,7 +163,7 @@ pub struct Lock {
     pub waiting: u32,
 }
 
-/// A holder of a lock, as everybody can see it.
+/// A holder of a lock, in its public form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Holder {
     /// The name that it gave itself.
@@ -184,13 +185,13 @@ pub struct Holder {
     pub token: Revision,
     /// How many times it has acquired the lock without releasing it.
     pub depth: u32,
-    /// How long it has had the lock, in ms.
+    /// How long it has held the lock, in ms.
     pub held_for_ms: u64,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
 }
 
-/// A waiter for a lock, as everybody can see it.
+/// A waiter for a lock, in its public form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LockWaiter {
     /// The name that it gave itself.
@@ -209,7 +210,7 @@ pub struct LockWaiter {
     pub max_permits: Option<u32>,
     /// How long it has waited, in ms.
     pub waiting_for_ms: u64,
-    /// Its place in line. 1 is the next.
+    /// Its position in the wait queue. 1 is next.
     pub position: u32,
 }
 
@@ -220,11 +221,12 @@ pub struct LockWaiter {
 pub struct HeldLockRequest {
     /// The session that holds the lock.
     pub session: SessionId,
-    /// The fencing token of the lock. If the session does not hold the lock with this token, the call is refused.
+    /// The fencing token of the lock. If the session does not hold the lock with this token, the request is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     pub token: Option<Revision>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -242,10 +244,10 @@ pub struct ReleaseReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"expires_in_ms": 30000}))]
 pub struct RenewedReply {
-    /// The time left until the lease ends, in ms.
+    /// The time left until the lease expires, in ms.
     pub expires_in_ms: u64,
-    /// Whether others need the room that a hold or an item has borrowed. Then save the work and end it: the lease is not renewed
-    /// beyond this time.
+    /// Whether others need the capacity that a hold or an item has borrowed (preemption). If so, save the work and
+    /// release it: the lease is not renewed beyond this time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub wanted_back: bool,
 }
@@ -255,7 +257,7 @@ pub struct RenewedReply {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"token": 17}))]
 pub struct ValidateRequest {
-    /// The token that somebody has shown to the protected resource.
+    /// The token that a client has presented to the protected resource.
     #[schema(value_type = u64)]
     pub token: Revision,
 }
@@ -264,10 +266,10 @@ pub struct ValidateRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"valid": true, "expires_in_ms": 28000, "newest_token": 17}))]
 pub struct ValidateReply {
-    /// True if somebody holds the lock with this token now. In any case, the resource must refuse a token that is
-    /// smaller than one it has seen before, because a lease alone does not keep others out.
+    /// True if the lock is held with this token now. In any case, the resource must refuse a token that is smaller than
+    /// one it has seen before, because a lease alone does not guarantee mutual exclusion.
     pub valid: bool,
-    /// If it is valid: the time left until the holder's lease ends, in ms.
+    /// If it is valid: the time left until the holder's lease expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_in_ms: Option<u64>,
@@ -277,7 +279,7 @@ pub struct ValidateReply {
     pub newest_token: Option<Revision>,
 }
 
-/// A lock was taken away by force.
+/// A lock was force-released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"holders": 1}))]
 pub struct ForceReleaseReply {
@@ -298,7 +300,8 @@ pub struct CreateSessionRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 256)]
     pub owner: Option<String>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -310,7 +313,7 @@ pub struct CreateSessionRequest {
 pub struct Session {
     /// The secret that identifies it.
     pub session: SessionId,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
 }
 
@@ -332,7 +335,7 @@ pub struct ListedSession {
     pub locks: u64,
     /// How many locks it waits for.
     pub waiting: u64,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
 }
 
@@ -344,7 +347,8 @@ pub struct ListedSession {
 pub struct SessionRequest {
     /// Which session.
     pub session: SessionId,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,

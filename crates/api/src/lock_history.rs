@@ -9,7 +9,7 @@ use crate::{
     lock::LockMode,
 };
 
-/// Somebody who has had a lock lately, or still has it.
+/// A recent or current holder of a lock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "lock": "0190163d-8694-739b-aea5-966c26f8ad91", "key_values": {"deploy": "prod"}, "owner": "deployer-7",
@@ -33,9 +33,9 @@ pub struct PastHolder {
     pub token: Revision,
     /// When it got the lock, in ms before now.
     pub began_ago_ms: u64,
-    /// When this ended, in ms before now. 0 if it still has the lock.
+    /// When this ended, in ms before now. 0 if it still holds the lock.
     pub ended_ago_ms: u64,
-    /// For how long it had the lock, in ms.
+    /// For how long it held the lock, in ms.
     pub held_for_ms: u64,
     /// How this ended.
     pub end: GrantEnd,

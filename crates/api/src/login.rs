@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 /// In the `claims` of an identity, this stands for the groups of a person, whatever their provider calls that claim.
 pub const GROUPS_CLAIM: &str = "groups";
 
-/// Adds a provider at which people log in, or replaces it.
+/// Adds or replaces an identity provider (OpenID Connect).
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"url": "https://id.example.com/realms/acme", "client_id": "willow", "label": "Acme"}))]
@@ -17,11 +17,11 @@ pub struct PutProviderRequest {
     pub url: String,
     /// The id under which the provider knows this cluster.
     pub client_id: String,
-    /// The secret for this id, if the provider wants one. Nobody can read it again.
+    /// The secret for this id, if the provider requires one. It cannot be retrieved again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub client_secret: Option<String>,
-    /// What people call the provider. The default is its name.
+    /// The display name of the provider. The default is its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub label: Option<String>,
@@ -51,7 +51,7 @@ pub struct PutProviderRequest {
 pub struct Provider {
     /// Its name.
     pub name: String,
-    /// What people call it.
+    /// Its display name.
     pub label: String,
     /// The URL of its issuer.
     pub url: String,
@@ -77,16 +77,16 @@ pub struct ProviderList {
     pub providers: Vec<ProviderName>,
 }
 
-/// What everybody may know about a provider.
+/// The public information about a provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProviderName {
     /// Its name.
     pub name: String,
-    /// What people call it.
+    /// Its display name.
     pub label: String,
 }
 
-/// Somebody who has logged in at a provider.
+/// A person who has logged in at a provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Person {
     /// The name of the provider.
@@ -99,21 +99,21 @@ pub struct Person {
     pub groups: Vec<String>,
 }
 
-/// Begins a login.
+/// Starts a login.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"}))]
 pub struct BeginLoginRequest {
     /// The name of the provider.
     pub provider: String,
-    /// Where the provider sends the browser afterwards. It must know this address.
+    /// Where the provider sends the browser afterwards. It must be registered with the provider.
     pub redirect_uri: String,
     /// Whether the provider asks who the person is, even if it remembers them. So they can choose another account.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ask_again: bool,
 }
 
-/// A login that has begun.
+/// A login that has started.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"url": "https://id.example.com/authorize?client_id=willow&…", "state": "q0Zk…", "attempt": "eyJw…"}))]
 pub struct BeginLoginReply {
@@ -130,9 +130,9 @@ pub struct BeginLoginReply {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"attempt": "eyJw…", "answer": "code=Splx…&state=q0Zk…"}))]
 pub struct FinishLoginRequest {
-    /// From the beginning of the login.
+    /// The value that was returned when the login started.
     pub attempt: String,
-    /// What follows the `?` in the address with which the browser has come back.
+    /// The query string (after the `?`) of the URL to which the browser was redirected.
     pub answer: String,
 }
 
@@ -144,9 +144,9 @@ pub struct Login {
     pub name: String,
     /// The identities whose grants they have.
     pub groups: Vec<String>,
-    /// The token. Nobody can read it again.
+    /// The token. It cannot be retrieved again.
     pub token: String,
-    /// When the login ends, in ms.
+    /// When the login expires, in ms.
     pub expires_in_ms: u64,
 }
 
@@ -154,7 +154,7 @@ pub struct Login {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"ended": true}))]
 pub struct LogOutReply {
-    /// False if the caller has another proof than a login. That one stays valid.
+    /// False if the caller used a credential other than a login. That credential stays valid.
     pub ended: bool,
 }
 

@@ -60,12 +60,12 @@ fn idempotency_key() -> Object {
         .build()
 }
 
-/// What another item waits for. Give either `item` or `key_values`.
+/// A dependency of an item. Give either `item` or `key_values`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}}))]
 pub struct Earlier {
-    /// This item. If it is no longer there, it has ended.
+    /// This item. If it no longer exists, it counts as finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<IdSchema>)]
     pub item: Option<Id>,
@@ -75,17 +75,17 @@ pub struct Earlier {
     pub key_values: Option<KeyValuesInput>,
 }
 
-/// What happens to an item if one fails for which it waits: it becomes a dead letter, or is cancelled.
+/// What happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum IfFailed {
-    /// It becomes a dead letter, too.
+    /// It is dead-lettered, too.
     GiveUp,
-    /// It is delivered all the same, when the others have ended.
+    /// It is delivered anyway, when the other dependencies have finished.
     Continue,
 }
 
-/// The fields of an item to add, alone or with those of the whole call.
+/// The fields of an item to add, alone or with those of the whole request.
 macro_rules! new_item {
     ($(#[$meta:meta])* pub struct $name:ident { $($extra:tt)* }) => {
         with_item_options! {
@@ -115,53 +115,58 @@ macro_rules! new_item {
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(max_length = 256)]
                 pub due_at: Option<String>,
-                /// If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-                /// after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
-                /// updatable. Without it, an update never postpones an item.
+                /// Debounce: if this updates a delayed item, that item is postponed until this one would be due, but
+                /// for no longer than this after the first one was added, in ms. So a burst of changes leads to one
+                /// item. This makes the item updatable. Without it, an update never postpones an item.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(maximum = 31622400000_i64)]
                 pub postpone_max_ms: Option<u64>,
-                /// The item is not delivered before the work on these items of the same queue has ended. At most 100.
+                /// Dependencies: the item is not delivered until these items of the same queue have finished. At most
+                /// 100.
                 #[serde(default, skip_serializing_if = "Vec::is_empty")]
                 #[schema(max_items = 100)]
                 pub after: Vec<Earlier>,
-                /// What happens if one of them fails. The default is `give_up`.
+                /// What happens if a dependency fails. The default is `give_up`.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub if_failed: Option<IfFailed>,
-                /// If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due.
+                /// Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must
+                /// be later than it is due.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(minimum = 1, maximum = 31622400000_i64)]
                 pub expires_in_ms: Option<u64>,
-                /// If you enqueue with the same key again, you get the first item as the answer, and nothing is added.
+                /// Deduplication: if you enqueue with the same key again, the response has the first item, and nothing
+                /// is added.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(schema_with = idempotency_key)]
                 pub idempotency_key: Option<String>,
-                /// Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in
-                /// the same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no
-                /// difference whether it is done already.
+                /// Deduplication by period: adds the item only once in this period, however many callers enqueue it. If
+                /// its channel has had such an item in the same hour, day, week or month, the response has that item,
+                /// and nothing is added. It makes no difference whether it is done already.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub once_per: Option<CalendarPeriod>,
-                /// The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`.
+                /// The time zone in which `once_per` starts and ends, such as `Europe/Berlin`. The default is `UTC`.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(min_length = 1, max_length = 256)]
                 pub time_zone: Option<String>,
-                /// The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its consumer
-                /// gets it with the item. By default, this is the header `traceparent` of the call.
+                /// The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context.
+                /// Its worker gets it with the item. By default, this is the header `traceparent` of the request.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(pattern = "^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$")]
                 pub traceparent: Option<String>,
-                /// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-                /// item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-                /// for another reason, those after it in the same call are not added either. `source_id` changes both.
+                /// Where the item comes from. The queue remembers the last position of each source for as long as it
+                /// exists. If the item does not come after it, the queue has it already, and you get `ALREADY_ADDED`.
+                /// If such an item is refused for another reason, those after it in the same request are not added
+                /// either. `source_id` changes both.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub source: Option<ItemSource>,
-                /// Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
-                /// means that this very item was added, and a refusal holds back only the later items of its channel.
+                /// Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it,
+                /// `ALREADY_ADDED` means that this very item was added, and a refusal blocks only the later items of
+                /// its channel.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(min_length = 1, max_length = 128)]
                 pub source_id: Option<String>,
-                /// When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-                /// `once_per` count from then. An item that has expired already becomes a dead letter.
+                /// When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`,
+                /// `expires_in_ms` and `once_per` count from then. An item that has expired already is dead-lettered.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[schema(max_length = 256)]
                 pub source_created_at: Option<String>,
@@ -184,7 +189,8 @@ new_item! {
         "priority": 10, "delay_ms": 0, "idempotency_key": "3f2a91c-linux"
     }))]
     pub struct EnqueueRequest {
-        /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+        /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+        /// `Idempotency-Key` does the same.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(min_length = 1, max_length = 128)]
         pub request_id: Option<String>,

@@ -11,13 +11,13 @@ macro_rules! with_item_options {
             /// If another item comes into its channel while it waits, that item replaces it.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub updatable: Option<bool>,
-            /// Deliveries before it is a dead letter, at least 1, or `"unlimited"`.
+            /// The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub max_attempts: Option<Limit>,
-            /// The delay between two attempts.
+            /// The retry backoff: the delay between two attempts.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub backoff: Option<Backoff>,
-            /// Its new place in the channel if an attempt fails.
+            /// Its new position in the channel if an attempt fails.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub retry_position: Option<Position>,
             /// The lease of a delivery (visibility timeout), in ms.
@@ -32,8 +32,8 @@ macro_rules! with_item_options {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[schema(minimum = 1, maximum = 1000000)]
             pub weight: Option<u32>,
-            /// Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-            /// it is tried again.
+            /// Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the
+            /// others wait until it is retried.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub in_order: Option<bool>,
         }

@@ -11,7 +11,7 @@ use crate::{
     limiter::Bucket,
 };
 
-/// What goes on in a space. Everything that you may not see is left out.
+/// The activity in a space. Everything that you may not see is left out.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "queues": {"total": 2, "waiting": 40, "delayed": 1, "in_flight": 8, "dead_letters": 3, "consumers_waiting": 0},
@@ -46,19 +46,19 @@ pub struct Overview {
     pub minutes: Vec<Minute>,
     /// The channels whose next items have waited longest, the longest first. At most 5. Paused channels are left out.
     pub oldest_waiting: Vec<WaitingChannel>,
-    /// The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that refuse nothing
-    /// are left out.
+    /// The limits that block the most work, and then those of which the largest part is used. At most 5. Limits that
+    /// refuse nothing are left out.
     pub fullest_limits: Vec<Bucket>,
-    /// What keeps work from running, the largest causes first. At most 10.
+    /// What blocks work, the largest causes first. At most 10.
     #[serde(default)]
     pub causes: Vec<Cause>,
-    /// The calls that wait for each other, as `GET /v1/deadlocks` lists them.
+    /// The requests that wait for each other, as `GET /v1/deadlocks` lists them.
     #[serde(default)]
     pub deadlocks: Deadlocks,
     /// How many isolated queues are missing here, because their nodes do not answer. Absent if there are none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub missing_queues: u64,
-    /// How old this answer is, in ms. Callers share it for some seconds.
+    /// How old this response is, in ms. It is cached for a few seconds, and shared between callers.
     pub age_ms: u64,
     /// Whether you may see only a part of the space. Absent if you may see all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -79,18 +79,18 @@ pub struct QueueTotals {
     pub waiting: u64,
     /// Items that are not due yet.
     pub delayed: u64,
-    /// Items that consumers work on.
+    /// Items that workers hold.
     pub in_flight: u64,
     /// Items that had their last attempt, or expired.
     pub dead_letters: u64,
-    /// Consumers that wait for items.
+    /// Workers that wait for items.
     pub consumers_waiting: u64,
 }
 
 /// The locks of a space.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LockTotals {
-    /// Locks that somebody holds.
+    /// Locks that are held.
     pub held: u64,
     /// Callers that wait for locks.
     pub waiting: u64,

@@ -11,14 +11,14 @@ use crate::{
     keys::{IdSchema, KeyValues, KeyValuesSchema, Value},
 };
 
-/// How fresh an answer must be. Every read has the query parameter `consistency`.
+/// How fresh a response must be. Every read has the query parameter `consistency`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
-    /// The answer includes every change that was acknowledged before the call.
+    /// The response includes every change that was acknowledged before the request.
     #[default]
     Linearizable,
-    /// The answer may be out of date. The node answers from what it has.
+    /// The response may be out of date. The node responds from its local state.
     Stale,
 }
 
@@ -31,7 +31,7 @@ pub struct Page<T> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_page_token: Option<String>,
-    /// How many resources match in all, if the query has `count`.
+    /// How many resources match in total, if the query has `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub count: Option<Count>,
@@ -68,7 +68,7 @@ pub struct Plan {
     pub estimated_rows: u64,
     /// How many rows were examined.
     pub actual_rows: u64,
-    /// How many matches there should be in all, according to the indexes.
+    /// How many matches there should be in total, according to the indexes.
     pub estimated_matches: u64,
     /// How many matches were found for this page.
     pub found: u64,
@@ -196,8 +196,8 @@ impl PartialEq for QueryInput {
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct QuerySchema {
-    /// Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the answer, such as
-    /// `_willow_state` for the state of an item.
+    /// Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the response,
+    /// such as `_willow_state` for the state of an item.
     r#where: Option<BTreeMap<String, OpSchema>>,
     /// All of these must be true.
     and: Option<Vec<FilterSchema>>,
@@ -215,7 +215,8 @@ pub struct QuerySchema {
     /// The order: at most 8 keys. The id decides between equals.
     #[schema(max_items = 8)]
     order_by: Option<Vec<OrderBy>>,
-    /// The most results on a page. The default is 100, and the maximum is 1000. A larger number counts as 1000.
+    /// The maximum number of results on a page. The default is 100, and the maximum is 1000. A larger number counts as
+    /// 1000.
     #[schema(minimum = 1)]
     limit: Option<u32>,
     /// The `next_page_token` of the previous page. The rest of the query must be the same.

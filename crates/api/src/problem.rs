@@ -18,7 +18,7 @@ pub const CONTENT_TYPE: &str = "application/problem+json";
 /// back.
 const TEXT_BYTES: usize = 1024;
 
-/// Why a call failed (RFC 9457), with a stable code and the facts that belong to it.
+/// Why a request failed (RFC 9457), with a stable code and the facts that belong to it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "type": "/docs/errors/LOCK_HELD", "title": "The lock is held", "status": 409, "code": "LOCK_HELD",
@@ -37,11 +37,11 @@ pub struct Problem {
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// The stable code, to match on.
+    /// The stable error code, to match on.
     pub code: ErrorCode,
     /// What has happened this time, and what to do.
     pub detail: String,
-    /// Whether the same call may succeed later.
+    /// Whether the same request may succeed later.
     pub retryable: bool,
     /// Facts about this error.
     #[serde(flatten)]
@@ -55,13 +55,13 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,
-    /// What to do. The fields, headers and calls of the API in it are in backticks, such as `` `wait_ms` `` and
+    /// What to do. The fields, headers and endpoints of the API in it are in backticks, such as `` `wait_ms` `` and
     /// `` `POST /v1/queues` ``. So a client can show the names that its callers use for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub advice: Option<String>,
-    /// The time after which it may help to try again, in ms. The header `Retry-After` has the same time in seconds,
-    /// rounded up.
+    /// The time after which a retry may succeed, in ms. The header `Retry-After` has the same time in seconds, rounded
+    /// up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub retry_after_ms: Option<u64>,
@@ -81,16 +81,16 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub holders: Option<Vec<Holder>>,
-    /// The place in line that the caller had, or would have had.
+    /// The position in the wait queue that the caller had, or would have had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub position: Option<u32>,
-    /// Every limit that does not have enough room.
+    /// Every limit that does not have enough capacity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub denied_by: Option<Vec<Blocking>>,
-    /// The call was refused without waiting, because it would wait for itself. The circle begins with what the call wants, and
-    /// ends with its caller.
+    /// The request was refused without waiting, because it would deadlock. The cycle starts with what the request
+    /// wants, and ends with its caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub circle: Option<Chain>,
@@ -98,7 +98,7 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<IdSchema>)]
     pub item: Option<Id>,
-    /// The resource that is in the way.
+    /// The conflicting resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<IdSchema>)]
     pub existing: Option<Id>,
@@ -106,19 +106,19 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<u64>)]
     pub current_revision: Option<Revision>,
-    /// How much you can take from the counter.
+    /// How much you can subtract from the counter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub available: Option<u64>,
-    /// The most items that the queue may hold.
+    /// The maximum number of items that the queue may hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_items: Option<u64>,
-    /// The most bytes that a body may have.
+    /// The maximum number of bytes that a body may have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_bytes: Option<u64>,
-    /// The node that leads.
+    /// The leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub leader: Option<u64>,

@@ -18,7 +18,7 @@ pub struct ParseQueryRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"query": {"where": {"os": {"eq": "linux"}}, "order_by": [{"key": "_willow_age_ms"}]}}))]
 pub struct ParseQueryReply {
-    /// The query. Absent if the text has a mistake.
+    /// The query. Absent if the text has an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<QuerySchema>)]
     pub query: Option<QueryInput>,
@@ -28,7 +28,7 @@ pub struct ParseQueryReply {
     pub mistake: Option<Mistake>,
 }
 
-/// A mistake in a text.
+/// An error in the text of a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Mistake {
     /// What is wrong, and how to correct it.

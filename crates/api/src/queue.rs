@@ -13,9 +13,9 @@ use crate::{
     page::{QueryInput, QuerySchema},
 };
 
-/// Exponential backoff: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then changed at
-/// random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the queue leaves
-/// out, too, are as in the example.
+/// Exponential backoff for retries: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then
+/// changed at random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the
+/// queue leaves out, too, are as in the example.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1}))]
@@ -41,7 +41,7 @@ pub struct Backoff {
 with_item_options! {
     /// Options for the items of a queue that do not set them. If the queue does not set them either, items are not
     /// `updatable`, have 5 `max_attempts`, a lease of 30 s, `priority` 0 and `weight` 1, and go to the `back` when they
-    /// fail. Replies contain all options.
+    /// fail. Responses contain all options.
     #[derive(Copy, Default)]
     #[schema(example = json!({
         "updatable": false, "max_attempts": 5,
@@ -66,22 +66,24 @@ pub struct CreateQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<KeyValuesSchema>)]
     pub key_values: Option<KeyValuesInput>,
-    /// The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`, which is the default.
+    /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
+    /// which is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_items: Option<Limit>,
-    /// The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-    /// identity that has added the most. The default is 10,000.
+    /// The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest
+    /// first. With access control, these are the oldest of the identity that has added the most. The default is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_dead_letters: Option<u64>,
-    /// The most bytes of its history. The default is 262144, which is enough for about a thousand entries. With 0, the queue has no
-    /// history, and does not count its activity.
+    /// The maximum number of bytes of its history. The default is 262144, which is enough for about a thousand entries.
+    /// With 0, the queue has no history, and does not count its activity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 16777216)]
     pub history_bytes: Option<u64>,
     /// Options for items that do not set them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<ItemDefaults>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -108,21 +110,24 @@ impl CreateQueueRequest {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"max_items": 200000, "defaults": {"max_attempts": "unlimited"}}))]
 pub struct UpdateQueueRequest {
-    /// The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`, which is the default.
+    /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
+    /// which is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_items: Option<Limit>,
-    /// The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-    /// identity that has added the most. The default is 10,000.
+    /// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are
+    /// the oldest of the identity that has added the most. The default is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_dead_letters: Option<u64>,
-    /// The most bytes of its history. If you leave it out, it stays as it is, because older clients do not know it.
+    /// The maximum number of bytes of its history. If you leave it out, it stays as it is, because older clients do not
+    /// know it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 16777216)]
     pub history_bytes: Option<u64>,
     /// Options for items that do not set them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<ItemDefaults>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -133,16 +138,16 @@ pub struct UpdateQueueRequest {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"max_items": 300000, "defaults": {"priority": 5, "backoff": {"max_ms": 120000}}}))]
 pub struct PatchQueueRequest {
-    /// The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`.
+    /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(nullable = false)]
     pub max_items: Option<Limit>,
-    /// The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-    /// identity that has added the most.
+    /// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are
+    /// the oldest of the identity that has added the most.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(nullable = false)]
     pub max_dead_letters: Option<u64>,
-    /// The most bytes of its history. With 0, the queue has none, and does not count its activity.
+    /// The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(nullable = false, maximum = 16777216)]
     pub history_bytes: Option<u64>,
@@ -151,7 +156,8 @@ pub struct PatchQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(nullable = false)]
     pub defaults: Option<ItemDefaults>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -183,13 +189,13 @@ pub struct Queue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
     pub key_values: Option<KeyValues>,
-    /// The most items that it may hold. Absent if there is no such limit.
+    /// The maximum number of items that it may hold. Absent if there is no such limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub max_items: Option<u64>,
-    /// The most dead letters that it keeps.
+    /// The maximum number of dead letters that it keeps.
     pub max_dead_letters: u64,
-    /// The most bytes of its history. Only in answers about a single queue.
+    /// The maximum number of bytes of its history. Only in responses about a single queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub history_bytes: Option<u64>,
@@ -198,11 +204,11 @@ pub struct Queue {
     /// Revision of its last change; also the `ETag`.
     #[schema(value_type = u64)]
     pub revision: Revision,
-    /// Whether it works.
+    /// Its state.
     pub state: QueueState,
     /// Its pauses and drains.
     pub pauses: Vec<StandingPause>,
-    /// Its taints for queries. Only in answers about a single queue, and absent if there are none.
+    /// Its taints for queries. Only in responses about a single queue, and absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub query_taints: Vec<QueryTaints>,
     /// How many items are in each state.
@@ -211,11 +217,11 @@ pub struct Queue {
     pub channels: u64,
     /// How many dead letters it has.
     pub dead_letters: u64,
-    /// How many consumers wait for an item.
+    /// How many workers wait for an item.
     pub consumers_waiting: u64,
 }
 
-/// Whether a queue works.
+/// The state of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueState {
@@ -234,9 +240,9 @@ pub enum QueueState {
 pub struct ItemCounts {
     /// They can be delivered.
     pub waiting: u64,
-    /// They wait for their time.
+    /// They are not due yet.
     pub delayed: u64,
-    /// A consumer has them, and the lease has not ended.
+    /// A worker holds them, and the lease has not expired.
     pub in_flight: u64,
 }
 
@@ -269,7 +275,8 @@ pub struct QueueActionRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<QuerySchema>)]
     pub query: Option<QueryInput>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -285,10 +292,11 @@ pub struct RemoveItemsRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<QuerySchema>)]
     pub query: Option<QueryInput>,
-    /// Changes nothing. The answer says how many items would be removed.
+    /// Changes nothing. The response says how many items would be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -310,10 +318,11 @@ pub struct RescheduleRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<QuerySchema>)]
     pub query: Option<QueryInput>,
-    /// Changes nothing. The answer says how many items would be brought forward.
+    /// Changes nothing. The response says how many items would be brought forward.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -323,7 +332,7 @@ pub struct RescheduleRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"items": 12, "continuing": false}))]
 pub struct RescheduleReply {
-    /// How many items so far. Items that a consumer has do not count.
+    /// How many items so far. Items in flight do not count.
     pub items: u64,
     /// True if more items follow in the background.
     pub continuing: bool,
@@ -362,10 +371,11 @@ pub struct DeadLetterActionRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 1000)]
     pub max_items: Option<u32>,
-    /// Changes nothing. The answer says how many dead letters this would affect.
+    /// Changes nothing. The response says how many dead letters this would affect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -377,16 +387,16 @@ pub struct DeadLetterActionRequest {
 pub struct RedriveReply {
     /// How many were moved.
     pub items: u64,
-    /// True if more dead letters match. Then repeat the call.
+    /// True if more dead letters match. If so, send the request again.
     pub more: bool,
 }
 
-/// An empty answer. The call has succeeded.
+/// An empty response. The request has succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({}))]
 pub struct DoneReply {}
 
-/// A consumer that waits for items of a queue.
+/// A worker that waits for items of a queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "consumer": "worker-7", "query": "os = \"linux\"", "max_items": 1, "waits_ms": 12000, "ends_in_ms": 18000

@@ -18,7 +18,7 @@ pub struct CancelRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"undone": true}))]
 pub struct CancelReply {
-    /// True if Willow has ended a wait, or has taken back what the request was given. If false, either the request has
-    /// not arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
+    /// True if Willow has ended a wait, or has revoked what the request was given. If false, either the request has not
+    /// arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
     pub undone: bool,
 }

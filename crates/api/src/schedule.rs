@@ -9,7 +9,7 @@ use crate::{
     keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revision},
 };
 
-/// Adds an item again and again.
+/// Adds an item on a cron schedule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({
@@ -27,10 +27,11 @@ pub struct SetScheduleRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 256)]
     pub time_zone: Option<String>,
-    /// What happens if the cluster was not there at a due time. The default is `add_one`.
+    /// What happens if the cluster was unavailable at a due time. The default is `add_one`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_missed: Option<IfMissed>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -55,9 +56,9 @@ pub struct Schedule {
     pub cron: Vec<String>,
     /// The time zone of these expressions.
     pub time_zone: String,
-    /// What happens if the cluster was not there at a due time.
+    /// What happens if the cluster was unavailable at a due time.
     pub if_missed: IfMissed,
-    /// When the item is added next, in this time zone. Absent if the expressions name no time in the next years.
+    /// When the item is added next, in this time zone. Absent if the expressions match no time in the coming years.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_at: Option<String>,
@@ -96,7 +97,8 @@ pub struct ScheduleActionRequest {
     /// The key values of the item.
     #[schema(value_type = KeyValuesSchema)]
     pub key_values: KeyValuesInput,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,

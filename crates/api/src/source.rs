@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The place of an item in the system from which it comes, such as a table or a log. So nothing is added twice, however often and
-/// however late it is sent again.
+/// The position of an item in the system from which it comes, such as a table or a log. It provides deduplication:
+/// nothing is added twice, however often and however late it is sent again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"name": "orders/0", "position": 17}))]
@@ -12,7 +12,7 @@ pub struct ItemSource {
     /// The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources.
     #[schema(min_length = 1, max_length = 128)]
     pub name: String,
-    /// The place of the item in it. Later items have higher positions, and there can be gaps.
+    /// The position of the item in it. Later items have higher positions, and there can be gaps.
     #[schema(maximum = 9007199254740991_i64)]
     pub position: u64,
 }
@@ -42,13 +42,14 @@ pub struct ResolveSourcesRequest {
     /// 1 to 1000 items.
     #[schema(min_items = 1, max_items = 1000)]
     pub items: Vec<SentItem>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
 }
 
-/// What became of items of a source.
+/// The outcomes for items of a source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"results": [{"status": "added", "last_position": 20}]}))]
 pub struct ResolveSourcesReply {
@@ -56,7 +57,7 @@ pub struct ResolveSourcesReply {
     pub results: Vec<SourceResult>,
 }
 
-/// What became of one item of a source.
+/// The outcome for one item of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"status": "added", "last_position": 20}))]
 pub struct SourceResult {

@@ -12,7 +12,7 @@ pub struct CreateSpaceRequest {
     /// Unique in the cluster. 1 to 64 letters, digits, `-`, `_` and `.`. The first one is a letter or a digit.
     #[schema(min_length = 1, max_length = 64)]
     pub name: String,
-    /// Identifies the request, so that a repeat is not done twice.
+    /// Idempotency key: a retry with the same id is not applied twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -20,7 +20,7 @@ pub struct CreateSpaceRequest {
 
 crate::object::object!(CreateSpaceRequest);
 
-/// Gives a space nodes of its own.
+/// Gives a space dedicated nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"nodes": [4, 5, 6]}))]
@@ -30,7 +30,7 @@ pub struct IsolateSpaceRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 7)]
     pub nodes: Vec<u64>,
-    /// Identifies the request, so that a repeat is not done twice.
+    /// Idempotency key: a retry with the same id is not applied twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -38,7 +38,7 @@ pub struct IsolateSpaceRequest {
 
 crate::object::object!(IsolateSpaceRequest);
 
-/// Gives a queue a space and nodes of its own.
+/// Gives a queue its own space and dedicated nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[schema(example = json!({"space": "nightly-builds", "nodes": [4, 5, 6], "copy_rules": true}))]
@@ -56,7 +56,7 @@ pub struct IsolateQueueRequest {
     /// can use each of these limits alone. Without this, such rules prevent the move.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copy_rules: bool,
-    /// Identifies the request, so that a repeat is not done twice.
+    /// Idempotency key: a retry with the same id is not applied twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -78,13 +78,13 @@ pub struct Space {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub moving_to: Option<u32>,
-    /// What happens with it.
+    /// Its state.
     pub state: SpaceState,
     /// The queue for which the space was made, when it was isolated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub queue: Option<String>,
-    /// The space that the queue comes from. Calls that name the queue there are sent on.
+    /// The space that the queue comes from. Requests that name the queue there are forwarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub queue_from: Option<String>,

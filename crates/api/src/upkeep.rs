@@ -11,17 +11,17 @@ use crate::{
     page::{QueryInput, QuerySchema},
 };
 
-/// How the work on an item has ended, or how far it is.
+/// The result of an item, or its progress.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"ended": true, "result": "done", "output": {"url": "https://example.com/report"}, "revision": 21}))]
 pub struct ItemResult {
-    /// Whether the work has ended for good. If not, call again.
+    /// Whether the work has finished permanently. If not, poll again.
     pub ended: bool,
-    /// The state of the item, as long as the work has not ended.
+    /// The state of the item, as long as the work has not finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub state: Option<ItemState>,
-    /// How far the work is.
+    /// The progress of the work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub progress: Option<String>,
@@ -29,7 +29,7 @@ pub struct ItemResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub result: Option<WorkResult>,
-    /// What the work has returned.
+    /// The result that the worker returned.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[schema(value_type = serde_json::Value)]
     pub output: Option<RawJson>,
@@ -68,7 +68,8 @@ pub struct ChangeItemsRequest {
     /// Their new priority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<i32>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -91,7 +92,8 @@ pub struct CorrectItemRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 256)]
     pub content_type: Option<String>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,

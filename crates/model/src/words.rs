@@ -14,7 +14,7 @@ pub enum Direction {
     Desc,
 }
 
-/// The place of those that do not have the key.
+/// The position of results that do not have the key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -28,7 +28,7 @@ pub enum Missing {
     Exclude,
 }
 
-/// What happens if the cluster was not there at a due time.
+/// What happens if the cluster was unavailable at a due time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -42,7 +42,7 @@ pub enum IfMissed {
     Skip,
 }
 
-/// A period of the calendar.
+/// A calendar period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -75,13 +75,13 @@ impl CalendarPeriod {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PauseKind {
-    /// Items are not handed out.
+    /// Items are not delivered.
     Dequeue,
-    /// New items are refused, so that the queue gets empty. `drain` does this.
+    /// New items are refused, so that the queue becomes empty. `drain` does this.
     Enqueue,
 }
 
-/// A place in a channel.
+/// A position in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -127,7 +127,7 @@ impl RuleMode {
     }
 }
 
-/// What happens with a space.
+/// The state of a space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -144,7 +144,7 @@ pub enum SpaceState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum TaintEffect {
-    /// Only consumers that tolerate the taint get items.
+    /// Only workers that tolerate the taint get items.
     #[default]
     NoSchedule,
 }
@@ -156,7 +156,7 @@ pub enum TaintEffect {
 pub enum WorkResult {
     /// It was acknowledged.
     Done,
-    /// It failed, or its lease ended. The item is tried again, or a newer version replaces it.
+    /// It failed, or its lease expired. The item is retried, or a newer version replaces it.
     Failed,
     /// It failed for the last time, or the item had expired.
     Dead,
@@ -177,7 +177,7 @@ impl WorkResult {
     }
 }
 
-/// Why an item is dead.
+/// Why an item was dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
@@ -186,7 +186,7 @@ pub enum Death {
     AttemptsExhausted,
     /// It expired.
     Expired,
-    /// Its consumer has given it up.
+    /// Its worker dead-lettered it, or one of its dependencies failed.
     GivenUp,
 }
 
@@ -224,13 +224,13 @@ pub enum Role {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum GrantEnd {
-    /// It has not: the holder still has the lock.
+    /// It has not: the holder still holds the lock.
     Held,
     /// The holder has released the lock, or ended its session.
     Released,
-    /// The lease has ended.
+    /// The lease has expired.
     Expired,
-    /// Somebody took the lock away.
+    /// The lock was force-released.
     Forced,
 }
 

@@ -32,7 +32,7 @@ pub struct Bucket {
     /// The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out.
     #[schema(value_type = KeyValuesSchema)]
     pub key_values: KeyValues,
-    /// The amount in use. If there is a window, this has begun within it.
+    /// The amount in use. If there is a window, this has started within it.
     pub used: u64,
     /// The limit. `used` can be larger if the limit was lowered.
     pub limit: Limit,
@@ -40,7 +40,7 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub per_ms: Option<u64>,
-    /// The period of the calendar that is the window, in place of `per_ms`.
+    /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub each: Option<CalendarPeriod>,
@@ -48,10 +48,10 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub fullness: Option<u64>,
-    /// How many callers and channels wait for room in this bucket.
+    /// How many callers and channels wait for capacity in this bucket.
     pub waiting: u64,
-    /// How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a worker has asked
-    /// for them.
+    /// How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count
+    /// once a worker has asked for them.
     #[serde(default)]
     pub held_back: u64,
 }

@@ -23,7 +23,7 @@ pub struct ExplainRequest {
     #[schema(minimum = 1)]
     pub amount: Option<u64>,
     /// Rules that you want to try out, at most 100. They are not stored. If one has the name of a stored rule, it
-    /// replaces that rule in this answer.
+    /// replaces that rule in this response.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(max_items = 100)]
     pub rules: Vec<UnsavedRule>,
@@ -41,12 +41,12 @@ pub struct UnsavedRule {
     pub key_values: KeyValuesInput,
     /// The limit of each bucket.
     pub limit: Limit,
-    /// The length of its window, in ms. A new rule counts from zero. If there is a stored rule with this name and these key
-    /// values, the answer is as if that rule were changed: leave this out to keep its window, and 0 takes it away.
+    /// The length of its window, in ms. A new rule counts from zero. If there is a stored rule with this name and these
+    /// key values, the response is as if that rule were changed: leave this out to keep its window, and 0 removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(maximum = 31622400000_i64)]
     pub per_ms: Option<u64>,
-    /// Its window of the calendar, in place of `per_ms`, in UTC.
+    /// Its calendar window, instead of `per_ms`, in UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<CalendarPeriod>,
     /// Whether it refuses requests. The default is `enforce`.
@@ -71,7 +71,7 @@ pub struct UnsavedRule {
                    "bucket": {"repo": "willow", "branch": "main"}, "used": 1, "requested": 1, "limit": 1, "waiting": 0}]
 }))]
 pub struct Explanation {
-    /// The revision of the data behind this answer.
+    /// The revision of the data behind this response.
     #[schema(value_type = u64)]
     pub revision: Revision,
     /// Whether an increment would succeed.
@@ -133,11 +133,11 @@ pub struct LimitExplanation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub override_name: Option<String>,
-    /// The key values of the bucket. Absent if they would make the answer too long.
+    /// The key values of the bucket. Absent if they would make the response too long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
     pub bucket: Option<KeyValues>,
-    /// The amount in use. If there is a window, this has begun within it.
+    /// The amount in use. If there is a window, this has started within it.
     pub used: u64,
     /// The amount that you ask for.
     pub requested: u64,
@@ -147,13 +147,13 @@ pub struct LimitExplanation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub per_ms: Option<u64>,
-    /// The period of the calendar that is the window, in place of `per_ms`.
+    /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub each: Option<CalendarPeriod>,
     /// How many callers wait for this bucket, and go first.
     pub waiting: u32,
-    /// Whether there is enough room, and nobody goes first.
+    /// Whether there is enough capacity, and no waiter is ahead.
     pub allowed: bool,
 }
 

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
 
-/// Somebody who uses a part of a limit.
+/// A holder of a part of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({
     "kind": "item", "key_values": {"repo": "willow", "branch": "main"}, "amount": 1, "queue": "builds",
@@ -27,7 +27,7 @@ pub struct LimitHolder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<IdSchema>)]
     pub item: Option<Id>,
-    /// The name of the consumer that has the item, or of the owner of the hold, if it gave one.
+    /// The name of the worker that has the item, or of the owner of the hold, if it gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub consumer: Option<String>,
@@ -35,7 +35,7 @@ pub struct LimitHolder {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub held_for_ms: Option<u64>,
-    /// The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none.
+    /// The time until the lease expires, unless it is renewed, in ms. Absent for a counter, which has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub expires_in_ms: Option<u64>,

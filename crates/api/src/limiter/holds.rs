@@ -23,7 +23,7 @@ pub struct ListedHold {
     pub amount: u64,
     /// The length of its lease, in ms.
     pub ttl_ms: u64,
-    /// The time left until its lease ends, in ms.
+    /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
     /// The name of the holder, if it gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -43,7 +43,8 @@ pub struct HeartbeatHoldRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 100, maximum = 2592000000_i64)]
     pub ttl_ms: Option<u64>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -57,7 +58,8 @@ pub struct ReleaseHoldRequest {
     /// Which hold.
     #[schema(value_type = IdSchema)]
     pub hold: Id,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,

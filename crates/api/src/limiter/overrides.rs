@@ -22,11 +22,12 @@ pub struct CreateOverrideRequest {
     pub key_values: KeyValuesInput,
     /// The limit of each bucket. For a share, it is `"unlimited"`, because the limit of the rule applies.
     pub limit: Limit,
-    /// Makes this a share: so much of the rule's limit is guaranteed to counters with these key values. Others use it while it is
-    /// idle. The keys of the rule can be left out.
+    /// Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
+    /// while it is idle. The keys of the rule can be left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guarantee: Option<u64>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -64,7 +65,8 @@ pub struct UpdateOverrideRequest {
     /// What a share guarantees from now on. Leave it out to keep the old value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guarantee: Option<u64>,
-    /// For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+    /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
+    /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(min_length = 1, max_length = 128)]
     pub request_id: Option<String>,
@@ -95,11 +97,11 @@ pub struct Override {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub per_ms: Option<u64>,
-    /// The period of the calendar that is the window, in place of `per_ms`.
+    /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub each: Option<CalendarPeriod>,
-    /// Whether it is in force.
+    /// Whether it is active.
     pub state: RuleState,
     /// Revision of its last change; also the `ETag`.
     #[schema(value_type = u64)]

@@ -41,8 +41,8 @@ use crate::{
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DataParams {
-    /// How fresh the answer must be. With `linearizable`, the default, it includes all changes that were acknowledged
-    /// before the call. With `stale`, it may be out of date.
+    /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
+    /// before the request. With `stale`, it may be out of date.
     #[param(inline)]
     pub(crate) consistency: Consistency,
     /// Whether to include the data of the items. Then a page may have fewer items.
@@ -338,8 +338,8 @@ pub(crate) async fn cancel_item(
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ItemParams {
-    /// How fresh the answer must be. With `linearizable`, the default, it includes all changes that were acknowledged
-    /// before the call. With `stale`, it may be out of date.
+    /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
+    /// before the request. With `stale`, it may be out of date.
     #[param(inline)]
     consistency: Consistency,
     /// Whether to include the data of the items. Then a page may have fewer items.
@@ -417,7 +417,7 @@ pub(super) async fn read_until<T, F: Future<Output = Result<T, Failure>>>(
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ResultParams {
-    /// How long to wait for the end of the work, in ms, at most 60000. With 0, the default, the call does not wait.
+    /// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait for the result.
     #[param(example = 0, maximum = 60000)]
     wait_ms: u64,
 }

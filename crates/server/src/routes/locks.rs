@@ -104,10 +104,10 @@ pub(crate) async fn get_lock(
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ForceParams {
-    /// Who takes the lock away, for the log. At most 256 bytes. With access control, this is always the caller.
+    /// Who force-releases the lock, for the log. At most 256 bytes. With access control, this is always the caller.
     #[param(max_length = 256, nullable = false)]
     by: Option<String>,
-    /// Why the lock is taken away, for the audit log. At most 256 bytes.
+    /// Why the lock is force-released, for the audit log. At most 256 bytes.
     #[param(max_length = 256, nullable = false)]
     reason: Option<String>,
 }

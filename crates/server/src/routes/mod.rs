@@ -41,8 +41,8 @@ use willow_api::Consistency;
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReadParams {
-    /// How fresh the answer must be. With `linearizable`, the default, it includes all changes that were acknowledged
-    /// before the call. With `stale`, it may be out of date.
+    /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
+    /// before the request. With `stale`, it may be out of date.
     #[param(inline)]
     pub(crate) consistency: Consistency,
 }

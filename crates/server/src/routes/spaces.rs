@@ -49,7 +49,7 @@ pub(crate) async fn get_space(app: Allowed<SpacesRead, SpaceList>, Args(name): A
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeleteParams {
-    /// Delete the space even if its nodes are lost. If they work, and only cannot be reached, they may still serve callers of
+    /// Delete the space even if its nodes are lost. If they are running but unreachable, they may still serve callers of
     /// the deleted space for some time.
     #[param(required = false)]
     force: bool,

@@ -11,7 +11,7 @@ use willow_api::{
 use crate::access::{AccessManage, Nothing};
 
 endpoints! { "access"
-    /// List who may do what
+    /// List identities and grants
     ///
     /// Shows all identities with their grants, and when their tokens were used, but never the tokens.
     get "/v1/access" access::list_access {
@@ -23,8 +23,9 @@ endpoints! { "access"
 
     /// Create an identity
     ///
-    /// Adds somebody who can call the server, and returns a token. Only this answer has the token. With the first identity,
-    /// access control begins: from then on, every call needs a proof. So the first one must be an administrator.
+    /// Adds an identity that can call the server, and returns a token. Only this response has the token. With the first
+    /// identity, access control is enabled: from then on, every request requires authentication. So the first one must
+    /// be an administrator.
     post "/v1/access/identities" access::create_identity {
         allowed: AccessManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [CreateIdentityRequest],
@@ -34,7 +35,7 @@ endpoints! { "access"
 
     /// Change an identity
     ///
-    /// What it loses, it loses at once, at every server that can be reached.
+    /// Revoked permissions take effect immediately at every server that can be reached.
     patch "/v1/access/identities/{identity}" access::update_identity {
         allowed: AccessManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [UpdateIdentityRequest],
@@ -50,9 +51,9 @@ endpoints! { "access"
         errors: [IdentityNotFound, NoAdministrator],
     }
 
-    /// Give an identity a new token
+    /// Rotate the token of an identity
     ///
-    /// Only this answer has the token. The old one is valid for another hour, so that you can replace it everywhere.
+    /// Only this response has the token. The old one is valid for another hour, so that you can replace it everywhere.
     post "/v1/access/identities/{identity}/tokens" access::create_token {
         allowed: AccessManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<CreateTokenRequest>],
@@ -62,8 +63,8 @@ endpoints! { "access"
 
     /// Add or replace an issuer
     ///
-    /// Adds somebody who signs tokens (JWT), such as a CI system or Kubernetes. Identities with matching `claims` can then use
-    /// these tokens.
+    /// Adds an issuer of signed tokens (JWT), such as a CI system or Kubernetes. Identities with matching `claims` can
+    /// then use these tokens.
     put "/v1/access/issuers/{issuer}" access::put_issuer {
         allowed: AccessManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [PutIssuerRequest],
@@ -79,9 +80,9 @@ endpoints! { "access"
         errors: [IdentityNotFound],
     }
 
-    /// Ask whether something is allowed
+    /// Check a permission
     ///
-    /// Says whether you, or somebody else, may do something, and which grants decide this.
+    /// Reports whether you, or another identity, may do something, and which grants decide this.
     post "/v1/access/can" access::can {
         allowed: Nothing, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [CanRequest],

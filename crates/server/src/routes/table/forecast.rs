@@ -5,11 +5,11 @@ use willow_api::forecast::{ItemStart, ItemStarts, ItemStartsRequest, WhatIfReply
 use crate::{access::QueuesRead, routes::ReadParams};
 
 endpoints! { "queue"
-    /// Estimate when an item begins
+    /// Estimate when an item will start
     ///
-    /// Says when a consumer will probably get this item, or why nobody can know this. The estimate comes from the history of like
-    /// work, the limits, the workers, and what is ahead. Callers share it for up to a minute. It depends on the whole queue, so you
-    /// must be allowed to see all of it.
+    /// Reports when a worker will probably get this item, or why there is no estimate. The estimate comes from the
+    /// history of similar work, the limits, the workers, and what is ahead. It is cached for up to five minutes, and
+    /// shared between callers. It depends on the whole queue, so you must be allowed to see all of it.
     get "/v1/queues/{queue}/items/{item}/when" forecast::estimate_start {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],
@@ -17,7 +17,7 @@ endpoints! { "queue"
         errors: [QueueNotFound, ItemNotFound],
     }
 
-    /// Estimate when items begin
+    /// Estimate when items will start
     ///
     /// Does the same for up to 1000 items, such as those of a page. This costs hardly more than one.
     post "/v1/queues/{queue}/items/when" forecast::estimate_starts {
@@ -27,10 +27,10 @@ endpoints! { "queue"
         errors: [OutOfBounds, QueueNotFound],
     }
 
-    /// Play the past with other limits or workers
+    /// Simulate other limits or workers
     ///
-    /// Plays the history of queues again, with other limits, shares or workers, and says who would have waited how long. Nothing
-    /// is changed. You must be allowed to see the rules that you name, and everything in the queues.
+    /// Replays the history of queues with other limits, shares or workers, and returns the simulated wait times.
+    /// Nothing is changed. You must be allowed to see the rules that you name, and everything in the queues.
     post "/v1/what-if" forecast::what_if {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Large,
         parameters: [ReadParams], body: [WhatIfRequest],

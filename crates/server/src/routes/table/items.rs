@@ -43,7 +43,7 @@ endpoints! { "queue"
 
     /// Query dead letters
     ///
-    /// Finds items that had their last attempt, or expired.
+    /// Lists the dead-letter queue: items that had their last attempt, or expired.
     post "/v1/queues/{queue}/dead-letters/query" queues::query_dead_letters {
         allowed: QueuesRead, effect: Queries, time: Long, reply: Large,
         parameters: [DataParams], body: [Option<QuerySchema>],
@@ -53,7 +53,7 @@ endpoints! { "queue"
 
     /// Find the keys of dead letters
     ///
-    /// Says which keys the dead letters have that match a query, and the most frequent values of each key. With the key
+    /// Returns the keys of the dead letters that match a query, and the most frequent values of each key. With the key
     /// `_willow_reason`, it says why most of them failed.
     post "/v1/queues/{queue}/dead-letters/query/facets" facets::find_dead_letter_facets {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
@@ -84,9 +84,9 @@ endpoints! { "queue"
 
     /// Query the history of a queue
     ///
-    /// Finds work that has ended lately, the newest first. A query can also use `_willow_result`, `_willow_reason`,
-    /// `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its `ids` are those of
-    /// items. The queue forgets its oldest entries when it has `history_bytes`.
+    /// Finds work that has finished recently, the newest first. A query can also use `_willow_result`,
+    /// `_willow_reason`, `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its `ids`
+    /// are those of items. The queue drops its oldest entries when it reaches `history_bytes`.
     post "/v1/queues/{queue}/history/query" history::query_history {
         allowed: QueuesRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],
@@ -96,7 +96,7 @@ endpoints! { "queue"
 
     /// Count the history of a queue
     ///
-    /// Says how often work has ended in which way lately, or counts the entries of the history by other keys.
+    /// Counts recently finished work by outcome, or counts the entries of the history by other keys.
     post "/v1/queues/{queue}/history/count" history::count_history {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<CountHistoryRequest>],
@@ -133,9 +133,9 @@ endpoints! { "queue"
 
     /// Enqueue items
     ///
-    /// Adds up to 1000 items. Each gets its own answer. If one is refused, the others are still added, unless it has a `source`.
-    /// But if one is malformed, the whole call is refused. If the items have more than 1 MiB together, Willow adds them in several
-    /// steps.
+    /// Adds up to 1000 items. Each gets its own result. If one is refused, the others are still added, unless it has a
+    /// `source`. But if one is malformed, the whole request is refused. If the items have more than 1 MiB together,
+    /// Willow adds them in several steps.
     post "/v1/queues/{queue}/items/batch" items::enqueue_items {
         allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [EnqueueBatchRequest],
@@ -145,9 +145,10 @@ endpoints! { "queue"
 
     /// Resolve items of a source
     ///
-    /// Says for up to 1000 items of a source whether they were added. The answer is final: the queue accepts nothing more at these
-    /// positions, or below them. So you can send an item that was not added again, with a new position, even if an earlier call is
-    /// still on its way. The queue keeps receipts for the last 1000 items of each source.
+    /// Reports for up to 1000 items of a source whether they were added. The response is final: the queue accepts
+    /// nothing more at these positions, or below them. So you can send an item that was not added again, with a new
+    /// position, even if an earlier request is still in transit. The queue keeps receipts for the last 1000 items of
+    /// each source.
     post "/v1/queues/{queue}/sources/resolve" sources::resolve_sources {
         allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [ResolveSourcesRequest],
@@ -158,8 +159,8 @@ endpoints! { "queue"
     /// Dequeue items
     ///
     /// Takes items from the channels that match, in the order that you choose. You only get items that all limits allow
-    /// now, and they count under these limits at once. With `wait_ms`, the call waits for the first item. Each item has a
-    /// lease token. Acknowledge the item before its lease ends, or extend the lease.
+    /// now, and they count under these limits at once. With `wait_ms`, the request waits for the first item (long
+    /// polling). Each item has a lease token. Acknowledge the item before its lease expires, or extend the lease.
     post "/v1/queues/{queue}/dequeue" items::dequeue_items {
         allowed: ItemsTake, effect: Grants, time: Short, reply: Large,
         parameters: [], body: [Option<DequeueRequest>],
@@ -172,7 +173,8 @@ endpoints! { "queue"
 
     /// Ack items
     ///
-    /// Reports up to 1000 items as done. Each gets its own answer. If there are many, Willow does this in several steps.
+    /// Reports up to 1000 items as done. Each gets its own result. If there are many, Willow does this in several
+    /// steps.
     post "/v1/queues/{queue}/items/ack" items::ack_items {
         allowed: ItemsTake, effect: Changes, time: Long, reply: Small,
         parameters: [], body: [AckBatchRequest],
@@ -182,8 +184,8 @@ endpoints! { "queue"
 
     /// Settle deliveries and take the next items
     ///
-    /// Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own answer. With `next`, the same call takes the next
-    /// items, so that a worker needs one call for each item. It never waits for them.
+    /// Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own result. With `next`, the same request
+    /// takes the next items, so that a worker needs one request for each item. It never waits for them.
     post "/v1/queues/{queue}/settle" items::settle_items {
         allowed: ItemsTake, effect: Grants, time: Short, reply: LargeWithNext,
         parameters: [], body: [SettleRequest],
@@ -193,8 +195,9 @@ endpoints! { "queue"
 
     /// Watch deliveries
     ///
-    /// Waits until one of up to 1000 deliveries is cancelled, or no longer valid. So a worker can stop its work at once, instead of at
-    /// its next heartbeat. The call changes nothing: a cancelled item counts under the limits until its consumer extends or settles it.
+    /// Waits until one of up to 1000 deliveries is cancelled, or no longer valid. So a worker can stop its work
+    /// immediately, instead of at its next heartbeat. The request changes nothing: a cancelled item counts under the
+    /// limits until its worker extends or settles it.
     post "/v1/queues/{queue}/deliveries/watch" watch::watch_deliveries {
         allowed: ItemsTake, effect: Watches, time: Short, reply: Small,
         parameters: [], body: [WatchRequest],
@@ -204,8 +207,8 @@ endpoints! { "queue"
 
     /// Cancel an item
     ///
-    /// Removes an item, or a dead letter. If a consumer works on it, the next call of this consumer for the item says that it has to
-    /// stop, and nothing of the item comes back.
+    /// Removes an item, or a dead letter. If it is in flight, the next request of its worker for the item tells the
+    /// worker to stop, and the item is never redelivered.
     delete "/v1/queues/{queue}/items/{item}" items::cancel_item {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [],
@@ -215,8 +218,8 @@ endpoints! { "queue"
 
     /// Cancel work
     ///
-    /// Removes all items of the queue, or those that match. Consumers that work on some of them are told to stop with their next
-    /// call for the item, and nothing of these items comes back.
+    /// Removes all items of the queue, or those that match. Workers that hold some of them are told to stop with their
+    /// next request for the item, and these items are never redelivered.
     post "/v1/queues/{queue}/cancel" bulk::cancel_items {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<RemoveItemsRequest>],
@@ -226,8 +229,8 @@ endpoints! { "queue"
 
     /// Bring items forward
     ///
-    /// Moves waiting and delayed items to the front of the queue, or makes delayed ones due now: one item, those that match, or all.
-    /// Items that a consumer has stay as they are.
+    /// Moves waiting and delayed items to the front of the queue, or makes delayed ones due now: one item, those that
+    /// match, or all. Items in flight stay as they are.
     post "/v1/queues/{queue}/reschedule" bulk::reschedule_items {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [RescheduleRequest],
@@ -237,8 +240,8 @@ endpoints! { "queue"
 
     /// Change items
     ///
-    /// Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items that a consumer
-    /// has stay as they are, and so do items that would expire before they are due.
+    /// Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items in
+    /// flight stay as they are, and so do items that would expire before they are due.
     post "/v1/queues/{queue}/items/change" bulk::change_items {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [ChangeItemsRequest],
@@ -258,8 +261,8 @@ endpoints! { "queue"
 
     /// Get the result of an item
     ///
-    /// Says how the work on an item has ended, and what it has returned. With `wait_ms`, the call waits for this. It knows the
-    /// items that the history of the queue still has, and dead letters.
+    /// Returns the outcome and the output of an item. With `wait_ms`, the request waits for this. It covers the items
+    /// that the history of the queue still has, and dead letters.
     get "/v1/queues/{queue}/items/{item}/result" items::get_item_result {
         allowed: ItemsAdd, effect: Reads, time: Short, reply: Small,
         parameters: [ResultParams], body: [],
@@ -280,8 +283,8 @@ endpoints! { "queue"
 
     /// Find the keys of items
     ///
-    /// Says which keys the items have that match a query, and the most frequent values of each key. The numbers
-    /// are those of items, not of channels.
+    /// Returns the keys of the items that match a query, and the most frequent values of each key. The numbers are
+    /// those of items, not of channels.
     post "/v1/queues/{queue}/items/query/facets" facets::find_item_facets {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
@@ -291,9 +294,10 @@ endpoints! { "queue"
 
     /// Follow items
     ///
-    /// Sends an event whenever a matching item is added, delivered, changed or removed. A renewed lease is no event. An item is removed
-    /// when it is acknowledged, when it becomes a dead letter, and when somebody deletes it. The stream begins with the items that the
-    /// queue has now. They come without their data. See `GET /v1/locks/events` for the format, and how to continue.
+    /// Sends an event whenever a matching item is added, delivered, changed or removed. A renewed lease is not an
+    /// event. An item is removed when it is acknowledged, when it is dead-lettered, and when it is deleted. The stream
+    /// starts with the items that the queue has now. They come without their data. See `GET /v1/locks/events` for the
+    /// format, and how to resume.
     get "/v1/queues/{queue}/items/events" events::follow_items {
         allowed: QueuesRead, effect: Reads, time: Short, reply: Events,
         parameters: [StreamParams], body: [],
@@ -323,8 +327,8 @@ endpoints! { "queue"
 
     /// Nack an item
     ///
-    /// Reports an item as failed. It is tried again after its backoff. After its last attempt, it becomes a dead letter. If
-    /// it is updatable and a newer item waits, it is removed.
+    /// Reports an item as failed. It is retried after its backoff. After its last attempt, it is dead-lettered. If it
+    /// is updatable and a newer item waits, it is removed.
     post "/v1/queues/{queue}/items/{item}/nack" items::nack_item {
         allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [NackRequest],
@@ -334,7 +338,7 @@ endpoints! { "queue"
 
     /// Release an item
     ///
-    /// Returns an item to its old place in its channel. This does not count as an attempt.
+    /// Returns an item to its old position in its channel. This does not count as an attempt.
     post "/v1/queues/{queue}/items/{item}/release" items::release_item {
         allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [LeaseRequest],
@@ -344,7 +348,7 @@ endpoints! { "queue"
 
     /// Extend an item's lease
     ///
-    /// The heartbeat of whoever works on the item.
+    /// Renews the lease (visibility timeout) of an item. This is the heartbeat of its worker.
     post "/v1/queues/{queue}/items/{item}/extend" items::extend_item {
         allowed: ItemsTake, effect: Renews, time: Short, reply: Small,
         parameters: [], body: [ExtendRequest],
@@ -354,8 +358,9 @@ endpoints! { "queue"
 
     /// Get the chain of an item
     ///
-    /// Says which limit has no room for the item, who uses it, which lock or limit this one waits for, and so on. If a worker has the
-    /// item, the chain begins with what this worker waits for. It ends with somebody who works, or in a circle.
+    /// Returns the wait chain: which limit has no capacity for the item, who uses that limit, which lock or limit that
+    /// holder waits for, and so on. If the item is in flight, the chain starts with what its worker waits for. It ends
+    /// with a party that is working, or in a deadlock.
     get "/v1/queues/{queue}/items/{item}/chain" chains::get_item_chain {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],
@@ -365,8 +370,8 @@ endpoints! { "queue"
 
     /// Explain an item
     ///
-    /// Says why nobody works on this item yet: how many items are delivered before it, and why consumers get no items from its
-    /// channel.
+    /// Reports why this item is not in flight yet: how many items are delivered before it, and why workers get no items
+    /// from its channel.
     get "/v1/queues/{queue}/items/{item}/explain" explain::explain_item {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],

@@ -21,12 +21,13 @@ use crate::{
 endpoints! { "limiter"
     /// Create a rule
     ///
-    /// The rule applies to all counters that have its keys with the same values. `any` stands for every value. Each
-    /// combination of values has a bucket of its own, with a count of its own. Counters that exist already are included.
+    /// Creates a concurrency limit or a rate limit. The rule applies to all counters that have its keys with the same
+    /// values. `any` stands for every value. Each combination of values has a bucket of its own, with a count of its
+    /// own. Counters that exist already are included.
     ///
-    /// With `per_ms`, the rule has a window: it limits what begins within any time of this length, such as 100 a minute. With
-    /// `each`, the window is a period of the calendar, such as a month. It counts from its creation. Another rule with the same key
-    /// values can limit what is in use at the same time.
+    /// With `per_ms`, the rule is a rate limit with a sliding window: it limits what starts within any interval of this
+    /// length, such as 100 per minute. With `each`, the window is a calendar period, such as a month. It counts from
+    /// its creation. Another rule with the same key values can add a concurrency limit.
     post "/v1/limiter/rules" rules::create_rule {
         allowed: LimitsManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [CreateRuleRequest],
@@ -46,7 +47,7 @@ endpoints! { "limiter"
 
     /// Find the keys of rules
     ///
-    /// Says which keys the rules have that match a query, and the most frequent values of each key.
+    /// Returns the keys of the rules that match a query, and the most frequent values of each key.
     post "/v1/limiter/rules/query/facets" facets::find_rule_facets {
         allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
@@ -64,11 +65,11 @@ endpoints! { "limiter"
 
     /// Change a rule
     ///
-    /// Replaces the limit and the mode, and the name and the window if you give them. If more than a lowered limit is in use, it
-    /// stays in use until it is given back.
+    /// Replaces the limit and the mode, and the name and the window if you give them. If more than a lowered limit is
+    /// in use, it stays in use until it is released.
     ///
-    /// A window of another length applies at once to all that has begun and was still in the old window. If a rule gets its first
-    /// window, it counts from zero.
+    /// A window of another length applies at once to all that has started and was still in the old window. If a rule
+    /// gets its first window, it counts from zero.
     put "/v1/limiter/rules/{rule}" rules::update_rule {
         allowed: LimitsManage, effect: Edits, time: Short, reply: Small,
         parameters: [], body: [UpdateRuleRequest],
@@ -81,7 +82,7 @@ endpoints! { "limiter"
 
     /// Delete a rule
     ///
-    /// Removes the rule and all its overrides. Callers that waited for room under it go on.
+    /// Removes the rule and all its overrides. Callers that waited for capacity under it proceed.
     delete "/v1/limiter/rules/{rule}" rules::delete_rule {
         allowed: LimitsManage, effect: Edits, time: Short, reply: Small,
         parameters: [], body: [],
@@ -94,8 +95,8 @@ endpoints! { "limiter"
     /// Gives some counters of the rule another limit. Where an override applies, it replaces the limit of the rule. If
     /// several overrides apply, all of them are enforced.
     ///
-    /// With `guarantee`, it is a share. It replaces nothing: so much of the rule's own limit is guaranteed to these counters. Others use
-    /// this part while it is idle.
+    /// With `guarantee`, it is a share. It replaces nothing: this much of the rule's own limit is guaranteed to these
+    /// counters. Others use this part while it is idle.
     post "/v1/limiter/rules/{rule}/overrides" rules::create_override {
         allowed: LimitsManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [CreateOverrideRequest],
@@ -145,9 +146,9 @@ endpoints! { "limiter"
 
     /// Increment a counter
     ///
-    /// Adds an amount to a counter, but only if all limits allow it. With `hold`, the amount has a lease, and is given back
-    /// when the lease ends. With `wait_ms`, the call waits in line until there is room. If it is refused, the answer lists
-    /// every limit that does not have enough room.
+    /// Adds an amount to a counter, but only if all limits allow it. With `hold`, the amount has a lease, and is
+    /// released when the lease expires. With `wait_ms`, the request waits until there is capacity. If it is refused,
+    /// the response lists every limit that does not have enough capacity.
     post "/v1/limiter/counters/increment" counters::increment_counter {
         allowed: LimitsUse, effect: Grants, time: Short, reply: Small,
         parameters: [], body: [IncrementRequest],
@@ -160,8 +161,8 @@ endpoints! { "limiter"
 
     /// Decrement a counter
     ///
-    /// Takes an amount from a counter. The part that belongs to holds and to items in flight stays. A counter disappears
-    /// when it reaches 0.
+    /// Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays. A counter
+    /// disappears when it reaches 0.
     post "/v1/limiter/counters/decrement" counters::decrement_counter {
         allowed: LimitsUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [DecrementRequest],
@@ -172,7 +173,7 @@ endpoints! { "limiter"
     /// Set a counter
     ///
     /// Sets a counter without checking any limit. This is for repairs. The part that belongs to holds and to items in
-    /// flight stays. With `only_begun`, it gives somebody a quota back.
+    /// flight stays. With `only_begun`, it resets a quota.
     put "/v1/limiter/counters" counters::set_counter {
         allowed: LimitsManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [SetCounterRequest],
@@ -190,7 +191,7 @@ endpoints! { "limiter"
 
     /// Find the keys of counters
     ///
-    /// Says which keys the counters have that match a query, and the most frequent values of each key.
+    /// Returns the keys of the counters that match a query, and the most frequent values of each key.
     post "/v1/limiter/counters/query/facets" facets::find_counter_facets {
         allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
@@ -208,9 +209,10 @@ endpoints! { "limiter"
 
     /// Query buckets
     ///
-    /// Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come first. A query can
-    /// also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`, `_willow_fullness` (in percent),
-    /// `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that count nothing, and for which nobody waits, are left out.
+    /// Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come
+    /// first. A query can also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`,
+    /// `_willow_fullness` (in percent), `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that
+    /// count nothing, and have no waiters, are left out.
     post "/v1/limiter/buckets/query" counters::query_buckets {
         allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],
@@ -241,7 +243,7 @@ endpoints! { "limiter"
 
     /// Release a hold
     ///
-    /// Gives back the amount of a hold.
+    /// Releases the amount of a hold.
     post "/v1/limiter/holds/release" counters::release_hold {
         allowed: LimitsUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [ReleaseHoldRequest],
@@ -251,8 +253,8 @@ endpoints! { "limiter"
 
     /// Explain limits
     ///
-    /// Says whether an increment would succeed, and why. It lists every rule that has a key in common with the counter, and
-    /// changes nothing. With `rules`, you can try out new rules.
+    /// Reports whether an increment would succeed, and why. It lists every rule that has a key in common with the
+    /// counter, and changes nothing. With `rules`, you can try out new rules.
     post "/v1/limiter/explain" counters::explain_limits {
         allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [ExplainRequest],

@@ -21,9 +21,10 @@ use crate::{
 endpoints! { "locks"
     /// Acquire locks
     ///
-    /// Acquires one or several locks for a session. You get either all of them or none. Without `session`, Willow starts a
-    /// new session. With `wait_ms`, the call waits in line. Each lock comes with a fencing token, which is larger than all
-    /// earlier ones. In case the reply gets lost, send a `request_id`, and repeat the call with the same one.
+    /// Acquires one or several locks for a session. You get either all of them or none. Without `session`, Willow
+    /// starts a new session. With `wait_ms`, the request joins the wait queue. Each lock comes with a fencing token,
+    /// which is larger than all earlier ones. In case the response is lost, send a `request_id`, and retry with the
+    /// same one.
     post "/v1/locks" locks::acquire_locks {
         allowed: LocksUse, effect: Grants, time: Short, reply: Small,
         parameters: [], body: [AcquireRequest],
@@ -36,8 +37,8 @@ endpoints! { "locks"
 
     /// Query locks
     ///
-    /// Finds locks that somebody holds or waits for. The query can also use `_willow_holding`, `_willow_waiting`, and of the first
-    /// holder `_willow_owner` and `_willow_held_for_ms`.
+    /// Finds locks that have holders or waiters. The query can also use `_willow_holding`, `_willow_waiting`, and of
+    /// the first holder `_willow_owner` and `_willow_held_for_ms`.
     post "/v1/locks/query" locks::query_locks {
         allowed: LocksRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],
@@ -47,10 +48,10 @@ endpoints! { "locks"
 
     /// Query the history of locks
     ///
-    /// Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first. The keys of the
-    /// query are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`, `_willow_began_ago_ms`,
-    /// `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its last 100 grants, and a space some ten
-    /// thousand.
+    /// Finds recent and current lock holders. Without `order_by`, the latest grants come first. The keys of the query
+    /// are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`,
+    /// `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
+    /// last 100 grants, and a space some ten thousand.
     post "/v1/locks/history/query" locks::query_lock_history {
         allowed: LocksRead, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QuerySchema>],
@@ -60,7 +61,7 @@ endpoints! { "locks"
 
     /// Find the keys of locks
     ///
-    /// Says which keys the locks have that match a query, and the most frequent values of each key.
+    /// Returns the keys of the locks that match a query, and the most frequent values of each key.
     post "/v1/locks/query/facets" facets::find_lock_facets {
         allowed: LocksRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
@@ -70,10 +71,11 @@ endpoints! { "locks"
 
     /// Follow locks
     ///
-    /// Sends an event whenever a matching lock gets another holder or waiter, or is not used any more. A renewed lease is no event. The
-    /// stream begins with the locks that are in use now. This is `text/event-stream`, so a browser can read it with `EventSource`, and
-    /// `curl` needs `-N`. The data of each event is JSON. To continue a stream after an interruption, send the last id that you got in
-    /// the header `Last-Event-ID`, to any node.
+    /// Sends an event whenever a matching lock gets another holder or waiter, or is not used any more. A renewed lease
+    /// is not an event. The stream starts with the locks that are in use now. These are server-sent events
+    /// (`text/event-stream`), so a browser can read it with `EventSource`, and `curl` needs `-N`. The data of each
+    /// event is JSON. To resume a stream after an interruption, send the last id that you got in the header
+    /// `Last-Event-ID`, to any node.
     get "/v1/locks/events" events::follow_locks {
         allowed: LocksRead, effect: Reads, time: Short, reply: Events,
         parameters: [StreamParams], body: [],
@@ -93,7 +95,8 @@ endpoints! { "locks"
 
     /// Get the chain of a lock
     ///
-    /// Says who has the lock, which lock or limit this one waits for, who has that, and so on.
+    /// Returns the wait chain: who holds the lock, which lock or limit that holder waits for, who holds that, and so
+    /// on.
     get "/v1/locks/{lock}/chain" chains::get_lock_chain {
         allowed: LocksRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],
@@ -103,8 +106,9 @@ endpoints! { "locks"
 
     /// Force-release a lock
     ///
-    /// Takes a lock away from all its holders. The next in line gets it. Willow writes this to the audit log. The old
-    /// holders notice it only at their next heartbeat. Until then, only the fencing token protects the resource from them.
+    /// Revokes a lock from all its holders. The next waiter gets it. Willow writes this to the audit log. The old
+    /// holders notice it only at their next heartbeat. Until then, only the fencing token protects the resource from
+    /// them.
     delete "/v1/locks/{lock}" locks::force_release_lock {
         allowed: LocksForce, effect: Changes, time: Short, reply: Small,
         parameters: [ForceParams], body: [],
@@ -134,7 +138,7 @@ endpoints! { "locks"
 
     /// Downgrade a lock
     ///
-    /// Turns an exclusive lock into a shared one. Nobody else can get it in between, and the token stays the same.
+    /// Turns an exclusive lock into a shared one. No other session can get it in between, and the token stays the same.
     post "/v1/locks/{lock}/downgrade" locks::downgrade_lock {
         allowed: LocksUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [HeldLockRequest],
@@ -144,8 +148,8 @@ endpoints! { "locks"
 
     /// Validate a fencing token
     ///
-    /// Says whether somebody holds the lock with this token now. The resource that the lock protects can ask this. The
-    /// answer is never out of date, and nothing is renewed. If nobody holds the lock, no token is valid.
+    /// Reports whether the lock is held with this token now. The resource that the lock protects can ask this. The
+    /// response is never out of date, and nothing is renewed. If the lock is not held, no token is valid.
     post "/v1/locks/{lock}/validate" locks::validate_lock {
         allowed: LocksRead, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [ValidateRequest],
@@ -176,7 +180,7 @@ endpoints! { "locks"
 
     /// Heartbeat a session
     ///
-    /// Renews the lease of the session. So it keeps its locks, and its places in line.
+    /// Renews the lease of the session. So it keeps its locks, and its positions in wait queues.
     post "/v1/sessions/heartbeat" sessions::heartbeat_session {
         allowed: LocksUse, effect: Renews, time: Short, reply: Small,
         parameters: [], body: [SessionRequest],
@@ -186,7 +190,7 @@ endpoints! { "locks"
 
     /// End a session
     ///
-    /// Releases all locks of the session, and gives up its places in line.
+    /// Releases all locks of the session, and removes it from all wait queues.
     post "/v1/sessions/end" sessions::end_session {
         allowed: LocksUse, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [SessionRequest],

@@ -24,7 +24,7 @@ endpoints! { "access"
 
     /// Delete a provider
     ///
-    /// All logins from there end at once.
+    /// All logins from this provider are revoked immediately.
     delete "/v1/access/providers/{provider}" login::delete_provider {
         allowed: AccessManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [],
@@ -32,7 +32,7 @@ endpoints! { "access"
         errors: [IdentityNotFound],
     }
 
-    /// List where people can log in
+    /// List login providers
     get "/v1/access/providers" login::list_providers {
         allowed: Public, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [],
@@ -40,10 +40,10 @@ endpoints! { "access"
         errors: [],
     }
 
-    /// Begin a login
+    /// Start a login
     ///
-    /// Returns the page of the provider to which you send the browser. The server remembers nothing, so any node can finish the
-    /// login.
+    /// Returns the page of the provider to which you send the browser. The server keeps no state, so any node can
+    /// finish the login.
     post "/v1/access/login/begin" login::begin_login {
         allowed: Public, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [BeginLoginRequest],
@@ -53,8 +53,8 @@ endpoints! { "access"
 
     /// Finish a login
     ///
-    /// Checks the answer with which the browser has come back, asks the provider who the person is, and returns a token for them.
-    /// An answer can be used only once, so after an error, begin again.
+    /// Checks the authorization response with which the browser was redirected, asks the provider who the person is,
+    /// and returns a token for them. An authorization response can be used only once, so after an error, start again.
     post "/v1/access/login/finish" login::finish_login {
         allowed: Public, effect: Changes, time: Long, reply: Small,
         parameters: [], body: [FinishLoginRequest],
@@ -64,7 +64,7 @@ endpoints! { "access"
 
     /// Log out
     ///
-    /// Ends the login with whose token you make this call. Other logins of the same person go on.
+    /// Ends the login whose token authenticates this request. Other logins of the same person stay valid.
     post "/v1/access/logout" login::log_out {
         allowed: Nothing, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [],

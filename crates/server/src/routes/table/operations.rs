@@ -21,8 +21,8 @@ use crate::{
 endpoints! { "operations"
     /// Get an overview
     ///
-    /// Says what is in the way of the work that waits, and what runs and fails in the space. Callers who may see the same share an answer
-    /// for some seconds, so it costs little to ask often. What you may not see is left out.
+    /// Reports what blocks waiting work, and what is in flight or fails in the space. Callers with the same visibility
+    /// share a cached response for a few seconds, so polling is cheap. What you may not see is left out.
     get "/v1/overview" overview::get_overview {
         allowed: Nothing, effect: Reads, time: Short, reply: Small,
         parameters: [ReadParams], body: [],
@@ -32,9 +32,9 @@ endpoints! { "operations"
 
     /// List deadlocks
     ///
-    /// Finds calls that wait for each other in a circle. A call that would close one is refused, but a circle can also come about if a
-    /// limit is lowered, for example. Only calls with the header `Willow-Within` count. Circles of which you may not see a part are left
-    /// out.
+    /// Finds requests that wait for each other in a cycle. A request that would deadlock is refused, but a deadlock can
+    /// also arise when a limit is lowered, for example. Only requests with the header `Willow-Within` count. Deadlocks
+    /// that you may not see completely are left out.
     get "/v1/deadlocks" chains::list_deadlocks {
         allowed: Nothing, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],
@@ -44,9 +44,9 @@ endpoints! { "operations"
 
     /// Cancel a request
     ///
-    /// Send this if a program ends before it has the answer to its request. If the request is still waiting, it leaves the
-    /// line. If it was given locks, a session, an amount or items, Willow takes them back. All other changes stay. If the
-    /// request arrives only later, it is refused with `WAIT_CANCELLED`.
+    /// Send this if a program exits before it has the response to its request. If the request is still waiting, it
+    /// leaves the wait queue. If it was given locks, a session, an amount or items, Willow revokes them. All other
+    /// changes stay. If the request arrives only later, it is refused with `WAIT_CANCELLED`.
     post "/v1/requests/cancel" requests::cancel_request {
         allowed: Nothing, effect: Cancels, time: Short, reply: Small,
         parameters: [], body: [CancelRequest],
@@ -54,12 +54,13 @@ endpoints! { "operations"
         errors: [],
     }
 
-    /// Send several calls
+    /// Send a batch of requests
     ///
-    /// Serves up to 1000 calls as if each had come alone, with the space and the headers `Authorization` and `Willow-Client` of
-    /// this request. They are not one transaction, and have no order. This is for short `POST` calls with a small reply, such as
-    /// locks, counters, heartbeats and new items. A query, a dequeue, a settle and a call with `wait_ms` get `INVALID_FIELD` as
-    /// their answer. The clients use this by themselves for calls that are ready at the same moment.
+    /// Serves up to 1000 requests as if each had been sent alone, with the space and the headers `Authorization` and
+    /// `Willow-Client` of this request. They are not one transaction, and have no order. This is for short `POST`
+    /// requests with a small response, such as locks, counters, heartbeats and new items. A query, a dequeue, a settle
+    /// and a request with `wait_ms` get `INVALID_FIELD` as their response. The clients use this automatically for
+    /// requests that are ready at the same moment.
     post "/v1/calls" calls::send_calls {
         allowed: Nothing, effect: Carries, time: Short, reply: Small,
         parameters: [], body: [CallsRequest],
@@ -69,8 +70,8 @@ endpoints! { "operations"
 
     /// Convert the text of a query
     ///
-    /// Converts a query from the text of the command line to the JSON that all other calls take, or says what is wrong with
-    /// the text, and where.
+    /// Converts a query from the text of the command line to the JSON that all other endpoints take, or says what is
+    /// wrong with the text, and where.
     post "/v1/query/parse" query_text::parse_query {
         allowed: Nothing, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [ParseQueryRequest],
@@ -80,8 +81,9 @@ endpoints! { "operations"
 
     /// Query changes
     ///
-    /// Says who has changed rules, queues and other settings, and when, the newest first. It also has pauses, purges and locks that were
-    /// taken away, but no normal work. You see the changes of what you may see. A space remembers about a thousand changes.
+    /// Reports who has changed rules, queues and other settings, and when, the newest first. It also has pauses, purges
+    /// and force-released locks, but no normal work. You see the changes of what you may see. A space remembers about a
+    /// thousand changes.
     post "/v1/changes/query" changes::query_changes {
         allowed: Nothing, effect: Queries, time: Long, reply: Large,
         parameters: [ReadParams], body: [Option<QueryChangesRequest>],
@@ -102,8 +104,8 @@ endpoints! { "operations"
 
     /// Remove a node
     ///
-    /// Removes a node from all groups, even if it is down for good. The answer comes as soon as this is decided. The node
-    /// is `leaving` until it is done. No other node ever gets its id.
+    /// Removes a node from all groups, even if it is permanently down. The response is sent as soon as this is decided.
+    /// The node is `leaving` until it is done. No other node ever gets its id.
     delete "/v1/cluster/nodes/{node}" cluster::remove_node {
         allowed: ClusterManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [],
@@ -111,9 +113,9 @@ endpoints! { "operations"
         errors: [NodeNotFound, LastNode],
     }
 
-    /// Make a node lead a group
+    /// Transfer the leadership of a group
     ///
-    /// The answer comes when the node leads.
+    /// The response is sent when the node has become the leader.
     post "/v1/cluster/groups/{group}/transfer-leader" cluster::transfer_leader {
         allowed: ClusterManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [TransferLeaderRequest],
@@ -123,9 +125,9 @@ endpoints! { "operations"
 
     /// Make a backup
     ///
-    /// Sends all spaces, or the chosen ones. Everything that was acknowledged before the call is included. Spaces of one Raft
-    /// group are of the same moment. The end of the file lists the spaces with their moments, and has the BLAKE3 checksum. If
-    /// the stream ends without it, the backup is not complete.
+    /// Sends all spaces, or the chosen ones. Everything that was acknowledged before the request is included. Spaces of
+    /// one Raft group are from the same point in time. The end of the file lists the spaces with their points in time,
+    /// and has the BLAKE3 checksum. If the stream ends without it, the backup is not complete.
     post "/v1/cluster/backup" cluster::backup_cluster {
         allowed: ClusterBackup, effect: Reads, time: Long, reply: File,
         parameters: [BackupParams], body: [],
@@ -135,7 +137,7 @@ endpoints! { "operations"
 
     /// Check whether the process is alive
     ///
-    /// Answers 200 as long as the process works. If there is no answer, restart the process.
+    /// Liveness probe. Returns 200 as long as the process works. If there is no response, restart the process.
     get "/livez" operations::livez {
         allowed: Public, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [],
@@ -145,7 +147,8 @@ endpoints! { "operations"
 
     /// Check whether the node accepts writes
     ///
-    /// Answers 200 if it does. Otherwise, it answers 503, with the reason and what to do.
+    /// Readiness probe. Returns 200 if the node accepts writes. Otherwise, it returns 503, with the reason and what to
+    /// do.
     get "/readyz" operations::readyz {
         allowed: Public, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [],

@@ -41,7 +41,7 @@ endpoints! { "queue"
 
     /// Find the keys of queues
     ///
-    /// Says which keys the queues have that match a query, and the most frequent values of each key.
+    /// Returns the keys of the queues that match a query, and the most frequent values of each key.
     post "/v1/queues/query/facets" facets::find_queue_facets {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
@@ -80,8 +80,8 @@ endpoints! { "queue"
 
     /// Delete a queue
     ///
-    /// Removes the queue and its contents. The answer comes at once, and callers no longer see the queue. Willow removes
-    /// its contents in the background.
+    /// Removes the queue and its contents. The response is sent immediately, and callers no longer see the queue.
+    /// Willow removes its contents in the background.
     delete "/v1/queues/{queue}" queues::delete_queue {
         allowed: QueuesManage, effect: Edits, time: Short, reply: Small,
         parameters: [], body: [],
@@ -89,9 +89,9 @@ endpoints! { "queue"
         errors: [QueueNotFound, QueueDeleting, RevisionMismatch],
     }
 
-    /// Query waiting consumers
+    /// Query waiting workers
     ///
-    /// Finds the consumers that wait for items of the queue. They have no key values. A query can use `_willow_consumer`,
+    /// Finds the workers that wait for items of the queue. They have no key values. A query can use `_willow_consumer`,
     /// `_willow_max_items`, `_willow_waits_ms` and `_willow_ends_in_ms`. You must be allowed to see the whole queue.
     post "/v1/queues/{queue}/consumers/query" queues::query_consumers {
         allowed: QueuesRead, effect: Queries, time: Long, reply: Large,
@@ -113,7 +113,7 @@ endpoints! { "queue"
 
     /// Drain a queue
     ///
-    /// Refuses new items for the whole queue, or for the channels that match, so that they get empty.
+    /// Refuses new items for the whole queue, or for the channels that match, so that they become empty.
     post "/v1/queues/{queue}/drain" queues::drain_queue {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<QueueActionRequest>],
@@ -133,10 +133,11 @@ endpoints! { "queue"
 
     /// Isolate a queue
     ///
-    /// Gives a queue nodes of its own, so that its load does not affect others. The queue goes to a new space, with copies of
-    /// the rules that can count its items. Everybody can go on to use it from its old space. Only new rules for it belong in
-    /// the new one. As with a space, the answer comes as soon as the move is certain, and the queue has arrived when
-    /// `moving_to` is gone from the new space. If the queue was isolated before, it moves to the given nodes.
+    /// Gives a queue dedicated nodes, so that its load does not affect others. The queue goes to a new space, with
+    /// copies of the rules that can count its items. Clients can continue to use it through its old space. Only new
+    /// rules for it belong in the new one. As with a space, the response is sent as soon as the move is certain, and
+    /// the queue has arrived when `moving_to` is gone from the new space. If the queue was isolated before, it moves to
+    /// the given nodes.
     post "/v1/queues/{queue}/isolate" isolate::isolate_queue {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<IsolateQueueRequest>],
@@ -160,9 +161,9 @@ endpoints! { "queue"
 
     /// Taint channels
     ///
-    /// Replaces the taints for all channels that match a query, or for the whole queue. This includes channels that are created later.
-    /// From now on, only consumers that tolerate the taints get items of these channels. An empty list of taints removes the old ones; the
-    /// query must be exactly the same.
+    /// Replaces the taints for all channels that match a query, or for the whole queue. This includes channels that are
+    /// created later. From now on, only workers that tolerate the taints get items of these channels. An empty list of
+    /// taints removes the old ones; the query must be exactly the same.
     put "/v1/queues/{queue}/taints" taints::taint_channels {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [TaintChannelsRequest],
@@ -183,8 +184,8 @@ endpoints! { "queue"
 
     /// Set a schedule
     ///
-    /// Adds an item again and again, at the times that cron expressions say, once for each due time. Replaces the schedule for the
-    /// same key values, if there is one. Items that were added already stay.
+    /// Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if there
+    /// is one. Items that were added already stay.
     put "/v1/queues/{queue}/schedules" schedules::set_schedule {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [SetScheduleRequest],
@@ -236,7 +237,7 @@ endpoints! { "queue"
 
     /// Find the keys of channels
     ///
-    /// Says which keys the channels have that match a query, and the most frequent values of each key.
+    /// Returns the keys of the channels that match a query, and the most frequent values of each key.
     post "/v1/queues/{queue}/channels/query/facets" facets::find_channel_facets {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
@@ -254,8 +255,8 @@ endpoints! { "queue"
 
     /// Delete a channel
     ///
-    /// Removes a channel with its items and its metadata. If a consumer works on one of them, its next call for the item says that it
-    /// has to stop.
+    /// Removes a channel with its items and its metadata. If one of them is in flight, the next request of its worker
+    /// for the item tells the worker to stop.
     delete "/v1/queues/{queue}/channels/{channel}" channels::delete_channel {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [],
@@ -279,9 +280,9 @@ endpoints! { "queue"
 
     /// Explain a channel
     ///
-    /// Says why consumers get no items from this channel. It can be empty, delayed, paused, tainted, or at a limit. Or no
-    /// waiting consumer matches, or an updatable item is in flight. The answer lists all reasons. It also says who uses the limits, and
-    /// how many items of the queue are delivered before the next one of this channel.
+    /// Reports why workers get no items from this channel. It can be empty, delayed, paused, tainted, or at a limit. Or
+    /// no waiting worker matches, or an updatable item is in flight. The response lists all reasons. It also says who
+    /// uses the limits, and how many items of the queue are delivered before the next one of this channel.
     get "/v1/queues/{queue}/channels/{channel}/explain" explain::explain_channel {
         allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
         parameters: [ReadParams], body: [],

@@ -10,8 +10,8 @@ use crate::{
 endpoints! { "spaces"
     /// Create a space
     ///
-    /// Adds a separate set of locks, sessions, rules, counters and queues. Its calls have the same paths as those under
-    /// `/v1`, but begin with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
+    /// Adds a separate set of locks, sessions, rules, counters and queues. Its endpoints have the same paths as those
+    /// under `/v1`, but start with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
     post "/v1/spaces" spaces::create_space {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [CreateSpaceRequest],
@@ -21,7 +21,7 @@ endpoints! { "spaces"
 
     /// List spaces
     ///
-    /// Lists all spaces by name. `default` always exists. Its paths begin with `/v1`.
+    /// Lists all spaces by name. `default` always exists. Its paths start with `/v1`.
     get "/v1/spaces" spaces::list_spaces {
         allowed: SpacesRead, effect: Reads, time: Short, reply: Small,
         parameters: [], body: [],
@@ -39,8 +39,8 @@ endpoints! { "spaces"
 
     /// Delete a space
     ///
-    /// Deletes a space with all its locks, rules, counters and queues. Its waiting calls end with `SPACE_NOT_FOUND`. A new
-    /// space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
+    /// Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with `SPACE_NOT_FOUND`.
+    /// A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
     delete "/v1/spaces/{space}" spaces::delete_space {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
         parameters: [DeleteParams], body: [],
@@ -50,9 +50,10 @@ endpoints! { "spaces"
 
     /// Isolate a space
     ///
-    /// Gives a space nodes of its own, so that its load does not affect other spaces, and theirs does not affect it. The space
-    /// can be used all the time. Its callers notice a pause of less than a second. The answer comes as soon as the move is
-    /// certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to the given nodes.
+    /// Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it. The
+    /// space stays available. Its callers notice a pause of less than a second. The response is sent as soon as the
+    /// move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to
+    /// the given nodes.
     post "/v1/spaces/{space}/isolate" isolate::isolate_space {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
         parameters: [], body: [Option<IsolateSpaceRequest>],
