@@ -17,10 +17,13 @@ pub trait Operation: Into<Command> {
 /// `operation!(Lock: Release -> u32, Outcome::Released { depth } => depth);` means: `Release` is a command of the
 /// Locker, which is [`Command::Lock`]. Its reply is a `u32`, which is `depth` in the Locker's `Outcome::Released`.
 macro_rules! operation {
+    (@wrap Lock $variant:ident $request:ident) => { crate::locker::Command::$variant($request) };
+    (@wrap Limit $variant:ident $request:ident) => { crate::limiter::Command::$variant($request) };
+    (@wrap Queue $variant:ident $request:ident) => { crate::queue::Command::$variant($request) };
     ($service:ident: $request:ident -> $reply:ty, $outcome:pat => $value:expr) => {
         impl From<$request> for crate::Command {
             fn from(request: $request) -> Self {
-                Self::$service(super::Command::$request(request))
+                Self::$service(operation!(@wrap $service $request request))
             }
         }
 
