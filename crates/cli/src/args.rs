@@ -12,6 +12,8 @@ use willow_model::{Id, KeyValues, Origin, ValueRef};
 use willow_query::Query;
 
 use crate::failure::Failure;
+use crate::quote::in_quotes;
+pub(crate) use crate::quote::{arguments, quoted, word};
 
 /// `30s`, `5m`, `250ms`, `1h 30m`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
@@ -321,27 +323,6 @@ pub(crate) fn query_of(pairs: &KeyValues) -> Option<Query> {
     let tests = pairs.iter().map(|(key, value)| (key.to_owned(), test(value)));
     let query = json!({"where": tests.collect::<serde_json::Map<_, _>>()});
     Query::from_json(&query.to_string()).ok()
-}
-
-/// The query as an argument for a shell.
-pub(crate) fn quoted(query: &Query) -> String {
-    in_quotes(&query.to_string())
-}
-
-/// A name or a pair as an argument for a shell: in quotes, if the shell would change it.
-pub(crate) fn word(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "_.,:=/@%+-".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) { text.to_owned() } else { in_quotes(text) }
-}
-
-fn in_quotes(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-/// The pairs as arguments for a shell.
-pub(crate) fn arguments(pairs: &KeyValues) -> String {
-    let pair = |(key, value)| KeyValues::collect(Origin::Willow, [(key, value)]).map(|pair| word(&pair.to_string()));
-    pairs.iter().filter_map(|one| pair(one).ok()).collect::<Vec<_>>().join(" ")
 }
 
 /// The text itself, or standard input for `-`. Several callers get the same, although it can be read only once.

@@ -5,7 +5,7 @@ use std::{ffi::OsString, io::ErrorKind, process::ExitCode};
 use willow_api::{ErrorCode, Problem};
 use willow_client::{BackupError, Error};
 
-use crate::{args, output, terms};
+use crate::{output, quote, terms};
 
 /// Why a command has failed.
 #[derive(Debug)]
@@ -170,7 +170,7 @@ fn explain(problem: &Problem) -> String {
         // What has begun within a window may have ended.
         let in_use = denied_by.iter().filter(|limit| limit.used > 0 && !limit.has_window());
         for bucket in in_use.filter_map(|limit| limit.bucket.as_ref()) {
-            text += &format!("\n  to see who uses it: willow limit explain {}", args::arguments(bucket));
+            text += &format!("\n  to see who uses it: willow limit explain {}", quote::arguments(bucket));
         }
     }
     if let Some(before @ 1..) = facts.position.map(|position| position.saturating_sub(1)) {

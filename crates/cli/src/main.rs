@@ -36,6 +36,7 @@ mod output;
 mod processes;
 #[cfg(test)]
 mod promises;
+mod quote;
 mod relay;
 mod run_command;
 mod sample_chain;
