@@ -13,9 +13,9 @@
 
 mod file;
 mod offline;
-mod part;
+pub(crate) mod part;
 mod read_only;
-mod remote;
+pub(crate) mod remote;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,14 +27,14 @@ use willow_core::snapshot::backup::space_start;
 use willow_core::space_list::{QueueOfSpace, SpaceList, SpaceRecord, SpaceState};
 use willow_core::{LogVersion, SpaceNumber};
 
-use crate::{GroupId, ReadError, SnapshotError};
+use crate::wire::{PartChunks, PartHead};
+use crate::{BackupError, SnapshotError};
 
 pub use offline::{OfflineBackupError, offline_backup};
 pub(crate) use offline::{check_snapshots, salvaged_backup, stored_nodes};
-pub(crate) use part::{Part, PartChunks, PartHead};
-pub(crate) use remote::{Member, OpenParts, RemotePart};
+use part::Part;
 pub(crate) use restore::{ChosenSpace, first_revision, restore_in_place};
-pub use restore::{RestoreError, restore};
+pub use restore::{RestoreError, RestoreSpaceError, restore};
 
 /// What a backup contains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,34 +100,6 @@ pub struct BackupSpace {
     /// The queue for which it was made, if it was made for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_for: Option<QueueOfSpace>,
-}
-
-/// Why there is no backup.
-#[derive(Debug, thiserror::Error)]
-pub enum BackupError {
-    /// This node cannot be sure that it has the newest state.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    /// The snapshot could not be written or read.
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-    /// This node is receiving a newer snapshot from the leader.
-    #[error("this node is still catching up with the leader; use another node, or retry later")]
-    CatchingUp,
-    /// A chosen space does not exist.
-    #[error("there is no space {0}")]
-    NoSuchSpace(String),
-    /// Some spaces are in a group of other nodes, and none of them can send it.
-    #[error("the spaces in group {group} cannot be read: {reason}")]
-    Group {
-        /// The group.
-        group: GroupId,
-        /// Why the last node that was asked did not send it.
-        reason: String,
-    },
-    /// Spaces were moved from one group to another all the time.
-    #[error("a space is being moved to another group; retry later")]
-    Moving,
 }
 
 /// The spaces of a backup.

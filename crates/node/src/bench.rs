@@ -52,7 +52,7 @@ impl Groups {
         for id in 0..count {
             // The catalogue has its own id.
             let id = GroupId(id.saturating_add(GroupId::DATA.0));
-            groups.push(Group::open(id, &config, me, log.clone(), Arc::clone(&peers)).await?);
+            groups.push(Group::open(id, &config, me, log.clone(), Arc::clone(&peers), Arc::default()).await?);
         }
         let groups: Arc<[Arc<Group>]> = groups.into();
         service.open(Arc::new(GroupsService(Arc::clone(&groups))));

@@ -1,56 +1,13 @@
 //! The cluster as a node sees it: its members and their state.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 use willow_core::catalogue::NodeState;
-use willow_core::space_list::SpaceRecord;
+use willow_core::space_list::{DEFAULT_NAME, SpaceRecord, SpaceState};
+use willow_core::{Machine, SpaceNumber};
+use willow_model::Revision;
 pub use willow_model::words::Role;
 
-use crate::transport::{ServiceHandle, Transport};
 use crate::{GroupId, Health, NodeId, ProposeError};
-
-/// How a node takes part in a cluster with several nodes.
-#[derive(Clone, Debug)]
-pub struct Peering {
-    /// Sends requests to the other nodes.
-    pub transport: Arc<dyn Transport>,
-    /// Answers requests of the other nodes. The listener of the transport uses it.
-    pub service: ServiceHandle,
-    /// Where the other nodes reach this node: `host:port`.
-    pub peer_addr: String,
-    /// The URL at which clients reach this node. Clients and people can see it.
-    pub client_url: String,
-    /// What to do if the data directory is empty. Otherwise, the node continues as the member that it was, and looks for
-    /// the others at these addresses, too.
-    pub start: Start,
-}
-
-/// Where the other nodes are, and what to do with an empty data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Start {
-    /// Create a cluster, unless one of the `others` belongs to one. Then join it. All of them must answer first.
-    /// Otherwise, a node that has lost its disk could create a second cluster.
-    Bootstrap {
-        /// The peer addresses of the nodes that will join.
-        others: Vec<String>,
-    },
-    /// Join the cluster of one of the `members`, however long this takes.
-    Join {
-        /// The peer addresses of nodes that are or will be in the cluster.
-        members: Vec<String>,
-    },
-}
-
-impl Start {
-    /// The peer addresses of other nodes.
-    pub(crate) fn addresses(&self) -> &[String] {
-        match self {
-            Self::Bootstrap { others } => others,
-            Self::Join { members } => members,
-        }
-    }
-}
 
 /// The cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -150,4 +107,29 @@ pub enum ClusterError {
     /// The change was requested, but has not happened in time. It may still happen.
     #[error("not done within {0} ms; check the status of the cluster")]
     Slow(u64),
+}
+
+/// A problem that only an operator can solve, with its cause and its cure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    /// This is the same on all nodes that see the same problem.
+    pub(crate) about: String,
+    pub(crate) text: String,
+}
+
+/// All spaces by name. `default` is one of them, although it is not in the list of the catalogue.
+pub(crate) fn all_spaces(catalogue: &Machine) -> Vec<SpaceRecord> {
+    let listed = catalogue.space_list().iter().filter(|record| !record.is_being_restored());
+    let mut spaces: Vec<SpaceRecord> = listed.cloned().collect();
+    spaces.push(SpaceRecord {
+        name: DEFAULT_NAME.into(),
+        space: SpaceNumber::DEFAULT,
+        group: GroupId::DATA.0,
+        moving_to: None,
+        state: SpaceState::Active,
+        after: Revision(0),
+        made_for: None,
+    });
+    spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    spaces
 }

@@ -9,8 +9,8 @@ use willow_storage::vfs::{StdVfs, Vfs};
 
 use crate::StartError;
 use crate::clock::{Clock, Entropy, SystemClock, SystemEntropy};
-use crate::cluster::Peering;
 use crate::tasks::RuntimeKind;
+use crate::transport::{ServiceHandle, Transport};
 
 /// The largest encoded command, in bytes. A call may contain 1000 items. A larger entry would delay all other callers
 /// for too long.
@@ -117,6 +117,48 @@ impl Config {
             }
         }
         Ok(())
+    }
+}
+
+/// How a node takes part in a cluster with several nodes.
+#[derive(Clone, Debug)]
+pub struct Peering {
+    /// Sends requests to the other nodes.
+    pub transport: Arc<dyn Transport>,
+    /// Answers requests of the other nodes. The listener of the transport uses it.
+    pub service: ServiceHandle,
+    /// Where the other nodes reach this node: `host:port`.
+    pub peer_addr: String,
+    /// The URL at which clients reach this node. Clients and people can see it.
+    pub client_url: String,
+    /// What to do if the data directory is empty. Otherwise, the node continues as the member that it was, and looks for
+    /// the others at these addresses, too.
+    pub start: Start,
+}
+
+/// Where the other nodes are, and what to do with an empty data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// Create a cluster, unless one of the `others` belongs to one. Then join it. All of them must answer first.
+    /// Otherwise, a node that has lost its disk could create a second cluster.
+    Bootstrap {
+        /// The peer addresses of the nodes that will join.
+        others: Vec<String>,
+    },
+    /// Join the cluster of one of the `members`, however long this takes.
+    Join {
+        /// The peer addresses of nodes that are or will be in the cluster.
+        members: Vec<String>,
+    },
+}
+
+impl Start {
+    /// The peer addresses of other nodes.
+    pub(crate) fn addresses(&self) -> &[String] {
+        match self {
+            Self::Bootstrap { others } => others,
+            Self::Join { members } => members,
+        }
     }
 }
 

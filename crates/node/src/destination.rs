@@ -39,6 +39,9 @@ pub(crate) trait FindGroup: std::fmt::Debug + Send + Sync {
     fn group_of_new_space(&self, space: SpaceNumber, told_by: GroupId) -> GroupId;
 }
 
+/// Shared by all groups of a node. Set once, when the node has started.
+pub(crate) type GroupFinder = Arc<std::sync::OnceLock<Weak<dyn FindGroup>>>;
+
 /// A group, seen from this node.
 #[derive(Clone)]
 pub(crate) enum Destination {
@@ -83,14 +86,14 @@ impl Destination {
 
     /// The group to ask about a space of which this one has told.
     pub(crate) fn group_of_new_space(&self, space: SpaceNumber) -> GroupId {
-        let node = self.peers().groups.get().and_then(Weak::upgrade);
+        let node = self.local().finder.get().and_then(Weak::upgrade);
         node.map_or_else(|| self.id(), |node| node.group_of_new_space(space, self.id()))
     }
 
     /// Another group of the cluster. If there is none, the space that should be there was deleted.
     pub(crate) async fn find(&self, id: GroupId) -> Result<Self, ProposeError> {
         // Otherwise, the node has stopped.
-        let node = self.peers().groups.get().and_then(Weak::upgrade).ok_or(ProposeError::ShuttingDown)?;
+        let node = self.local().finder.get().and_then(Weak::upgrade).ok_or(ProposeError::ShuttingDown)?;
         node.find_group(id).await
     }
 

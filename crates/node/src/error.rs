@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use willow_core::Refusal;
 
-use crate::NodeId;
+use crate::{GroupId, NodeId};
 
 /// Why the node refuses writes. It still serves reads of what it has applied, unless [`Unavailable::is_outage`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -220,4 +220,32 @@ impl From<willow_storage::SnapshotError> for SnapshotError {
         let is_disk_full = matches!(error, willow_storage::SnapshotError::DiskFull { .. });
         if is_disk_full { Self::DiskFull(error.to_string()) } else { Self::Failed(error.to_string()) }
     }
+}
+
+/// Why there is no backup.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// This node cannot be sure that it has the newest state.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The snapshot could not be written or read.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// This node is receiving a newer snapshot from the leader.
+    #[error("this node is still catching up with the leader; use another node, or retry later")]
+    CatchingUp,
+    /// A chosen space does not exist.
+    #[error("there is no space {0}")]
+    NoSuchSpace(String),
+    /// Some spaces are in a group of other nodes, and none of them can send it.
+    #[error("the spaces in group {group} cannot be read: {reason}")]
+    Group {
+        /// The group.
+        group: GroupId,
+        /// Why the last node that was asked did not send it.
+        reason: String,
+    },
+    /// Spaces were moved from one group to another all the time.
+    #[error("a space is being moved to another group; retry later")]
+    Moving,
 }

@@ -15,11 +15,11 @@ use willow_core::command::Initialize;
 use willow_core::{Command, Machine, Refusal};
 use willow_storage::log::{Log, Room};
 
-use crate::backup::OpenParts;
+use crate::backup::remote::OpenParts;
 use crate::caller::Caller;
 use crate::clock::{Entropy, LogClock, secret};
 use crate::cluster::{GroupReport, Role};
-use crate::destination::RemoteGroup;
+use crate::destination::{GroupFinder, RemoteGroup};
 use crate::group_log::{GroupLog, LogEvents};
 use crate::health::{Health, HealthCell};
 use crate::leader::{Leader, LeaderCell, LeaderEvents};
@@ -61,6 +61,8 @@ pub(crate) struct Group {
     pub(crate) peers: Arc<Peers>,
     pub(crate) read_index_requests: Mutex<ReadIndexRequests>,
     pub(crate) open_parts: Arc<OpenParts>,
+    /// Finds the group of a space that has moved.
+    pub(crate) finder: GroupFinder,
     /// The change of members that was tried last, until it is done.
     pub(crate) pending_change: Mutex<Option<MemberChange>>,
     /// See [`Group::lagging_members`].
@@ -153,8 +155,9 @@ impl Group {
         node: NodeId,
         log: Log,
         peers: Arc<Peers>,
+        finder: GroupFinder,
     ) -> Result<Arc<Self>, StartError> {
-        Self::open_with(id, config, node, log, peers, None).await
+        Self::open_with(id, config, node, log, peers, finder, None).await
     }
 
     /// Like [`Group::open`]. If `machine` is given, it has the state of the first snapshot, which need not be read then.
@@ -164,6 +167,7 @@ impl Group {
         node: NodeId,
         log: Log,
         peers: Arc<Peers>,
+        finder: GroupFinder,
         machine: Option<Box<Machine>>,
     ) -> Result<Arc<Self>, StartError> {
         let (stats, tasks) = (Arc::new(Counters::new()), config.runtime.tasks());
@@ -218,6 +222,7 @@ impl Group {
             peers,
             read_index_requests: Mutex::default(),
             open_parts: Arc::default(),
+            finder,
             pending_change: Mutex::default(),
             catch_up_target: Mutex::default(),
             is_stopping: AtomicBool::new(false),

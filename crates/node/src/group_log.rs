@@ -23,7 +23,6 @@ use willow_storage::WriteError;
 use willow_storage::log::{Bounds, Entry, Log, Record, Room};
 
 use crate::record::{self, RecordError};
-use crate::repair::RepairRecord;
 use crate::stats::Counters;
 use crate::{GroupId, Unavailable};
 
@@ -244,8 +243,9 @@ impl GroupLog {
         record::load(&self.log, self.group, key)
     }
 
-    pub(crate) fn repair_record(&self) -> Result<Option<RepairRecord>, RecordError> {
-        RepairRecord::read(&self.log, self.group)
+    /// The log that all groups share, and this group.
+    pub(crate) fn in_shared_log(&self) -> (&Log, GroupId) {
+        (&self.log, self.group)
     }
 
     /// The term of an entry that storage has, without reading the disk.

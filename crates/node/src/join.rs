@@ -11,7 +11,7 @@ use willow_core::catalogue::NodeFacts;
 
 use crate::Config;
 use crate::clock::Clock;
-use crate::cluster::{Peering, Start};
+use crate::config::{Peering, Start};
 use crate::identity::Identity;
 use crate::peers;
 use crate::tasks::Tasks;

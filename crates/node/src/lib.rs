@@ -85,22 +85,22 @@ mod watched_items;
 mod wire;
 
 pub use backup::{
-    Backup, BackupContents, BackupError, BackupSpace, MadeOffline, OfflineBackupError, RestoreError, offline_backup,
-    restore,
+    Backup, BackupContents, BackupSpace, MadeOffline, OfflineBackupError, RestoreError, RestoreSpaceError,
+    offline_backup, restore,
 };
 pub use caller::Caller;
 pub use clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, SystemEntropy};
-pub use cluster::{ClusterError, ClusterStatus, GroupReport, NodeReport, NodeStatus, Peering, Role, Start};
-pub use config::{COMMAND_BYTES, Config};
-pub use error::{ProposeError, ReadError, SnapshotError, StartError, Unavailable};
+pub use cluster::{ClusterError, ClusterStatus, GroupReport, NodeReport, NodeStatus, Role};
+pub use config::{COMMAND_BYTES, Config, Peering, Start};
+pub use error::{BackupError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
 pub use health::Health;
 pub use identity::is_member;
 pub use join::finds_cluster;
-pub use node::{AccessChanged, Node, RestoreSpaceError};
+pub use node::{AccessChanged, Node};
 pub use proposed::{PendingOutcome, Proposed};
 pub use receipt::Receipt;
 pub use record::RecordError;
-pub use repair::{AcceptLossError, accept_data_loss, find_data_loss};
+pub use repair::accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
 #[cfg(feature = "sim")]
 pub use sim::{Gate, GatedWork};
 pub use stats::{BATCH_BOUNDS, Histogram, LATENCY_BOUNDS_US, Stats};

@@ -14,12 +14,12 @@ mod log_version;
 #[cfg(all(test, feature = "sim"))]
 mod membership_tests;
 mod peer_calls;
-pub(crate) mod problems;
+mod problems;
 mod repair;
 mod restore_space;
 mod schedules;
 mod sleeping;
-pub(crate) mod spaces;
+mod spaces;
 mod start;
 mod transfer_leader;
 
@@ -61,7 +61,6 @@ use self::disk::DiskWatch;
 use self::groups::ListedGroups;
 use self::problems::Seen;
 use self::repair::RepairWatch;
-pub use self::restore_space::RestoreSpaceError;
 use self::sleeping::IdleGroups;
 
 /// How long a node may take to send its report.

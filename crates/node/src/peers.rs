@@ -1,8 +1,8 @@
 //! Calls other nodes, and knows their addresses.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -10,7 +10,6 @@ use willow_core::LogVersion;
 use willow_encoding::Layout;
 
 use crate::addresses::{AddressBook, AddressClaim};
-use crate::destination::FindGroup;
 use crate::disks::Disks;
 use crate::outage::Outage;
 use crate::tasks::{Tasks, timeout};
@@ -98,8 +97,6 @@ pub(crate) struct Peers {
     is_growing: AtomicBool,
     /// How well the nodes can write, this one included.
     pub(crate) disks: Disks,
-    /// Finds the group of a space that has moved. Set once, when the node has started.
-    pub(crate) groups: OnceLock<Weak<dyn FindGroup>>,
 }
 
 impl Peers {
@@ -121,7 +118,6 @@ impl Peers {
             is_removed: AtomicBool::new(false),
             is_growing: AtomicBool::new(false),
             disks: Disks::default(),
-            groups: OnceLock::new(),
         })
     }
 

@@ -12,7 +12,7 @@
 //!
 //! A node without peers has nobody to ask. It refuses to start until the operator accepts the loss.
 
-mod accept_loss;
+pub(crate) mod accept_loss;
 mod rebuild;
 #[cfg(all(test, feature = "sim"))]
 mod tests;
@@ -27,8 +27,7 @@ use crate::group_log::key;
 use crate::record::{self, EntryId, RecordError};
 use crate::{Config, GroupId, NodeId, StartError, left_group, small_file};
 
-pub use accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
-pub(crate) use rebuild::is_interrupted as is_half_rebuilt;
+pub(crate) use rebuild::{is_interrupted as is_half_rebuilt, rebuild_log};
 
 /// A file in the data directory of a node that has diverged, with the evidence.
 const DIVERGED: &str = "diverged";
@@ -74,7 +73,7 @@ pub(crate) fn open_log(config: &Config, has_peers: bool) -> Result<Log, StartErr
     match open_intact_log(config, true) {
         Err(StartError::DataLost(damage)) if has_peers => {
             tracing::error!(damage, "the log is damaged; this node does not vote until the others have repaired it");
-            rebuild::rebuild_log(config)?;
+            rebuild_log(config)?;
             open_intact_log(config, true)
         }
         Ok(log) if !has_peers && last_suspect_group(&log)?.is_some() => Err(rebuilt_before()),
@@ -148,6 +147,6 @@ pub(crate) fn check_not_diverged(config: &Config) -> Result<(), StartError> {
     }
 }
 
-fn failed(error: impl std::fmt::Display) -> StartError {
+pub(crate) fn failed(error: impl std::fmt::Display) -> StartError {
     StartError::Storage(error.to_string())
 }

@@ -13,7 +13,7 @@ use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::raft::Runtime;
+use crate::raft::runtime::Runtime;
 
 /// The async runtime of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use willow_core::catalogue::NodeFacts;
+use willow_core::snapshot::backup::GroupFacts;
 use willow_core::{Read, ReadReply, Refusal, Reply, SpaceNumber};
 use willow_encoding::Layout;
+use willow_model::Revision;
 
 use crate::addresses::AddressClaim;
-use crate::backup::{PartChunks, PartHead};
-use crate::cluster::NodeReport;
-use crate::node::problems::Problem;
+use crate::cluster::{NodeReport, Problem};
 use crate::record::{EntryId, VoteRecord};
 use crate::{ProposeError, ReadError};
 
@@ -333,6 +333,23 @@ pub(crate) fn answer_before_start(request: &[u8], bootstraps: Option<u128>) -> B
         Err(refused) => Answer::Refused(refused),
     };
     encode(layout_of(request), &answer)
+}
+
+/// What is known of a part of a backup before it is read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartHead {
+    pub(crate) facts: GroupFacts,
+    /// No space of the group has a higher revision.
+    pub(crate) revision: Revision,
+    /// The chosen spaces that the group does not have.
+    pub(crate) missing: Vec<SpaceNumber>,
+}
+
+/// The next chunks of a part. They may be empty before the end, too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartChunks {
+    pub(crate) chunks: Vec<Bytes>,
+    pub(crate) is_last: bool,
 }
 
 #[cfg(test)]

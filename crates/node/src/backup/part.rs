@@ -4,37 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use willow_core::snapshot::Reader;
-use willow_core::snapshot::backup::{GroupFacts, is_of_group, space_start, split_first};
+use willow_core::snapshot::backup::{is_of_group, space_start, split_first};
 use willow_core::{Machine, SpaceNumber};
-use willow_model::Revision;
 
-use super::{BackupError, RemotePart};
-use crate::SnapshotError;
+use super::remote::RemotePart;
 use crate::group::Group;
 use crate::record::EntryId;
 use crate::snapshots::OutgoingSnapshot;
+use crate::wire::{PartChunks, PartHead};
+use crate::{BackupError, SnapshotError};
 
 /// About this many bytes are read at once. In tests, there is little data.
 const READ_BYTES: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
-
-/// What is known of a part before it is read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PartHead {
-    pub(crate) facts: GroupFacts,
-    /// No space of the group has a higher revision.
-    pub(crate) revision: Revision,
-    /// The chosen spaces that the group does not have.
-    pub(crate) missing: Vec<SpaceNumber>,
-}
-
-/// The next chunks of a part. They may be empty before the end, too.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PartChunks {
-    pub(crate) chunks: Vec<Bytes>,
-    pub(crate) is_last: bool,
-}
 
 /// The chosen spaces of a group.
 #[derive(Debug)]
@@ -132,7 +114,7 @@ impl SnapshotPart {
     async fn begin(snapshot: Source, chosen: BTreeSet<SpaceNumber>) -> Result<(GroupFacts, Self), SnapshotError> {
         let (snapshot, chunks) = snapshot.next(1).await.map_err(SnapshotError::Failed)?;
         let first = chunks.first().ok_or_else(|| SnapshotError::Failed("it has no chunk".to_owned()))?;
-        let (facts, default) = split_first(first).map_err(super::failed)?;
+        let (facts, default) = split_first(first).map_err(|error| SnapshotError::Failed(error.to_string()))?;
         Ok((facts, Self { snapshot, chosen, default: Some(default), is_chosen: false }))
     }
 

@@ -15,13 +15,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use willow_core::SpaceNumber;
 
-use super::part::{PartChunks, PartHead, SnapshotPart};
+use super::part::SnapshotPart;
 use crate::clock::unique_number;
 use crate::group::Group;
 use crate::peers::Peers;
 use crate::tasks::{OwnedTasks, Tasks};
 use crate::transport::Lane;
-use crate::wire::{Answer, Call, Refused};
+use crate::wire::{Answer, Call, PartChunks, PartHead, Refused};
 use crate::{GroupId, NodeId};
 
 /// How long a member may take to answer.

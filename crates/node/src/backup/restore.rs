@@ -23,7 +23,7 @@ use crate::group_log::key;
 use crate::identity::{Identity, RESTORING, is_half_restored};
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::tasks::let_others_run;
-use crate::{Config, GroupId, RestoreSpaceError, small_file, snapshots};
+use crate::{Config, GroupId, ProposeError, ReadError, small_file, snapshots};
 
 /// How much greater than the last known revision new ones must be, if there may have been others since. Nobody has made four
 /// billion changes.
@@ -285,6 +285,35 @@ fn write_log(config: &Config) -> Result<(), RestoreError> {
     let written = log.append(records);
     log.close();
     written.map_err(write)
+}
+
+/// Why a space was not restored. Then nothing of it is there.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreSpaceError {
+    /// The backup cannot be used, or does not have the space.
+    #[error(transparent)]
+    Backup(#[from] RestoreError),
+    /// A part of the space has nodes of its own.
+    #[error(
+        "queues of the space {0} were isolated, so they are spaces of their own. Create a new cluster from the backup, with \
+         `willow server --restore`"
+    )]
+    HasIsolatedQueues(String),
+    /// The backup does not fit this cluster.
+    #[error("the backup comes from a cluster that {0}. Create a new cluster from it, with `willow server --restore`")]
+    OtherCluster(&'static str),
+    /// The catalogue did not accept a change. For example, there is already a space with this name.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    /// There is no leader.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// Somebody has deleted the space before it was complete.
+    #[error("the space was deleted before it was complete")]
+    Deleted,
+    /// The other nodes did not get the data in time, or this node stops.
+    #[error("the nodes did not get the space in time; check `willow cluster status`, and try again")]
+    Slow,
 }
 
 #[cfg(test)]

@@ -74,7 +74,9 @@ impl Member {
         }
         let peering = config.peering.clone().expect("a computer has a network");
         let peers = Peers::new(1, self.id, Some(peering.transport), config.runtime.tasks());
-        let group = Group::open(GROUP, &config, self.id, log, peers).await.map_err(|error| error.to_string())?;
+        let group = Group::open(GROUP, &config, self.id, log, peers, std::sync::Arc::default())
+            .await
+            .map_err(|error| error.to_string())?;
         peering.service.open(Arc::new(OneGroup(Arc::downgrade(&group))));
         group.run(None).await.map_err(|error| error.to_string())?;
         self.group = Some(group);

@@ -9,8 +9,12 @@ use willow_core::catalogue::GroupState;
 use willow_core::space_list::{SpaceRecord, SpaceState};
 
 use super::{Inner, Node};
-use crate::backup::{Backup, BackupError, ChosenSpaces, Member, Part, PartHead, RemotePart};
+use crate::BackupError;
+use crate::backup::part::Part;
+use crate::backup::remote::{Member, RemotePart};
+use crate::backup::{Backup, ChosenSpaces};
 use crate::propose::LEADER_TIMEOUT_MS;
+use crate::wire::PartHead;
 use crate::{GroupId, NodeId, SnapshotError};
 
 /// How often a backup begins again because a space has moved to another group.

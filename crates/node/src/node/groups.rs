@@ -30,7 +30,6 @@ use super::{Inner, Node, Proposed};
 use crate::caller::Caller;
 use crate::destination::{Destination, FindGroup, RemoteGroup, RemoteReporter};
 use crate::group::Group;
-use crate::peers::Peers;
 use crate::record::Members;
 use crate::tasks::blocking;
 use crate::wire::SpaceRead;
@@ -59,7 +58,7 @@ pub(super) struct ListedGroups {
 
 impl ListedGroups {
     /// Opens the groups that are on the disk. They do not take part yet.
-    pub(super) async fn open(config: &Config, node: NodeId, log: &Log, peers: &Arc<Peers>) -> Result<Self, StartError> {
+    pub(super) async fn open(config: &Config, node: NodeId, log: &Log, catalogue: &Group) -> Result<Self, StartError> {
         let finding = {
             let (config, log) = (config.clone(), log.clone());
             move || groups_on_disk(&config, &log)
@@ -67,7 +66,8 @@ impl ListedGroups {
         let found = blocking(config.runtime.tasks().as_ref(), finding).await;
         let mut groups = BTreeMap::new();
         for id in found.ok_or_else(|| StartError::Storage("the groups could not be listed".to_owned()))?? {
-            groups.insert(id, Group::open(id, config, node, log.clone(), Arc::clone(peers)).await?);
+            let (peers, finder) = (Arc::clone(&catalogue.peers), Arc::clone(&catalogue.finder));
+            groups.insert(id, Group::open(id, config, node, log.clone(), peers, finder).await?);
         }
         Ok(Self { here: RwLock::new(groups), ..Self::default() })
     }
@@ -177,7 +177,9 @@ impl Inner {
     ) -> Result<(), StartError> {
         left_group::enter(&self.config, &self.log, id, self.tasks.as_ref()).await?;
         let (log, peers) = (self.log.clone(), Arc::clone(&self.peers));
-        let group = Group::open_with(id, &self.config, self.id, log, peers, machine).await?;
+        let group =
+            Group::open_with(id, &self.config, self.id, log, peers, Arc::clone(&self.catalogue.finder), machine)
+                .await?;
         group.may_be_behind.store(true, Ordering::Relaxed);
         self.run_listed(&group).await?;
         self.listed.here.write().insert(id, group);

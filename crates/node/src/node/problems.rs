@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use willow_core::catalogue::NodeState;
 
 use super::{Inner, REPORT_TIMEOUT};
+use crate::cluster::Problem;
 use crate::transport::Lane;
 use crate::wire::{Answer, Call};
 use crate::{GroupId, NodeId, Unavailable};
@@ -17,14 +17,6 @@ use crate::{GroupId, NodeId, Unavailable};
 const SEEN_MS: u64 = 10_000;
 /// The most nodes that are remembered.
 const MOST: usize = 100;
-
-/// Its cause, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Problem {
-    /// This is the same on all nodes that see the same problem.
-    pub(crate) about: String,
-    pub(crate) text: String,
-}
 
 /// What this node has seen of others lately, and until when it counts.
 #[derive(Debug, Default)]

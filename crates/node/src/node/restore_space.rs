@@ -27,7 +27,7 @@ use crate::backup::{ChosenSpace, first_revision};
 use crate::caller::Caller;
 use crate::record::Members;
 use crate::tasks::blocking;
-use crate::{GroupId, NodeId, ProposeError, ReadError, RestoreError};
+use crate::{GroupId, NodeId, ProposeError, RestoreError, RestoreSpaceError};
 
 /// The group of the space gets this many nodes, if so many answer.
 const NODES: usize = 3;
@@ -35,35 +35,6 @@ const NODES: usize = 3;
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long the other nodes may take to get the data of the space, in ms. With many gigabytes, this takes minutes.
 const PATIENCE_MS: u64 = 30 * 60 * 1000;
-
-/// Why a space was not restored. Then nothing of it is there.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreSpaceError {
-    /// The backup cannot be used, or does not have the space.
-    #[error(transparent)]
-    Backup(#[from] RestoreError),
-    /// A part of the space has nodes of its own.
-    #[error(
-        "queues of the space {0} were isolated, so they are spaces of their own. Create a new cluster from the backup, with \
-         `willow server --restore`"
-    )]
-    HasIsolatedQueues(String),
-    /// The backup does not fit this cluster.
-    #[error("the backup comes from a cluster that {0}. Create a new cluster from it, with `willow server --restore`")]
-    OtherCluster(&'static str),
-    /// The catalogue did not accept a change. For example, there is already a space with this name.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-    /// There is no leader.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    /// Somebody has deleted the space before it was complete.
-    #[error("the space was deleted before it was complete")]
-    Deleted,
-    /// The other nodes did not get the data in time, or this node stops.
-    #[error("the nodes did not get the space in time; check `willow cluster status`, and try again")]
-    Slow,
-}
 
 /// Removes the mark of a restore that has ended in any way.
 struct Mark<'a> {

@@ -21,27 +21,11 @@ use willow_model::Revision;
 use super::{Inner, Node};
 use crate::backup::first_revision;
 use crate::caller::Caller;
+use crate::cluster::all_spaces;
 use crate::group::Group;
 use crate::propose::LEADER_TIMEOUT_MS;
 use crate::tasks::timeout;
 use crate::{GroupId, ProposeError, ReadError};
-
-/// All spaces by name. `default` is one of them, although it is not in the list of the catalogue.
-pub(crate) fn all_spaces(catalogue: &Machine) -> Vec<SpaceRecord> {
-    let listed = catalogue.space_list().iter().filter(|record| !record.is_being_restored());
-    let mut spaces: Vec<SpaceRecord> = listed.cloned().collect();
-    spaces.push(SpaceRecord {
-        name: DEFAULT_NAME.into(),
-        space: SpaceNumber::DEFAULT,
-        group: GroupId::DATA.0,
-        moving_to: None,
-        state: SpaceState::Active,
-        after: Revision(0),
-        made_for: None,
-    });
-    spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    spaces
-}
 
 impl Node {
     /// The number of the space with this name, or `None` if there is no such space.

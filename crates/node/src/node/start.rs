@@ -21,7 +21,8 @@ use super::{FIRST_NODE, Inner, Node, peer_calls};
 use crate::addresses::OwnAddress;
 use crate::backup::stored_nodes;
 use crate::clock::offsets::Offsets;
-use crate::cluster::Start;
+use crate::config::Start;
+use crate::destination::GroupFinder;
 use crate::group::Group;
 use crate::identity::{self, Identity};
 use crate::join::{ClusterSearch, JoinResult};
@@ -52,10 +53,11 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
     if has_peers || id != FIRST_NODE {
         peers.note_peers();
     }
-    let catalogue = Group::open(GroupId::CATALOGUE, &config, id, log.clone(), Arc::clone(&peers)).await?;
-    let data = Group::open(GroupId::DATA, &config, id, log.clone(), Arc::clone(&peers)).await?;
+    let finder = GroupFinder::default();
+    let open = |group| Group::open(group, &config, id, log.clone(), Arc::clone(&peers), Arc::clone(&finder));
+    let (catalogue, data) = (open(GroupId::CATALOGUE).await?, open(GroupId::DATA).await?);
     check_peer_settings(&catalogue, &data).await?;
-    let listed = ListedGroups::open(&config, id, &log, &peers).await?;
+    let listed = ListedGroups::open(&config, id, &log, &catalogue).await?;
     let boot = config.clock.boot();
     let clock_offsets = on_disk(&config, &tasks, |vfs, dir| Ok(Offsets::read(vfs, dir, boot))).await?;
     for group in [&catalogue, &data].into_iter().chain(&listed.all()) {
@@ -102,7 +104,7 @@ async fn take_part(inner: &Arc<Inner>) -> Result<(), StartError> {
     if let Some(peering) = &inner.config.peering {
         peering.service.open(Arc::new(peer_calls::NodeService(Arc::downgrade(inner))));
     }
-    let _first = inner.peers.groups.set(Arc::<Inner>::downgrade(inner));
+    let _first = inner.catalogue.finder.set(Arc::<Inner>::downgrade(inner));
     inner.update_addresses();
     inner.update_space_groups();
     inner.update_directory();

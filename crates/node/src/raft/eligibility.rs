@@ -38,7 +38,8 @@ impl Eligibility {
     /// `nonce` is used if the member is suspect. Call [`Eligibility::advance`] next.
     pub(super) fn load(log: &LogStore, nonce: impl FnOnce() -> u64) -> Result<Self, StartError> {
         let last_at_leave: Option<EntryId> = log.state(key::LEFT)?;
-        let (nonce, barrier) = match log.group_log().repair_record()? {
+        let (shared_log, group) = log.group_log().in_shared_log();
+        let (nonce, barrier) = match RepairRecord::read(shared_log, group)? {
             None => (None, None),
             Some(RepairRecord::Suspect) => (Some(nonce()), None),
             Some(RepairRecord::Barrier(barrier)) => (None, Some(barrier)),

@@ -8,7 +8,7 @@ mod log_store;
 mod lone_member;
 mod member;
 mod network;
-mod runtime;
+pub(crate) mod runtime;
 mod sleep;
 mod state_machine;
 mod types;
@@ -16,7 +16,6 @@ mod types;
 pub(crate) use consensus::{
     Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, ProposalResult, Repair, open,
 };
-pub(crate) use runtime::Runtime;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use willow_core::catalogue::NodeRecord;
 
-use super::{last_suspect_group, needs_peers, open_intact_log, rebuild, rebuilt_before};
+use super::{ALL_GROUPS, failed, last_suspect_group, needs_peers, open_intact_log, rebuild_log, rebuilt_before};
 use crate::backup::{check_snapshots, restore_in_place, salvaged_backup, stored_nodes};
 use crate::identity::{self, Identity};
 use crate::tasks::blocking;
@@ -54,7 +54,7 @@ pub fn find_data_loss(config: &Config) -> Result<Option<String>, StartError> {
     }
     let checked = open_intact_log(config, true).and_then(|log| {
         // A member that has been repaired keeps this state.
-        if last_suspect_group(&log)? == Some(super::ALL_GROUPS) {
+        if last_suspect_group(&log)? == Some(ALL_GROUPS) {
             return Err(rebuilt_before());
         }
         check_snapshots(config, &log)
@@ -72,7 +72,7 @@ pub fn find_data_loss(config: &Config) -> Result<Option<String>, StartError> {
 /// See [`AcceptLossError`]. The call can be repeated.
 pub async fn accept_data_loss(config: &Config, peer_addr: &str) -> Result<BackupContents, AcceptLossError> {
     let (tasks, file) = (config.runtime.tasks(), config.data_dir.join(BACKUP));
-    let interrupted = || super::failed("the data could not be salvaged");
+    let interrupted = || failed("the data could not be salvaged");
     if !is_half_accepted(config) {
         let salvaging = config.clone();
         blocking(tasks.as_ref(), move || salvage(&salvaging)).await.ok_or_else(interrupted)??;
@@ -81,7 +81,7 @@ pub async fn accept_data_loss(config: &Config, peer_addr: &str) -> Result<Backup
     let (config, peer_addr) = (config.clone(), peer_addr.to_owned());
     let restoring = move || {
         let contents = restore_in_place(&config, &file, &peer_addr)?;
-        std::fs::remove_file(&file).map_err(super::failed)?;
+        std::fs::remove_file(&file).map_err(failed)?;
         Ok(contents)
     };
     blocking(tasks.as_ref(), restoring).await.ok_or_else(interrupted)?
@@ -105,12 +105,12 @@ fn salvage(config: &Config) -> Result<(), AcceptLossError> {
             if identity::has_peers(vfs, dir)? {
                 check_alone(config, &stored_nodes(config, &log).unwrap_or_default())?;
             }
-            last_suspect_group(&log).map_err(StartError::from)? == Some(super::ALL_GROUPS)
+            last_suspect_group(&log).map_err(StartError::from)? == Some(ALL_GROUPS)
         }
         Err(_) => false,
     };
     if !is_rebuilt {
-        rebuild::rebuild_log(config)?;
+        rebuild_log(config)?;
     }
     check_alone(config, &stored_nodes(config, &open_intact_log(config, true)?)?)
 }
@@ -126,9 +126,9 @@ fn check_alone(config: &Config, nodes: &[NodeRecord]) -> Result<(), AcceptLossEr
 
 async fn write_backup(config: &Config, path: &Path) -> Result<(), AcceptLossError> {
     let mut backup = salvaged_backup(config.clone()).await?;
-    let mut file = File::create(path).map_err(super::failed)?;
+    let mut file = File::create(path).map_err(failed)?;
     while let Some(bytes) = backup.next().await.map_err(StartError::from)? {
-        file.write_all(&bytes).map_err(super::failed)?;
+        file.write_all(&bytes).map_err(failed)?;
     }
-    file.sync_all().and_then(|()| config.vfs.sync_dir(&config.data_dir)).map_err(|error| super::failed(error).into())
+    file.sync_all().and_then(|()| config.vfs.sync_dir(&config.data_dir)).map_err(|error| failed(error).into())
 }

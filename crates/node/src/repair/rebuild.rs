@@ -33,7 +33,7 @@ fn step(config: &Config) -> Result<Option<Vec<u8>>, StartError> {
 }
 
 /// See the module. Blocks the thread.
-pub(super) fn rebuild_log(config: &Config) -> Result<(), StartError> {
+pub(crate) fn rebuild_log(config: &Config) -> Result<(), StartError> {
     let (vfs, dir) = (config.vfs.as_ref(), config.log_dir());
     let in_use = |error| failed(format!("{} is in use by another process: {error}", config.data_dir.display()));
     // The log is not open all the time, so its own lock is not enough.
