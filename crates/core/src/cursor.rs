@@ -17,7 +17,7 @@ use crate::{
     Command, Context, Operation, Outcome, Refusal, Space,
     access::IdentityNumber,
     limits,
-    page::{Listing, PageRead, Source},
+    paging::page::{Listing, PageRead, Source},
     read::{Answered, Lookup, Step},
     shared_room::SharedRoom,
     table::{Row, Slot, Table},

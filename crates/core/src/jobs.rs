@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    limiter::rows::{LineRow, Override, Rule, WatchedBucket},
+    limiter::state::rows::{LineRow, Override, Rule, WatchedBucket},
     locker::rows::{Lock, SessionRow},
-    queue::rows::{LostDeliveries, QueueRow},
+    queue::state::rows::{LostDeliveries, QueueRow},
     table::Slot,
 };
 

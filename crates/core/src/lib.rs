@@ -24,6 +24,7 @@
 //! a snapshot on the way.
 #![warn(missing_docs)]
 
+mod paging;
 #[macro_use]
 mod operation;
 
@@ -39,10 +40,8 @@ mod context;
 pub mod cursor;
 mod dedup;
 pub mod detach;
-mod draw;
 pub mod effect;
 pub mod facets;
-mod first_places;
 mod jobs;
 pub mod journal;
 pub mod limiter;
@@ -50,13 +49,11 @@ pub mod limits;
 pub mod locker;
 pub mod machine;
 pub mod outcome;
-mod page;
 mod placement;
 pub mod queue;
 pub mod read;
 mod repeat;
 pub mod request;
-mod scanned_rows;
 mod selector;
 mod shared_room;
 pub mod snapshot;
@@ -65,7 +62,6 @@ pub mod space_list;
 mod table;
 mod timer;
 pub mod version;
-mod with_fields;
 mod work;
 
 pub use command::{Batch, Command, Envelope};
@@ -74,7 +70,7 @@ pub use effect::Effect;
 pub use machine::{Applied, Machine};
 pub use operation::Operation;
 pub use outcome::{Outcome, Refusal, Reply, WaiterId};
-pub use page::Listing;
+pub use paging::page::Listing;
 pub use read::{Read, ReadOperation, ReadReply, Reading};
 pub use request::{CallId, Request, RequestId};
 pub use space::{Space, SpaceNumber};

@@ -13,7 +13,7 @@ use crate::{
     detach::MovedSpace,
     jobs::Job,
     journal::Journal,
-    limiter::{Limiter, rows::Rule},
+    limiter::{Limiter, state::rows::Rule},
     limits,
     locker::Locker,
     queue::Queues,

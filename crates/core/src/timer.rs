@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use crate::{
     callers::Away,
-    limiter::rows::{BucketStarts, Hold, Waiter as IncrementWaiter},
+    limiter::state::rows::{BucketStarts, Hold, Waiter as IncrementWaiter},
     limits,
     locker::rows::{SessionRow, Waiter as LockWaiter},
     queue::{
         FairKey,
-        rows::{Consumer, Item},
+        state::rows::{Consumer, Item},
     },
     table::Slot,
 };

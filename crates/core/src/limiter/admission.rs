@@ -1,16 +1,29 @@
 //! Whether the limits allow an increment. The same code decides for new requests, for waiters, for claims of the queue,
 //! and for `explain`.
 
+pub(super) mod claim;
+pub(super) mod denial;
+pub(super) mod fairness;
+pub(super) mod give_back;
+pub(super) mod shares;
+pub(super) mod wait;
+pub(super) mod waiting_items;
+pub(super) mod watch;
+
 use willow_model::{Id, KeyValues};
 
 use super::{
     Blocking, BucketId, Error, HoldView, Incremented, Limiter, RuleMode,
-    bucket::{Bucket, pairs, values_of},
-    counters::Amounts,
-    denial::DetailBudget,
-    fairness::{NEWCOMER, Reserved},
-    rows::{Counter, Hold, LimitRef},
-    stage::CounterVersion,
+    admission::{
+        denial::DetailBudget,
+        fairness::{NEWCOMER, Reserved},
+    },
+    rules::stage::CounterVersion,
+    state::{
+        bucket::{Bucket, pairs, values_of},
+        counters::Amounts,
+        rows::{Counter, Hold, LimitRef},
+    },
 };
 use crate::{Context, Feature, WaiterId, limits, table::Slot, timer::Timer};
 

@@ -21,81 +21,44 @@
 //! has no room there, or a job will serve it. If a watched bucket gets room, the queue is told.
 
 mod admission;
-mod awaited;
-mod bucket;
-mod calendar;
-mod change;
-mod check_hold;
-mod claim;
 mod command;
-mod copy;
-mod counters;
-mod create_override;
-mod create_rule;
-mod decrement;
-mod delete_override;
-mod delete_rule;
-mod denial;
+mod commands;
 mod error;
-mod explain;
-mod fairness;
-mod gather;
-mod give_back;
-mod heartbeat_hold;
-mod increment;
-mod needs;
-mod query_buckets;
-mod query_holds;
-mod recheck;
-mod release_hold;
+mod reads;
 mod repeat;
-pub(crate) mod rows;
-mod rule_set;
-mod set_counter;
-mod settings;
-mod shapes;
-mod shares;
-mod stage;
-mod starts;
-mod update_override;
-mod update_rule;
-mod users;
-mod views;
-mod wait;
-mod waiting_items;
-mod watch;
-mod window;
+mod rules;
+pub(crate) mod state;
 
-pub(crate) use awaited::{AwaitedPosition, BucketOfLimit};
-pub use calendar::{CalendarPeriod, Zone};
-pub use check_hold::CheckHold;
-pub(crate) use claim::Claim;
+pub(crate) use admission::claim::Claim;
+pub use admission::denial::{Blocking, Lent, Retry};
+pub(crate) use admission::give_back::NextItem;
 pub use command::{Command, Outcome};
-pub(crate) use copy::RuleCopy;
-pub use create_override::CreateOverride;
-pub use create_rule::{CreateRule, Limit, RuleMode};
-pub use decrement::Decrement;
-pub use delete_override::DeleteOverride;
-pub use delete_rule::DeleteRule;
-pub use denial::{Blocking, Lent, Retry};
+pub use commands::create_override::CreateOverride;
+pub use commands::create_rule::{CreateRule, Limit, RuleMode};
+pub use commands::decrement::Decrement;
+pub use commands::delete_override::DeleteOverride;
+pub use commands::delete_rule::DeleteRule;
+pub use commands::heartbeat_hold::{HeartbeatHold, Renewal};
+pub use commands::increment::{HoldView, Increment, Incremented};
+pub use commands::release_hold::ReleaseHold;
+pub use commands::set_counter::SetCounter;
+pub use commands::update_override::UpdateOverride;
+pub use commands::update_rule::UpdateRule;
 pub use error::Error;
-pub use explain::{EXPLAINED_RULES, ExplainLimits, Explanation, LimitExplanation, RuleExplanation, Verdict};
-pub(crate) use give_back::NextItem;
-pub use heartbeat_hold::{HeartbeatHold, Renewal};
-pub use increment::{HoldView, Increment, Incremented};
-pub(crate) use needs::{BucketNumber, LimitNeed};
-pub use query_buckets::{BucketView, QueryBuckets};
-pub use query_holds::{ListedHold, QueryHolds};
-pub use release_hold::ReleaseHold;
-pub use set_counter::SetCounter;
-pub use update_override::UpdateOverride;
-pub use update_rule::UpdateRule;
-pub use users::NamedBucket;
-pub(crate) use users::UsersHold;
-pub use views::{
+pub(crate) use reads::awaited::{AwaitedPosition, BucketOfLimit};
+pub use reads::check_hold::CheckHold;
+pub use reads::explain::{EXPLAINED_RULES, ExplainLimits, Explanation, LimitExplanation, RuleExplanation, Verdict};
+pub(crate) use reads::needs::{BucketNumber, LimitNeed};
+pub use reads::query_buckets::{BucketView, QueryBuckets};
+pub use reads::query_holds::{ListedHold, QueryHolds};
+pub use reads::users::NamedBucket;
+pub(crate) use reads::users::UsersHold;
+pub use reads::views::{
     CounterView, GetCounter, GetOverride, GetRule, OverrideView, QueryCounters, QueryOverrides, QueryRules, RuleView,
     State,
 };
+pub(crate) use rules::copy::RuleCopy;
+pub use state::calendar::{CalendarPeriod, Zone};
 
 pub use crate::selector::Selector;
 
@@ -108,7 +71,7 @@ use crate::{
     table::{Slot, Snapshot, Table},
     timer::Timer,
 };
-use bucket::Bucket;
+use state::bucket::Bucket;
 
 /// The id by which the queue knows a bucket. It is derived from the rule or override and from the values of the bucket.
 /// A bucket gets a new id when channels that it blocks may fall under other limits.
@@ -117,29 +80,29 @@ pub type BucketId = Id;
 /// All rules, overrides, counters, buckets and lines of one machine.
 #[derive(Debug, Default)]
 pub struct Limiter {
-    rule_set: rule_set::RuleSet,
-    counters: counters::Counters,
-    waiters: Table<rows::Waiter>,
-    lines: Table<rows::LineRow>,
-    watched: Table<rows::WatchedBucket>,
-    starts: Table<rows::BucketStarts>,
-    item_scans: Table<waiting_items::ItemScan>,
+    rule_set: rules::rule_set::RuleSet,
+    counters: state::counters::Counters,
+    waiters: Table<state::rows::Waiter>,
+    lines: Table<state::rows::LineRow>,
+    watched: Table<state::rows::WatchedBucket>,
+    starts: Table<state::rows::BucketStarts>,
+    item_scans: Table<admission::waiting_items::ItemScan>,
     /// Derived, like all below.
-    buckets: bucket::Buckets,
+    buckets: state::bucket::Buckets,
     /// Buckets whose ids the queue has been given.
-    known_buckets: BTreeMap<BucketId, watch::KnownBucket>,
-    waiters_by_age: BTreeMap<WaiterId, Slot<rows::Waiter>>,
+    known_buckets: BTreeMap<BucketId, admission::watch::KnownBucket>,
+    waiters_by_age: BTreeMap<WaiterId, Slot<state::rows::Waiter>>,
     /// Callers that wait until a rule or an override is created or deleted.
-    change_callers: BTreeMap<WaiterId, rows::LimitRef>,
+    change_callers: BTreeMap<WaiterId, state::rows::LimitRef>,
 
     // Empty between commands.
     /// A new rule on items that wait, which nobody has counted yet.
-    pub(crate) new_item_scan: Option<Slot<rows::Rule>>,
+    pub(crate) new_item_scan: Option<Slot<state::rows::Rule>>,
     /// Ids that were given out by this command. They are forgotten unless the queue watches the buckets.
     new_bucket_ids: Vec<BucketId>,
-    watch_events: Vec<watch::WatchEvent>,
+    watch_events: Vec<admission::watch::WatchEvent>,
     /// Watched buckets whose jobs may have to be added or removed.
-    watch_jobs: Vec<Slot<rows::WatchedBucket>>,
+    watch_jobs: Vec<Slot<state::rows::WatchedBucket>>,
     /// Buckets whose lines are about to be served.
     due_buckets: VecDeque<Slot<Bucket>>,
     /// Waiting claims that nothing blocks any more, and of which the queue has not heard yet.

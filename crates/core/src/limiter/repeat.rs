@@ -2,7 +2,7 @@
 
 use willow_model::Id;
 
-use super::{Error, HoldView, Limiter, OverrideView, RuleView, rows::Hold};
+use super::{Error, HoldView, Limiter, OverrideView, RuleView, state::rows::Hold};
 use crate::Context;
 
 impl Limiter {

@@ -18,9 +18,11 @@ use willow_query::{Direction, Missing, OrderBy, Query};
 use super::{Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
     Context, Feature, Space, limits,
-    page::{Listing, PageRead, Shown},
+    paging::{
+        page::{Listing, PageRead, Shown},
+        scanned_rows::{ScannedRow, ScannedRows},
+    },
     read::{Answer, Answered, Lookup},
-    scanned_rows::{ScannedRow, ScannedRows},
     table::{Row, Slot, Table},
 };
 

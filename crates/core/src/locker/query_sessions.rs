@@ -9,9 +9,11 @@ use willow_query::Query;
 use super::rows::SessionRow;
 use crate::{
     Space,
-    page::{Listing, PageRead, Shown},
+    paging::{
+        page::{Listing, PageRead, Shown},
+        scanned_rows::{ScannedRow, ScannedRows},
+    },
     read::{Answer, Answered, Lookup},
-    scanned_rows::{ScannedRow, ScannedRows},
     table::Slot,
 };
 

@@ -8,10 +8,12 @@ use super::{Error, Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
     Space,
     all_spaces::Collection,
-    page::{Indexed, Listing, PageRead},
+    paging::{
+        page::{Indexed, Listing, PageRead},
+        with_fields::WithFields,
+    },
     read::{Answer, Answered, Lookup, Step},
     table::Slot,
-    with_fields::WithFields,
 };
 
 /// A lock, without the secret of its session.

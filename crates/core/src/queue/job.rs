@@ -1,7 +1,7 @@
 //! The background job of a queue. Work that one log entry has no time for continues in the next entries, one step in
 //! each.
 
-use super::{Queues, rows::QueueRow};
+use super::{Queues, state::rows::QueueRow};
 use crate::{Context, jobs::Job, limiter::Limiter, table::Slot};
 
 impl Queues {

@@ -13,12 +13,13 @@ use roaring::RoaringBitmap;
 use willow_model::{Id, Revision};
 
 use super::{
-    Error, FairKey, Queues,
-    history::{HistoryPart, QueueHistory},
-    query_taints::QueueTaints,
-    queue_id,
-    rows::{BlockedBy, Channel, Consumer, DeadLetter, Item, PurgePosition, PurgeRow, PurgedList, QueueRow},
-    schedules::Schedule,
+    Error, FairKey, Queues, queue_id,
+    state::{
+        history::{HistoryPart, QueueHistory},
+        query_taints::QueueTaints,
+        rows::{BlockedBy, Channel, Consumer, DeadLetter, Item, PurgePosition, PurgeRow, PurgedList, QueueRow},
+        schedules::Schedule,
+    },
     tables,
 };
 use crate::{

@@ -2,7 +2,7 @@
 
 use willow_model::Id;
 
-use super::{ChannelView, Delivered, Delivery, Error, Extend, QueueView, Queues, Settle, Settled, rows::State};
+use super::{ChannelView, Delivered, Delivery, Error, Extend, QueueView, Queues, Settle, Settled, state::rows::State};
 use crate::{Context, selector::Selector};
 
 impl Queues {

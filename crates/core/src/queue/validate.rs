@@ -3,7 +3,9 @@
 use willow_model::{KeyValues, Origin, limits as model_limits};
 use willow_query::Query;
 
-use super::{Backoff, Data, Error, ItemOptions, NewItem, QueueConfig, Timetable, Timing, trace::split_old_trace};
+use super::{
+    Backoff, Data, Error, ItemOptions, NewItem, QueueConfig, Timetable, Timing, state::trace::split_old_trace,
+};
 use crate::{Context, Feature, LogVersion, access::chosen_part, limits};
 
 /// Largest growth factor of a backoff, in thousandths.

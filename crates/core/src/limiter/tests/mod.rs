@@ -176,7 +176,7 @@ impl World {
     }
 
     fn amount(&self, key_values: &KeyValues) -> u64 {
-        let slot = self.limiter.counters.rows.slot(&rows::Counter::id_of(key_values));
+        let slot = self.limiter.counters.rows.slot(&state::rows::Counter::id_of(key_values));
         slot.map_or(0, |slot| self.limiter.counter_view(slot).amount)
     }
 
@@ -194,7 +194,7 @@ impl World {
         let lookup =
             crate::read::Lookup { now_ms: self.cx.now_ms, revision: self.cx.revision(), ..machine.default.lookup(0) };
         let read = ExplainLimits { key_values: key_values.clone(), amount, rules: what_if.to_vec() };
-        let mut gathered = gather::Gathered::default();
+        let mut gathered = reads::gather::Gathered::default();
         while !self.limiter.gather(&read, &mut gathered, lookup.rows) {}
         self.limiter.explain(&read, &gathered, lookup)
     }

@@ -321,7 +321,7 @@ impl Run {
             {
                 *least.entry(applied.bucket.unwrap()).or_default() += u128::from(counter.free + counter.held);
             }
-            let falls_under = limiter.rule_set.limits_of(&counter.key_values, stage::CounterVersion::NEW);
+            let falls_under = limiter.rule_set.limits_of(&counter.key_values, rules::stage::CounterVersion::NEW);
             let in_force: Vec<_> =
                 falls_under.into_iter().filter(|(_, is_in_force)| *is_in_force).map(|(of, _)| of).collect();
             let target = limiter.target(&counter.key_values, self.world.cx.now_ms);
@@ -340,11 +340,11 @@ impl Run {
         for ((limit, values), used) in buckets(&self.world) {
             let rule = limiter.rule_set.rule(limiter.rule_set.rule_of(limit)).name.to_string();
             let override_ = match limit {
-                rows::LimitRef::Rule(_) => None,
-                rows::LimitRef::Override(slot) => Some(limiter.rule_set.override_(slot).name.to_string()),
+                state::rows::LimitRef::Rule(_) => None,
+                state::rows::LimitRef::Override(slot) => Some(limiter.rule_set.override_(slot).name.to_string()),
             };
             let keys = limiter.rule_set.pattern(limit).iter().map(|(key, _)| key);
-            let values = bucket::split_values(&values).map(|value| Value::try_from(value.unwrap()).unwrap());
+            let values = state::bucket::split_values(&values).map(|value| Value::try_from(value.unwrap()).unwrap());
             let pairs = KeyValues::collect(willow_model::Origin::Willow, keys.zip(values)).unwrap();
             found.insert((rule, override_, pairs), used);
         }
@@ -365,7 +365,7 @@ impl Run {
     }
 }
 
-fn buckets(world: &World) -> BTreeMap<(rows::LimitRef, Box<[u8]>), u128> {
+fn buckets(world: &World) -> BTreeMap<(state::rows::LimitRef, Box<[u8]>), u128> {
     let counting = world.limiter.buckets.iter().filter(|(_, bucket)| bucket.used > 0);
     counting.map(|(_, bucket)| ((bucket.limit, bucket.values.clone()), bucket.used)).collect()
 }

@@ -73,7 +73,7 @@ impl Run {
             let is_blocked_here = |id: &WaiterId| {
                 let lines = limiter.waiters.by_key(id).and_then(|row| row.lines.as_ref());
                 let limit = lines.filter(|lines| lines.can_ever_fit).map(|lines| lines.blocked_by);
-                matches!(limit, Some(rows::LimitRef::Rule(slot)) if *limiter.rule_set.rule(slot).name == *rule.name)
+                matches!(limit, Some(state::rows::LimitRef::Rule(slot)) if *limiter.rule_set.rule(slot).name == *rule.name)
             };
             let mut firsts = BTreeSet::new();
             for (id, waiting) in self.waiting.iter().filter(|(id, _)| is_blocked_here(id)) {

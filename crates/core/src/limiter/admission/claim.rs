@@ -1,0 +1,173 @@
+//! Claims of the queue: each item in flight counts under the limits of its channel.
+//!
+//! ```text
+//!  claim ──► nothing blocks it: counted
+//!    ▲   └─► blocked by a bucket ──► the queue watches the bucket (see `watch`), and claims again when it has room
+//!    │                           └─► or the claim waits in line, like an increment: wait_to_claim
+//!    └────────────────────────────── take_ready_claims ◄── nothing blocks it any more
+//! ```
+//! A watch is enough for most channels. A claim that needs room under several limits may never find all of them with
+//! room at the same moment. So it can wait in line, and room is kept for it.
+
+use willow_model::KeyValues;
+
+use super::{AppliedLimit, denial::DetailBudget, fairness::NEWCOMER};
+use crate::limiter::{
+    Blocking, BucketId, Limiter,
+    state::{
+        counters::Amounts,
+        rows::{Counter, Waiter, WaiterKind},
+    },
+};
+use crate::{Context, WaiterId, table::Slot};
+
+/// What an item needs of the limits before it can begin.
+pub(crate) struct Claim {
+    /// The key values of its channel, and `_willow_queue_name`.
+    pub(crate) counter: KeyValues,
+    pub(crate) weight: u64,
+    /// The place of its channel in line, if it has one.
+    pub(crate) waiter: Option<WaiterId>,
+}
+
+impl Limiter {
+    /// Counts an item of this weight as in flight, or returns the bucket that blocks it. It never waits.
+    ///
+    /// The key values are those of the channel and `_willow_queue_name`. The weight becomes a part of
+    /// `CounterView::held`. A claim that waited in line passes its `waiter`. It goes before all younger ones. If it is
+    /// blocked all the same, it stays in line.
+    pub(crate) fn claim(
+        &mut self,
+        key_values: &KeyValues,
+        weight: u64,
+        waiter: Option<WaiterId>,
+        cx: &mut Context,
+    ) -> Result<(), BucketId> {
+        let waiter = waiter.and_then(|waiter| Some((waiter, self.leave_lines_to_claim(waiter)?)));
+        let target = self.target(key_values, cx.now_ms);
+        let age = waiter.map_or(NEWCOMER, |(waiter, _)| waiter);
+        let blocking = if weight == 0 { None } else { self.first_blocking(&target, weight, age) };
+        if let Some(applied) = blocking {
+            let Some((_, slot)) = waiter else {
+                return Err(self.watched_id(applied, &target, cx));
+            };
+            self.rejoin_lines(slot, key_values, weight, cx);
+            let bucket = self.blocking_bucket_id(slot);
+            self.serve_due(Vec::new(), cx);
+            return Err(bucket);
+        }
+        if weight > 0 {
+            // Items cannot sum up to more than 64 bits: each is in memory, with a 32-bit weight.
+            self.note_overtaking(&target, age, cx);
+            self.count_shadow_denials(&target, weight, cx);
+            let counter = self.add(&target, Amounts::held(weight), cx);
+            self.note_start(counter, weight, cx);
+        }
+        if let Some((_, slot)) = waiter {
+            self.remove_waiter(slot);
+        }
+        // The counter may have left some buckets, and the waiter its lines: others may have room now.
+        self.serve_due(Vec::new(), cx);
+        Ok(())
+    }
+
+    /// Takes back the claim of an item that is no longer in flight, then serves those who wait for the room.
+    pub(crate) fn release_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) {
+        let Some(slot) = self.counters.rows.slot(&Counter::id_of(key_values)) else {
+            debug_assert!(weight == 0, "what is released was claimed before");
+            return;
+        };
+        let weight = weight.min(self.counters.row(slot).held);
+        if weight == 0 {
+            return;
+        }
+        let with_room = self.subtract(slot, Amounts::held(weight), cx);
+        self.serve_due(with_room, cx);
+    }
+
+    /// All limits that block a claim of this weight, to explain it. If it waits in line, only those before it go first.
+    pub(crate) fn explain_claim(
+        &self,
+        key_values: &KeyValues,
+        weight: u64,
+        waiter: Option<WaiterId>,
+        now_ms: u64,
+    ) -> Vec<Blocking> {
+        let (target, mut budget) = (self.target(key_values, now_ms), DetailBudget::default());
+        let Some(age) = waiter else { return self.describe_all_blocking(&target, weight, now_ms, &mut budget) };
+        let blocking = target.limits.iter().filter(|applied| !self.allows(&target, **applied, weight, age));
+        let describe = |applied: &AppliedLimit| Blocking {
+            waiting: self.count_older_waiters(*applied, age),
+            ..self.describe_blocking(*applied, &target, weight, now_ms, &mut budget)
+        };
+        blocking.map(describe).collect()
+    }
+
+    /// Puts a claim into the lines of all its limits. No call waits for it, and it has no deadline. It may be ready at
+    /// once: see [`Limiter::take_ready_claims`].
+    pub(crate) fn wait_to_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> WaiterId {
+        let id = cx.new_waiter_without_caller();
+        let (key_values, amount) = (key_values.clone(), weight);
+        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind: WaiterKind::Claim, lines: None });
+        self.waiters_by_age.insert(id, slot);
+        self.join_lines(slot, cx);
+        id
+    }
+
+    /// Removes a waiting claim, ready or not, and serves others.
+    pub(crate) fn cancel_claim(&mut self, waiter: WaiterId, cx: &mut Context) {
+        let Some(slot) = self.waiters.slot(&waiter) else { return };
+        self.unanswered_claims.remove(&waiter);
+        self.leave_lines(slot);
+        self.remove_waiter(slot);
+        self.serve_due(Vec::new(), cx);
+    }
+
+    /// Waiting claims that nothing blocks any more, since the last call, in order.
+    ///
+    /// The queue must answer each of them before the command ends, with [`Limiter::claim`] or
+    /// [`Limiter::cancel_claim`]. Until then, nobody younger gets the room.
+    pub(crate) fn take_ready_claims(&mut self) -> Vec<WaiterId> {
+        std::mem::take(&mut self.ready_claims)
+    }
+
+    /// Tells the queue that nothing blocks this claim any more.
+    pub(in crate::limiter) fn report_ready_claim(&mut self, slot: Slot<Waiter>) {
+        let Waiter { id, key_values, lines, .. } = self.waiter(slot).clone();
+        if !self.unanswered_claims.insert(id) {
+            return;
+        }
+        // Until the queue answers, nobody younger takes the room in any of its lines.
+        for limit in lines.into_iter().flat_map(|lines| lines.also_needs) {
+            let bucket = self.bucket_of_limit(limit, &key_values);
+            let line = self.line(bucket);
+            line.blocked_elsewhere.remove(&id);
+            line.blocked_here.insert(id, slot);
+        }
+        self.ready_claims.push(id);
+    }
+
+    /// Takes a waiting claim out of its lines, so that they do not block the claim itself.
+    fn leave_lines_to_claim(&mut self, waiter: WaiterId) -> Option<Slot<Waiter>> {
+        let slot = self.waiters.slot(&waiter)?;
+        self.unanswered_claims.remove(&waiter);
+        self.leave_lines(slot);
+        Some(slot)
+    }
+
+    /// Puts a claim that was blocked after all back into its lines, at its old place.
+    fn rejoin_lines(&mut self, slot: Slot<Waiter>, key_values: &KeyValues, weight: u64, cx: &mut Context) {
+        if let Some(waiter) = self.waiters.get_mut(slot) {
+            (waiter.key_values, waiter.amount) = (key_values.clone(), weight);
+        }
+        self.join_lines(slot, cx);
+    }
+
+    /// The id of the bucket that blocks a waiting claim.
+    fn blocking_bucket_id(&mut self, slot: Slot<Waiter>) -> BucketId {
+        let Waiter { key_values, lines, .. } = self.waiter(slot).clone();
+        let lines = lines.expect("a claim that waits is in a line");
+        let bucket = self.bucket_of_limit(lines.share.unwrap_or(lines.blocked_by), &key_values);
+        self.bucket_id(bucket)
+    }
+}

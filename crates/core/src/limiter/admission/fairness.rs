@@ -1,0 +1,141 @@
+//! Who may overtake whom in a line, and the room that is kept for those who were overtaken too often.
+//!
+//! The rules are explained in [`super::wait`].
+
+use super::Target;
+use crate::limiter::{
+    Limiter,
+    rules::rule_set::Terms,
+    state::{
+        bucket::{Bucket, Line},
+        rows::LineRow,
+    },
+};
+use crate::{Context, WaiterId, limits, table::Slot};
+
+/// The age of a request that comes now: younger than all who wait.
+pub(in crate::limiter) const NEWCOMER: WaiterId = WaiterId(u64::MAX);
+
+/// Up to this number of waiters, the room that is kept for them is added up. If there are more, nobody younger gets
+/// anything.
+const RESERVED_FOR_MAX: usize = 64;
+
+/// Room in a bucket that is kept for older waiters.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::limiter) struct Reserved {
+    pub(in crate::limiter) room: u128,
+    /// For how many waiters.
+    pub(in crate::limiter) waiters: usize,
+}
+
+impl Limiter {
+    /// Whether a bucket of which so much is used has room for `amount`, beside the room that is kept for those who are older
+    /// than `age`. Who is first in its line is another question.
+    pub(in crate::limiter) fn has_room_for(
+        &self,
+        used: u128,
+        line: Option<&Line>,
+        terms: Terms,
+        amount: u64,
+        age: WaiterId,
+    ) -> bool {
+        if !terms.denies() {
+            return true;
+        }
+        terms.fits(used + line.map_or(0, |line| self.reserved(line, age).room), amount)
+    }
+
+    /// What counts in a bucket now.
+    pub(in crate::limiter) fn used_in(&self, bucket: &Bucket, now_ms: u64) -> u128 {
+        self.begun(bucket.limit, &bucket.values, now_ms).unwrap_or(bucket.used)
+    }
+
+    /// The most that a request which comes now can get at once.
+    pub(in crate::limiter) fn room_for_newcomers(&self, bucket: Slot<Bucket>, now_ms: u64) -> u64 {
+        let bucket = self.buckets.get(bucket);
+        if let Some((limit, values)) = self.bucket_around(bucket) {
+            return self.room_for_share(bucket, (limit, &values), now_ms);
+        }
+        let terms = self.rule_set.terms(bucket.limit);
+        match &bucket.line {
+            _ if !terms.denies() => u64::MAX,
+            None => terms.room(self.used_in(bucket, now_ms)),
+            Some(line) if line.blocked_here.is_empty() => {
+                terms.room(self.used_in(bucket, now_ms) + self.reserved(line, NEWCOMER).room)
+            }
+            Some(_) => 0,
+        }
+    }
+
+    /// The room that is kept for waiters who are older than `age`, are blocked elsewhere, and have been overtaken
+    /// [`limits::OVERTAKING_MAX`] times.
+    pub(in crate::limiter) fn reserved(&self, line: &Line, age: WaiterId) -> Reserved {
+        let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
+        let mut reserved = Reserved::default();
+        if overtook.len() < limits::OVERTAKING_MAX {
+            return reserved;
+        }
+        // Whoever is older than the first of them was overtaken by all of them.
+        for (_, amount) in line.blocked_elsewhere.range(..age.min(overtook[0])) {
+            if reserved.waiters == RESERVED_FOR_MAX {
+                reserved.room = u64::MAX.into();
+                return reserved;
+            }
+            reserved.room += u128::from(*amount);
+            reserved.waiters += 1;
+        }
+        reserved
+    }
+
+    /// Notes that a request of this age gets room, and so overtakes older waiters that are blocked elsewhere.
+    pub(in crate::limiter) fn note_overtaking(&mut self, target: &Target, age: WaiterId, cx: &Context) {
+        for bucket in target.limits.iter().filter_map(|applied| applied.bucket) {
+            let Some(line) = &self.buckets.get(bucket).line else { continue };
+            let Some((youngest_overtaken, _)) = line.blocked_elsewhere.range(..age).next_back() else { continue };
+            let youngest_overtaken = *youngest_overtaken;
+            let row = self.line_row(bucket);
+            let Some(row) = self.lines.get_mut(row) else { continue };
+            let is_full = row.overtook.len() >= limits::OVERTAKING_MAX;
+            if is_full && youngest_overtaken < row.overtook[0] {
+                // Room is kept for all of them already.
+                continue;
+            }
+            // A newcomer is younger than all who wait now, and older than all who will.
+            let age = age.min(WaiterId(cx.last_waiter + 1));
+            let at = row.overtook.partition_point(|other| *other <= age);
+            row.overtook.insert(at, age);
+            if is_full {
+                row.overtook.remove(0);
+            }
+        }
+    }
+
+    /// The row of a bucket's line, created if it has none.
+    pub(in crate::limiter) fn line_row(&mut self, bucket: Slot<Bucket>) -> Slot<LineRow> {
+        if let Some(row) = self.line(bucket).row {
+            return row;
+        }
+        let of = self.buckets.get(bucket);
+        let (limit, values) = (of.limit, of.values.clone());
+        let (overtook, asked) = (Vec::new(), Vec::new());
+        let line = LineRow { limit, values, overtook, is_unserved: false, asked, asked_until_ms: 0 };
+        let row = self.lines.insert(line);
+        self.line(bucket).row = Some(row);
+        row
+    }
+
+    /// Drops what nobody needs any more: the row of the bucket's line, the line, and the bucket.
+    pub(in crate::limiter) fn drop_if_unused(&mut self, bucket: Slot<Bucket>) {
+        let is_in_use = self.buckets.get(bucket).used > 0;
+        if let Some(line) = &self.buckets.get(bucket).line
+            && let Some(row) = line.row
+            && line.blocked_here.is_empty()
+            && line.blocked_elsewhere.is_empty()
+            && self.lines.get(row).is_some_and(|row| !row.is_unserved && (row.asked.is_empty() || !is_in_use))
+        {
+            self.lines.remove(row);
+            self.line(bucket).row = None;
+        }
+        self.buckets.drop_if_unused(bucket);
+    }
+}

@@ -1,0 +1,366 @@
+//! Shares: parts of a limit that are guaranteed to some, and that others use while they are idle.
+//!
+//! ```text
+//!  rule {service=llm}, at most 10           share {service=llm, team=search}, 4 guaranteed
+//!  ├──────── 9 used ────────┤ 1 free        ├── 1 used ──┤ 3 are idle: others may have them
+//!
+//!  search wants 1 ──► within its guarantee ──► goes before all others in line
+//!  search has 4, and wants 1 more ──► stands in line like everybody
+//! ```
+//! A share is stored as an override that replaces nothing: its counters count under their rule, and in a bucket of the share, too. All
+//! shares of a rule have the same keys besides those of the rule, with concrete values. So a counter has one share at most.
+//!
+//! **Who goes first.** A request is *entitled* if its share stays within its guarantee. Of each share, only the first in line can
+//! be, so that small requests do not overtake large ones of the same team. Those who are entitled go first, by age. Then come all
+//! others, by age. What is used can change this at any time, so it is decided when a line is served.
+//!
+//! **Lines.** A waiter that its rule blocks also stands in the line of its share's bucket. This line is never served. It only
+//! says who is the first of this share.
+
+use willow_model::{KeyValues, encoding::ENCODED_ANY};
+
+use super::{
+    AppliedLimit, Target,
+    denial::{bucket_of, clamp},
+    fairness::NEWCOMER,
+    waiting_items::is_for_waiting,
+};
+use crate::limiter::{
+    BucketId, Error, Lent, Limit, Limiter,
+    state::{
+        bucket::{Bucket, Line, pairs, values_around, values_of, values_within},
+        rows::{Counter, LimitRef, Override, Rule, Waiter},
+    },
+};
+use crate::{Context, WaiterId, limits, table::Slot};
+
+/// Waiters of a share that are looked at to find one that fits its guarantee.
+const LOOKED_AT: usize = 16;
+
+/// The first in the line of a share.
+type First = (WaiterId, Slot<Waiter>);
+
+/// A share, in one bucket of its rule.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct ShareInUse<'a> {
+    pub(in crate::limiter) guarantee: u64,
+    pub(in crate::limiter) used: u128,
+    pub(in crate::limiter) line: Option<&'a Line>,
+}
+
+impl ShareInUse<'_> {
+    /// What is left of the guarantee.
+    pub(in crate::limiter) fn rest(&self) -> u64 {
+        u64::try_from(self.used).map_or(0, |used| self.guarantee.saturating_sub(used))
+    }
+}
+
+impl Limiter {
+    /// Refuses a guarantee that the rule cannot keep.
+    pub(in crate::limiter) fn check_guarantee(
+        &self,
+        rule: Slot<Rule>,
+        guarantee: u64,
+        of: Option<Slot<Override>>,
+    ) -> Result<(), Error> {
+        let others = self.guaranteed(rule, of);
+        match self.rule_set.rule(rule).limit.most() {
+            Some(most) if guarantee > most.saturating_sub(others) => {
+                let rest = most.saturating_sub(others);
+                let bounds =
+                    format!("at most {rest}, because the rule allows {most} and guarantees {others} to others");
+                Err(Error::OutOfBounds { field: "guarantee".into(), bounds: bounds.into() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a new limit of a rule that has guaranteed more.
+    pub(in crate::limiter) fn check_shares_fit(&self, rule: Slot<Rule>, limit: Limit) -> Result<(), Error> {
+        let guaranteed = self.guaranteed(rule, None);
+        if limit.most().is_none_or(|most| guaranteed <= most) {
+            return Ok(());
+        }
+        let bounds =
+            format!("at least {guaranteed}, because the shares of the rule guarantee this; make them smaller first");
+        Err(Error::OutOfBounds { field: "limit".into(), bounds: bounds.into() })
+    }
+
+    /// What the shares of a rule guarantee, without one of them.
+    fn guaranteed(&self, rule: Slot<Rule>, without: Option<Slot<Override>>) -> u64 {
+        let shares = self.rule_set.shares_of(rule).filter(|share| Some(*share) != without);
+        shares.fold(0, |sum, share| sum.saturating_add(self.rule_set.override_(share).guarantee.unwrap_or(0)))
+    }
+
+    /// The key values of a new share, with those of its rule. Refuses it if it does not fit the others.
+    pub(in crate::limiter) fn key_values_of_share(
+        &self,
+        rule: Slot<Rule>,
+        given: &KeyValues,
+    ) -> Result<KeyValues, Error> {
+        let refuse = |bounds: String| Err(Error::OutOfBounds { field: "key_values".into(), bounds: bounds.into() });
+        let pattern = &self.rule_set.rule(rule).key_values;
+        if is_for_waiting(pattern) {
+            return refuse("a rule on items that wait has no shares".to_owned());
+        }
+        if let Some((key, _)) =
+            given.encoded_pairs().find(|(key, value)| pattern.get_encoded(key).is_some_and(|of| of != *value))
+        {
+            return Err(Error::NotNarrower { key: key.into() });
+        }
+        let own = || given.encoded_pairs().filter(|(key, _)| pattern.get_encoded(key).is_none());
+        if own().next().is_none() || own().any(|(_, value)| value == ENCODED_ANY) {
+            return refuse("a key that the rule does not have, with one value, such as team=search".to_owned());
+        }
+        if self.rule_set.shares_of(rule).count() >= limits::SHARES_PER_RULE {
+            return Err(Error::TooMany);
+        }
+        if let Some(other) = self.rule_set.shares_of(rule).next() {
+            let other = &self.rule_set.override_(other).key_values;
+            let keys: Vec<&str> =
+                other.encoded_pairs().map(|(key, _)| key).filter(|key| pattern.get_encoded(key).is_none()).collect();
+            if !own().map(|(key, _)| key).eq(keys.iter().copied()) {
+                return refuse(format!("the same keys as the other shares of the rule: {}", keys.join(" ")));
+            }
+        }
+        let all = pattern.iter().filter(|(key, _)| given.get_encoded(key).is_none()).chain(given.iter());
+        KeyValues::collect(willow_model::Origin::Pattern, all.map(|(key, value)| (key, value.to_value())))
+            .map_err(|error| Error::OutOfBounds { field: "key_values".into(), bounds: error.to_string().into() })
+    }
+
+    /// The share of a request under this limit.
+    pub(in crate::limiter) fn share_of(&self, target: &Target, limit: LimitRef) -> Option<AppliedLimit> {
+        let LimitRef::Rule(rule) = limit else { return None };
+        if !self.rule_set.has_shares(rule) {
+            return None;
+        }
+        let is_share = |applied: &&AppliedLimit| {
+            applied.is_in_force && self.rule_set.is_share(applied.limit) && self.rule_set.rule_of(applied.limit) == rule
+        };
+        target.limits.iter().find(is_share).copied()
+    }
+
+    /// Whether somebody in the line of this limit goes before a request of this age.
+    pub(in crate::limiter) fn is_behind(
+        &self,
+        target: &Target,
+        applied: AppliedLimit,
+        amount: u64,
+        age: WaiterId,
+    ) -> bool {
+        let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
+        let Some(line) = bucket.line.as_deref().filter(|line| !line.blocked_here.is_empty()) else { return false };
+        let first = self.first_entitled(bucket, target.now_ms);
+        if self.is_entitled(target, applied.limit, amount, age) {
+            first.is_some_and(|(first, _)| first < age)
+        } else {
+            first.is_some() || line.has_older_waiter(age)
+        }
+    }
+
+    fn is_entitled(&self, target: &Target, limit: LimitRef, amount: u64, age: WaiterId) -> bool {
+        let Some(applied) = self.share_of(target, limit) else { return false };
+        let LimitRef::Override(share) = applied.limit else { return false };
+        let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
+        let guarantee = self.rule_set.override_(share).guarantee.unwrap_or(0);
+        let share = ShareInUse { guarantee, used: self.used(applied), line };
+        amount <= share.rest() && self.first_of(&share).is_none_or(|(first, _)| first >= age)
+    }
+
+    /// The oldest in the line of a bucket who is entitled.
+    pub(in crate::limiter) fn first_entitled(&self, bucket: &Bucket, now_ms: u64) -> Option<First> {
+        let entitled =
+            |share: ShareInUse<'_>| self.first_of(&share).filter(|(_, slot)| self.waiter(*slot).amount <= share.rest());
+        self.share_buckets(bucket)
+            .filter_map(|share| entitled(self.share_in_use(self.buckets.get(share), now_ms)?))
+            .min()
+    }
+
+    /// The first in the line of a share that its guarantee could ever serve.
+    fn first_of(&self, share: &ShareInUse<'_>) -> Option<First> {
+        let first = share.line.into_iter().flat_map(|line| &line.blocked_here).take(LOOKED_AT);
+        first.map(|(id, slot)| (*id, *slot)).find(|(_, slot)| self.waiter(*slot).amount <= share.guarantee)
+    }
+
+    pub(in crate::limiter) fn share_in_use<'a>(&'a self, bucket: &'a Bucket, now_ms: u64) -> Option<ShareInUse<'a>> {
+        let LimitRef::Override(share) = bucket.limit else { return None };
+        let guarantee = self.rule_set.override_(share).guarantee?;
+        Some(ShareInUse { guarantee, used: self.used_in(bucket, now_ms), line: bucket.line.as_deref() })
+    }
+
+    /// The buckets of the shares of this bucket, as far as they exist.
+    pub(in crate::limiter) fn share_buckets(&self, bucket: &Bucket) -> impl Iterator<Item = Slot<Bucket>> {
+        let shares = match bucket.limit {
+            LimitRef::Rule(rule) if self.rule_set.has_shares(rule) => Some((rule, self.rule_set.shares_of(rule))),
+            _ => None,
+        };
+        shares.into_iter().flat_map(move |(rule, shares)| {
+            let pattern = &self.rule_set.rule(rule).key_values;
+            shares.filter_map(move |share| {
+                let limit = LimitRef::Override(share);
+                let values = values_within(pattern, &bucket.values, self.rule_set.pattern(limit));
+                self.buckets.find(limit, &values).filter(|_| self.rule_set.is_in_force(limit))
+            })
+        })
+    }
+
+    /// The limit and the values of the bucket to which the bucket of a share belongs.
+    pub(in crate::limiter) fn bucket_around(&self, bucket: &Bucket) -> Option<(LimitRef, Vec<u8>)> {
+        if !self.rule_set.is_share(bucket.limit) {
+            return None;
+        }
+        let rule = self.rule_set.rule_of(bucket.limit);
+        let pattern = &self.rule_set.rule(rule).key_values;
+        Some((LimitRef::Rule(rule), values_around(pattern, &bucket.values, self.rule_set.pattern(bucket.limit))))
+    }
+
+    /// The most that a request of this share which comes now can get at once.
+    pub(in crate::limiter) fn room_for_share(&self, bucket: &Bucket, around: (LimitRef, &[u8]), now_ms: u64) -> u64 {
+        let (limit, values) = around;
+        let terms = self.rule_set.terms(limit);
+        let around = self.buckets.find(limit, values).map(|around| self.buckets.get(around));
+        let used = self.used_at(limit, values, now_ms);
+        let line = around.and_then(|around| around.line.as_deref());
+        let room = terms.room(used + line.map_or(0, |line| self.reserved(line, NEWCOMER).room));
+        match (around, self.share_in_use(bucket, now_ms)) {
+            _ if !terms.denies() => u64::MAX,
+            _ if line.is_none_or(|line| line.blocked_here.is_empty()) => room,
+            (Some(around), Some(share))
+                if self.first_of(&share).is_none() && self.first_entitled(around, now_ms).is_none() =>
+            {
+                room.min(share.rest())
+            }
+            _ => 0,
+        }
+    }
+
+    /// The bucket that the queue watches if this limit blocks a claim. Each share has its own, because there may be room for one
+    /// share and not for others.
+    pub(in crate::limiter) fn watched_id(
+        &mut self,
+        blocked_by: AppliedLimit,
+        target: &Target,
+        cx: &mut Context,
+    ) -> BucketId {
+        let watched = self.share_of(target, blocked_by.limit).unwrap_or(blocked_by);
+        let bucket = self.bucket_or_create(watched, target);
+        self.await_room(bucket, cx);
+        self.bucket_id(bucket)
+    }
+
+    /// Notes that the shares of this bucket may have room.
+    pub(in crate::limiter) fn notify_shares(&mut self, bucket: Slot<Bucket>) {
+        if self.rule_set.has_any_shares() {
+            let shares: Vec<_> = self.share_buckets(self.buckets.get(bucket)).collect();
+            shares.into_iter().for_each(|share| self.notify_watchers(share));
+        }
+    }
+
+    /// A waiter whose share is used up now is no longer entitled. Then the line may go on with somebody else.
+    pub(in crate::limiter) fn serve_again_if_share_is_used(&mut self, counter: Slot<Counter>) {
+        if !self.rule_set.has_any_shares() {
+            return;
+        }
+        let buckets = self.counters.buckets_of(counter);
+        let has_waiters = |bucket: &&Slot<Bucket>| {
+            let of = self.buckets.get(**bucket);
+            self.rule_set.is_share(of.limit) && of.line.as_ref().is_some_and(|line| !line.blocked_here.is_empty())
+        };
+        if buckets.iter().any(|bucket| has_waiters(&bucket)) {
+            let with_line: Vec<_> = buckets.iter().copied().filter(|bucket| self.buckets.has_line(*bucket)).collect();
+            with_line.into_iter().for_each(|bucket| self.mark_due(bucket));
+        }
+    }
+
+    /// The first in a line costs more to find if its limit has shares.
+    pub(in crate::limiter) fn spend_on_shares(&self, bucket: Slot<Bucket>, cx: &mut Context) {
+        if let LimitRef::Rule(rule) = self.buckets.get(bucket).limit
+            && self.rule_set.has_shares(rule)
+        {
+            cx.work.spend(self.rule_set.shares_of(rule).count());
+        }
+    }
+
+    /// What is used of a share, if its rule has only one bucket.
+    pub(in crate::limiter) fn used_of_share(&self, share: Slot<Override>, now_ms: u64) -> Option<u64> {
+        let override_ = self.rule_set.override_(share);
+        if override_.guarantee.is_none() || override_.key_values.contains_any() {
+            return None;
+        }
+        let (limit, mut values) = (LimitRef::Override(share), Vec::new());
+        values_of(&override_.key_values, &pairs(&override_.key_values), &mut values);
+        Some(clamp(self.used_at(limit, &values, now_ms)))
+    }
+
+    /// What is used in the bucket with these values, which may not exist.
+    fn used_at(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> u128 {
+        let counted = || self.buckets.find(limit, values).map_or(0, |bucket| self.buckets.get(bucket).used);
+        self.begun(limit, values, now_ms).unwrap_or_else(counted)
+    }
+
+    /// Whether any rule has shares.
+    pub(crate) fn has_shares(&self) -> bool {
+        self.rule_set.has_any_shares()
+    }
+
+    /// Who goes before a claim of this weight, because a limit has not more room than it has guaranteed to them: the key values of
+    /// their work, under every such limit.
+    pub(crate) fn owners_before(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Vec<KeyValues> {
+        let now_ms = cx.now_ms;
+        let target = self.target(key_values, now_ms);
+        let mut owners = Vec::new();
+        for applied in target.limits.iter().filter(|applied| applied.is_in_force) {
+            let (LimitRef::Rule(rule), terms) = (applied.limit, self.rule_set.terms(applied.limit)) else { continue };
+            let room = terms.room(self.used(*applied));
+            let is_within = self.rest_of_share(&target, applied.limit).is_some_and(|rest| weight <= rest);
+            if !terms.denies() || !self.rule_set.has_shares(rule) || is_within {
+                continue;
+            }
+            cx.work.spend(self.rule_set.shares_of(rule).count());
+            let bucket = bucket_of(self.rule_set.pattern(applied.limit), key_values);
+            let idle: Vec<(u64, KeyValues)> = self.idle_shares(rule, &bucket, now_ms).collect();
+            if idle.iter().fold(weight, |sum, (rest, _)| sum.saturating_add(*rest)) > room {
+                owners.extend(idle.into_iter().map(|(_, key_values)| key_values));
+            }
+        }
+        owners
+    }
+
+    /// Whether a share would allow this to a request that comes now, if the limits had room.
+    pub(crate) fn is_guaranteed(&self, key_values: &KeyValues, weight: u64, now_ms: u64) -> bool {
+        let target = self.target(key_values, now_ms);
+        let mut rests = target.limits.iter().filter_map(|applied| self.rest_of_share(&target, applied.limit));
+        rests.any(|rest| weight <= rest)
+    }
+
+    /// What is left of the share of a request under this limit.
+    fn rest_of_share(&self, target: &Target, limit: LimitRef) -> Option<u64> {
+        let applied = self.share_of(target, limit)?;
+        let LimitRef::Override(share) = applied.limit else { return None };
+        let guarantee = self.rule_set.override_(share).guarantee?;
+        Some(ShareInUse { guarantee, used: self.used(applied), line: None }.rest())
+    }
+
+    /// The shares of a rule that have something left of their guarantee in this bucket: how much, and the key values of their work.
+    fn idle_shares(&self, rule: Slot<Rule>, bucket: &KeyValues, now_ms: u64) -> impl Iterator<Item = (u64, KeyValues)> {
+        self.rule_set.shares_of(rule).filter_map(move |slot| {
+            let (limit, share) = (LimitRef::Override(slot), self.rule_set.override_(slot));
+            let own = share.key_values.iter().filter(|(key, _)| bucket.get_encoded(key).is_none());
+            let all = bucket.iter().chain(own).map(|(key, value)| (key, value.to_value()));
+            let key_values = KeyValues::collect(willow_model::Origin::Willow, all).ok()?;
+            let mut values = Vec::new();
+            values_of(&share.key_values, &pairs(&key_values), &mut values);
+            let used = self.used_at(limit, &values, now_ms);
+            let rest = ShareInUse { guarantee: share.guarantee?, used, line: None }.rest();
+            (rest > 0 && self.rule_set.is_in_force(limit)).then_some((rest, key_values))
+        })
+    }
+
+    /// How much of what is guaranteed to a request is used by others.
+    pub(in crate::limiter) fn lent(&self, target: &Target, applied: AppliedLimit) -> Option<Lent> {
+        let LimitRef::Override(share) = self.share_of(target, applied.limit)?.limit else { return None };
+        let (of, rest) = (self.rule_set.override_(share), self.rest_of_share(target, applied.limit)?);
+        let amount = rest.saturating_sub(self.rule_set.terms(applied.limit).room(self.used(applied)));
+        (amount > 0).then(|| Lent { share: of.name.clone(), amount })
+    }
+}

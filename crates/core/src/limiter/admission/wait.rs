@@ -1,0 +1,395 @@
+//! Waiting for room: who waits in which line, and who may go first.
+//!
+//! A request may need room in several buckets. It stands in the line of each. One bucket blocks it: the first that has
+//! no room for it. Nobody younger gets room there, not even for a smaller amount. In its other lines, 100 younger
+//! requests may overtake it. After that, the room that it needs is kept free.
+//!
+//! ```text
+//!  W needs room in a and b     a: full                       b: has room
+//!  W ────────────────────────► blocked_here: W               blocked_elsewhere: W
+//!                              nobody younger gets room      100 younger ones overtake W, then room for W is kept
+//!
+//!  a gains room ──► its line is served from the head:
+//!      nothing blocks the waiter ──► it is granted; next
+//!      b blocks it               ──► now it is blocked in b, and may be overtaken in a; next
+//!      a still has no room       ──► stop
+//! ```
+//! **Everybody is served in the end.** A waiter holds nothing. Take the oldest one. Nobody overtakes it where it is
+//! blocked, and at most 100 do in each other line. After that, what is given back stays free until there is room for
+//! it. So at some time there is room for it in every line, and another waiter is the oldest.
+//!
+//! A waiter that wants more than a limit allows at all would block the line for ever. So it stands aside
+//! ([`Line::can_never_fit`](crate::limiter::state::bucket::Line)), and is tried again when the limit changes.
+//!
+//! If a limit has shares, those whose share is within its guarantee go first ([`super::shares`]). Then everybody is served in the end
+//! who fits beside all guarantees. Who wants more may have to wait as long as others use what is guaranteed to them.
+//!
+//! Claims of the queue wait in the same lines ([`super::claim`]).
+
+use super::{AppliedLimit, PendingIncrement, Target, denial::DetailBudget};
+use crate::limiter::{
+    Error, Increment, Limiter,
+    state::{
+        bucket::{Bucket, Line, pairs, values_of},
+        counters::Amounts,
+        rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines},
+    },
+};
+use crate::{Context, Outcome, Refusal, Reply, WaiterId, jobs::Job, table::Slot, timer::Timer};
+
+/// What it costs to try to serve a waiter, in rows, beside [`COST_OF_LIMIT`] for each of its limits.
+const COST_OF_TRY: usize = 8;
+/// What a limit costs, in rows: its bucket is looked up, and its line changes.
+const COST_OF_LIMIT: usize = 4;
+
+impl Limiter {
+    /// Lets an increment wait that a limit blocks.
+    pub(in crate::limiter) fn wait(&mut self, command: Increment, cx: &mut Context) -> Reply {
+        let Some(id) = cx.new_waiter() else { return Err(Refusal::TooManyWaiters) };
+        let deadline_ms = cx.after(command.wait_ms);
+        let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner, within } = command;
+        cx.links.add(id, &within);
+        let kind = WaiterKind::Increment { hold_ttl_ms, entropy: cx.entropy, deadline_ms, owner, within };
+        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind, lines: None });
+        self.waiters_by_age.insert(id, slot);
+        cx.timers.set(deadline_ms, Timer::IncrementWait(slot));
+        self.join_lines(slot, cx);
+        Ok(Outcome::Waiting(id))
+    }
+
+    /// The line of a bucket, created if it has none.
+    pub(in crate::limiter) fn line(&mut self, bucket: Slot<Bucket>) -> &mut Line {
+        let of = self.buckets.get(bucket);
+        let rule = of.line.as_ref().map_or_else(|| self.rule_set.rule_of(of.limit), |line| line.rule);
+        self.buckets.line(bucket, rule)
+    }
+
+    pub(in crate::limiter) fn waiter(&self, slot: Slot<Waiter>) -> &Waiter {
+        self.waiters.get(slot).expect("a waiter in a line is stored")
+    }
+
+    /// Puts a waiter that is in no line into those of all its limits, at the place of its age. If nothing blocks it, it
+    /// is served at once. The caller then calls [`Limiter::serve_due`].
+    pub(in crate::limiter) fn join_lines(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
+        let Waiter { id, amount, key_values, .. } = self.waiter(slot);
+        let (id, amount) = (*id, *amount);
+        let target = self.target(&key_values.clone(), cx.now_ms);
+        cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
+        match self.where_to_wait(&target, amount, id) {
+            Some(blocked_by) => self.enter_lines(slot, &target, blocked_by, cx),
+            None if self.waiter(slot).kind == WaiterKind::Claim => {
+                // It stays in line until the queue has answered.
+                if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force) {
+                    self.enter_lines(slot, &target, *first, cx);
+                }
+                self.report_ready_claim(slot);
+            }
+            None => self.grant(slot, &target, cx),
+        }
+    }
+
+    /// The limit at which a request has to wait: the first that never allows so much, or else the first that blocks it.
+    pub(in crate::limiter) fn where_to_wait(
+        &self,
+        target: &Target,
+        amount: u64,
+        age: WaiterId,
+    ) -> Option<AppliedLimit> {
+        let first_blocking = self.first_blocking(target, amount, age)?;
+        let never_fits =
+            |applied: &&AppliedLimit| applied.is_in_force && !self.rule_set.terms(applied.limit).could_fit(amount);
+        Some(target.limits.iter().find(never_fits).copied().unwrap_or(first_blocking))
+    }
+
+    fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
+        let (id, amount) = (self.waiter(slot).id, self.waiter(slot).amount);
+        let can_ever_fit = self.rule_set.terms(blocked_by.limit).could_fit(amount);
+        let bucket = self.bucket_or_create(blocked_by, target);
+        let (mut also_needs, mut share) = (Vec::new(), None);
+        if can_ever_fit {
+            self.line(bucket).blocked_here.insert(id, slot);
+            self.await_room(bucket, cx);
+            for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
+                // Nobody waits for a limit that denies nothing.
+                if applied.is_in_force && self.rule_set.terms(applied.limit).denies() {
+                    let bucket = self.bucket_or_create(*applied, target);
+                    self.line(bucket).blocked_elsewhere.insert(id, amount);
+                    also_needs.push(applied.limit);
+                }
+            }
+            if let Some(applied) = self.share_of(target, blocked_by.limit) {
+                let bucket = self.bucket_or_create(applied, target);
+                self.line(bucket).blocked_here.insert(id, slot);
+                share = Some(applied.limit);
+            }
+        } else {
+            self.line(bucket).can_never_fit.insert(id, slot);
+        }
+        if let Some(waiter) = self.waiters.get_mut(slot) {
+            let also_needs = also_needs.into();
+            waiter.lines = Some(WaiterLines { blocked_by: blocked_by.limit, can_ever_fit, also_needs, share });
+        }
+    }
+
+    /// The bucket of a limit that applies, created if there is none.
+    pub(in crate::limiter) fn bucket_or_create(&mut self, applied: AppliedLimit, target: &Target) -> Slot<Bucket> {
+        applied.bucket.unwrap_or_else(|| self.bucket_of_limit(applied.limit, &target.key_values))
+    }
+
+    pub(in crate::limiter) fn bucket_of_limit(
+        &mut self,
+        limit: LimitRef,
+        key_values: &willow_model::KeyValues,
+    ) -> Slot<Bucket> {
+        let mut values = Vec::new();
+        values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
+        self.buckets.find_or_create(limit, &values)
+    }
+
+    /// Takes a waiter out of all its lines. This may make room for others: the caller serves them.
+    pub(in crate::limiter) fn leave_lines(&mut self, slot: Slot<Waiter>) {
+        let Some(waiter) = self.waiters.get_mut(slot) else { return };
+        let Some(lines) = waiter.lines.take() else { return };
+        let (id, key_values) = (waiter.id, waiter.key_values.clone());
+        for limit in std::iter::once(lines.blocked_by).chain(lines.also_needs).chain(lines.share) {
+            let bucket = self.bucket_of_limit(limit, &key_values);
+            let line = self.line(bucket);
+            line.blocked_here.remove(&id);
+            line.blocked_elsewhere.remove(&id);
+            line.can_never_fit.remove(&id);
+            self.mark_due(bucket);
+        }
+    }
+
+    /// Sets a waiter aside whose caller has gone away. Does nothing if it is not a waiter of the Limiter.
+    pub(crate) fn caller_leaves(&mut self, waiter: WaiterId, cx: &mut Context) {
+        if let Some(slot) = self.waiters.slot(&waiter) {
+            self.leave_lines(slot);
+            self.serve_due(Vec::new(), cx);
+        }
+    }
+
+    /// Puts a waiter whose caller is back into its lines. Does nothing if it is not a waiter of the Limiter.
+    pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, cx: &mut Context) {
+        if let Some(slot) = self.waiters.slot(&waiter) {
+            // If it was gone only for a moment, it still stands there.
+            self.leave_lines(slot);
+            self.join_lines(slot, cx);
+            self.serve_due(Vec::new(), cx);
+        }
+    }
+
+    /// Notes that the bucket may have room for a waiter in its line.
+    pub(in crate::limiter) fn mark_due(&mut self, bucket: Slot<Bucket>) {
+        if !self.buckets.has_line(bucket) {
+            self.drop_if_unused(bucket);
+        } else if !std::mem::replace(&mut self.line(bucket).is_due, true) {
+            self.due_buckets.push_back(bucket);
+        }
+    }
+
+    /// Serves the lines of these buckets and of all that are due, in order. Then it notifies those who watch them.
+    pub(in crate::limiter) fn serve_due(&mut self, with_room: Vec<Slot<Bucket>>, cx: &mut Context) {
+        with_room.into_iter().for_each(|bucket| self.mark_due(bucket));
+        while let Some(bucket) = self.due_buckets.pop_front() {
+            self.line(bucket).is_due = false;
+            self.serve_line(bucket, cx);
+            self.notify_watchers(bucket);
+            self.notify_shares(bucket);
+            self.await_room_if_needed(bucket, cx);
+            self.drop_if_unused(bucket);
+        }
+    }
+
+    fn serve_line(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+        while let Some((id, slot)) = self.next_in_line(bucket, cx.now_ms) {
+            self.spend_on_shares(bucket, cx);
+            if cx.work.is_spent() {
+                return self.serve_later(bucket, cx);
+            }
+            let waiter = self.waiter(slot);
+            if waiter.kind != WaiterKind::Claim && !cx.callers.is_here(id) {
+                // Its caller has a moment to come back.
+                return;
+            }
+            let (amount, target) = (waiter.amount, self.target(&waiter.key_values.clone(), cx.now_ms));
+            cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
+            match self.where_to_wait(&target, amount, id) {
+                Some(blocked_by) => {
+                    self.leave_lines(slot);
+                    self.enter_lines(slot, &target, blocked_by, cx);
+                }
+                None if self.waiter(slot).kind == WaiterKind::Claim => return self.report_ready_claim(slot),
+                None => {
+                    self.leave_lines(slot);
+                    self.grant(slot, &target, cx);
+                }
+            }
+        }
+    }
+
+    /// The first in line, if the bucket has room for it or can never have.
+    fn next_in_line(&self, bucket: Slot<Bucket>, now_ms: u64) -> Option<(WaiterId, Slot<Waiter>)> {
+        let bucket = self.buckets.get(bucket);
+        let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
+        let oldest = line.blocked_here.first_key_value().map(|(id, slot)| (*id, *slot))?;
+        let (id, slot) = self.first_entitled(bucket, now_ms).unwrap_or(oldest);
+        let amount = self.waiter(slot).amount;
+        let terms = self.rule_set.terms(bucket.limit);
+        let has_room = self.has_room_for(self.used_in(bucket, now_ms), Some(line), terms, amount, id);
+        (has_room || !terms.could_fit(amount)).then_some((id, slot))
+    }
+
+    /// Leaves a line to a job, because the entry has no time left.
+    pub(in crate::limiter) fn serve_later(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+        let row = self.line_row(bucket);
+        if let Some(line) = self.lines.get_mut(row) {
+            line.is_unserved = true;
+        }
+        cx.jobs.add(Job::LimitLine(row));
+    }
+
+    /// Continues with a line that an earlier entry had no time for.
+    pub(crate) fn continue_line(&mut self, row: Slot<LineRow>, cx: &mut Context) {
+        cx.jobs.remove(Job::LimitLine(row));
+        let Some(line) = self.lines.get_mut(row) else { return };
+        line.is_unserved = false;
+        let (limit, values) = (line.limit, line.values.clone());
+        let bucket = self.buckets.find_or_create(limit, &values);
+        self.serve_due(vec![bucket], cx);
+    }
+
+    /// Does a waiting increment, which is in no line any more and which nothing blocks.
+    fn grant(&mut self, slot: Slot<Waiter>, target: &Target, cx: &mut Context) {
+        let Waiter { id, amount, kind, .. } = self.waiter(slot);
+        let WaiterKind::Increment { hold_ttl_ms, entropy, owner, .. } = kind.clone() else { return };
+        let increment = PendingIncrement { amount: *amount, hold_ttl_ms, entropy, age: *id, owner };
+        let reply = match self.admit(target, increment, cx) {
+            Ok(incremented) => Ok(crate::limiter::Outcome::Incremented(incremented).into()),
+            Err(error) => Err(error.into()),
+        };
+        self.end_wait(slot, reply, cx);
+    }
+
+    /// Removes a waiting increment, which is in no line any more, with its final answer.
+    fn end_wait(&mut self, slot: Slot<Waiter>, reply: Reply, cx: &mut Context) {
+        let Some(waiter) = self.remove_waiter(slot) else { return };
+        if let WaiterKind::Increment { deadline_ms, .. } = waiter.kind {
+            // While this very deadline is being fired, it is not set.
+            if cx.timers.is_set(deadline_ms, Timer::IncrementWait(slot)) {
+                cx.timers.clear(deadline_ms, Timer::IncrementWait(slot));
+            }
+            cx.resolve(waiter.id, reply);
+        }
+    }
+
+    pub(in crate::limiter) fn remove_waiter(&mut self, slot: Slot<Waiter>) -> Option<Waiter> {
+        let waiter = self.waiters.remove(slot)?;
+        self.waiters_by_age.remove(&waiter.id);
+        Some(waiter)
+    }
+
+    /// Ends the wait of an increment whose deadline has come.
+    pub(crate) fn wait_expired(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
+        if let Some(waiter) = self.waiters.get(slot) {
+            self.refuse_wait(waiter.id, Refusal::from, cx);
+        }
+    }
+
+    /// Ends a wait because a limit is reached. Does nothing if it is not a waiter of the Limiter.
+    pub(crate) fn refuse_wait(&mut self, id: WaiterId, refusal: impl FnOnce(Error) -> Refusal, cx: &mut Context) {
+        let Some(slot) = self.waiters.slot(&id) else { return };
+        let waiter = self.waiter(slot).clone();
+        self.leave_lines(slot);
+        let target = self.target(&waiter.key_values, cx.now_ms);
+        let mut denial = self.denial(&target, waiter.amount, cx);
+        if let Error::LimitReached { denied_by, .. } = &mut denial
+            && denied_by.is_empty()
+            && let Some(lines) = waiter.lines
+            && let Some(applied) = target.limits.iter().find(|applied| applied.limit == lines.blocked_by)
+        {
+            // Nothing blocks a new increment now: only this waiter was in the line, or its limit changed. Name that
+            // limit.
+            let mut budget = DetailBudget::default();
+            let amount = waiter.amount;
+            denied_by.push(self.describe_blocking(*applied, &target, amount, cx.now_ms, &mut budget));
+        }
+        self.end_wait(slot, Err(refusal(denial)), cx);
+        self.serve_due(Vec::new(), cx);
+    }
+
+    /// Cancels a wait. Does nothing if it is not a waiter of the Limiter.
+    pub(crate) fn cancel_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
+        if self.forget_caller(waiter, cx) {
+            return;
+        }
+        if let Some(slot) = self.waiters.slot(&waiter) {
+            self.leave_lines(slot);
+            self.end_wait(slot, Err(Refusal::WaitCancelled), cx);
+            self.serve_due(Vec::new(), cx);
+        }
+    }
+
+    /// Undoes an increment whose answer did not reach the caller.
+    pub(crate) fn undo_lost_answer(
+        &mut self,
+        counter: willow_model::Id,
+        amount: u64,
+        hold: Option<willow_model::Id>,
+        cx: &mut Context,
+    ) {
+        match hold {
+            Some(hold) => {
+                self.release_if_held(hold, cx);
+            }
+            None => self.undo_increment(counter, amount, cx),
+        }
+    }
+
+    fn undo_increment(&mut self, counter: willow_model::Id, amount: u64, cx: &mut Context) {
+        let Some(slot) = self.counters.rows.slot(&counter) else { return };
+        // Less may be left if somebody has set the counter or decremented it since.
+        let amount = amount.min(self.counters.row(slot).free);
+        if amount > 0 {
+            let with_room = self.subtract(slot, Amounts::free(amount), cx);
+            self.serve_due(with_room, cx);
+        }
+    }
+
+    /// Rebuilds the lines after a restore. The rules are there already.
+    pub(in crate::limiter) fn rebuild_lines(&mut self, cx: &mut Context) {
+        let rows: Vec<_> = self.lines.iter().map(|(row, _)| row).collect();
+        for row in rows {
+            let Some(line) = self.lines.get(row) else { continue };
+            let is_unserved = line.is_unserved;
+            let bucket = self.buckets.find_or_create(line.limit, &line.values);
+            self.line(bucket).row = Some(row);
+            if is_unserved {
+                cx.jobs.add(Job::LimitLine(row));
+            }
+        }
+        let slots: Vec<_> = self.waiters.iter().map(|(slot, _)| slot).collect();
+        for slot in slots {
+            let Waiter { id, key_values, amount, kind, lines } = self.waiter(slot).clone();
+            self.waiters_by_age.insert(id, slot);
+            if let WaiterKind::Increment { deadline_ms, within, .. } = kind {
+                cx.links.add(id, &within);
+                cx.callers.add(id);
+                cx.timers.set(deadline_ms, Timer::IncrementWait(slot));
+            }
+            let Some(lines) = lines else { continue };
+            let bucket = self.bucket_of_limit(lines.blocked_by, &key_values);
+            let line = self.line(bucket);
+            let waiters = if lines.can_ever_fit { &mut line.blocked_here } else { &mut line.can_never_fit };
+            waiters.insert(id, slot);
+            for limit in lines.also_needs {
+                let bucket = self.bucket_of_limit(limit, &key_values);
+                self.line(bucket).blocked_elsewhere.insert(id, amount);
+            }
+            if let Some(share) = lines.share {
+                let bucket = self.bucket_of_limit(share, &key_values);
+                self.line(bucket).blocked_here.insert(id, slot);
+            }
+        }
+    }
+}

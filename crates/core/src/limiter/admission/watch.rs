@@ -1,0 +1,226 @@
+//! Watches: the queue is told when a bucket has room for items of some weight.
+//!
+//! ```text
+//!  queue: claim ──► blocked by bucket b ──► watch(b, weight)
+//!                                                 │
+//!  b may have room now ──► notify_watchers(b) ──► take_buckets_with_room ──► (b, weight): the queue claims again
+//!  b's limit is gone ───────────────────────────────────▲
+//! ```
+//! If a notification were lost, a channel would stand still for ever. So whatever may give a bucket room notifies its
+//! watchers, and only [`Limiter::take_buckets_with_room`] compares the room with their weights. Increments that wait
+//! are served first. The queue gets the room that is left.
+
+use std::collections::BTreeSet;
+
+use crate::limiter::{
+    BucketId, Limiter,
+    state::{bucket::Bucket, rows::WatchedBucket},
+};
+use crate::{Context, jobs::Job, table::Slot};
+
+/// What reporting one watch costs, in rows, together with what the queue does about it.
+const COST_OF_WATCH: usize = 16;
+
+/// Something that the queue has to hear of.
+#[derive(Debug)]
+pub(in crate::limiter) enum WatchEvent {
+    /// The bucket may have room for some of the weights that it is watched for.
+    MayHaveRoom(BucketId),
+    /// The bucket is gone, and the queue watched it for this weight.
+    Gone(BucketId, u64),
+}
+
+/// A bucket whose id the queue has been given.
+#[derive(Debug, Default)]
+pub(in crate::limiter) struct KnownBucket {
+    /// `None` once its limit is gone, or once channels that it blocks may fall under other limits.
+    bucket: Option<Slot<Bucket>>,
+    /// The weights that the queue waits for.
+    weights: BTreeSet<u64>,
+    /// Whether a [`WatchEvent::MayHaveRoom`] is under way.
+    is_notified: bool,
+}
+
+impl Limiter {
+    /// Tells the queue when this bucket has room for `weight`, or when it is gone.
+    ///
+    /// A bucket may be watched for several weights at once.
+    pub(crate) fn watch(&mut self, bucket: BucketId, weight: u64) {
+        let Some(known) = self.known_buckets.get_mut(&bucket) else {
+            self.watch_events.push(WatchEvent::Gone(bucket, weight));
+            return;
+        };
+        known.weights.insert(weight);
+        if self.watched.slot(&bucket).is_none() {
+            let of = known.bucket.map(|slot| self.buckets.get(slot));
+            let bucket_key = of.map(|of| (of.limit, of.values.clone()));
+            let row = self.watched.insert(WatchedBucket { id: bucket, bucket: bucket_key });
+            self.watch_jobs.push(row);
+        }
+        // The time is not known here. If the limit has a window, its room is compared with the weight later.
+        if self.has_room(bucket, weight, u64::MAX) {
+            self.notify_watchers_of(bucket);
+        }
+    }
+
+    /// Stops watching this bucket for this weight.
+    pub(crate) fn unwatch(&mut self, bucket: BucketId, weight: u64) {
+        let Some(known) = self.known_buckets.get_mut(&bucket) else { return };
+        known.weights.remove(&weight);
+        if known.weights.is_empty() {
+            self.forget_bucket_id(bucket);
+        }
+    }
+
+    /// Whether this bucket has room for a claim of this weight; true for a bucket that is gone.
+    pub(in crate::limiter) fn has_room(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
+        let bucket = self.known_buckets.get(&bucket).and_then(|known| known.bucket);
+        bucket.is_none_or(|slot| weight <= self.room_for_newcomers(slot, now_ms))
+    }
+
+    /// Whether the queue waits for room in this bucket.
+    pub(in crate::limiter) fn is_watched(&self, bucket: Slot<Bucket>) -> bool {
+        let id = self.buckets.get(bucket).line.as_ref().and_then(|line| line.bucket_id);
+        id.and_then(|id| self.known_buckets.get(&id)).is_some_and(|known| !known.weights.is_empty())
+    }
+
+    /// The watches whose bucket has got room for their weight since the last call, each as bucket and weight.
+    ///
+    /// They come in the order of events; for one bucket, large weights come first, so that small ones do not starve
+    /// them. A watch stays until [`Limiter::unwatch`]. If the bucket is gone, claim again, whatever
+    /// [`Limiter::has_room`] says of other buckets. What the entry has no time for is reported by a later one.
+    pub(crate) fn take_buckets_with_room(&mut self, cx: &mut Context) -> Vec<(BucketId, u64)> {
+        let mut with_room = Vec::new();
+        let mut reported = BTreeSet::new();
+        for event in std::mem::take(&mut self.watch_events) {
+            let (bucket, weights) = match event {
+                WatchEvent::Gone(bucket, weight) => (bucket, vec![weight]),
+                WatchEvent::MayHaveRoom(bucket) => (bucket, self.weights_with_room(bucket, cx)),
+            };
+            let watches = weights.into_iter().map(|weight| (bucket, weight));
+            with_room.extend(watches.filter(|watch| reported.insert(*watch)));
+        }
+        for bucket in std::mem::take(&mut self.new_bucket_ids) {
+            if self.watched.slot(&bucket).is_none() {
+                self.forget_bucket_id(bucket);
+            }
+        }
+        for row in std::mem::take(&mut self.watch_jobs) {
+            self.set_watch_job(row, cx);
+        }
+        with_room
+    }
+
+    /// The weights that a bucket is watched for and has room for, the largest first.
+    fn weights_with_room(&mut self, id: BucketId, cx: &mut Context) -> Vec<u64> {
+        let Some(known) = self.known_buckets.get_mut(&id) else { return Vec::new() };
+        known.is_notified = false;
+        let bucket = known.bucket;
+        let room = bucket.map_or(u64::MAX, |bucket| self.room_for_newcomers(bucket, cx.now_ms));
+        let mut with_room = Vec::new();
+        for weight in self.known_buckets[&id].weights.range(..=room).rev() {
+            if cx.work.is_spent() {
+                // A bucket that is gone has a job as long as somebody watches it.
+                bucket.into_iter().for_each(|bucket| self.serve_later(bucket, cx));
+                break;
+            }
+            cx.work.spend(COST_OF_WATCH);
+            with_room.push(*weight);
+        }
+        with_room
+    }
+
+    /// Notes that a bucket may have room now.
+    pub(in crate::limiter) fn notify_watchers(&mut self, bucket: Slot<Bucket>) {
+        let id = self.buckets.get(bucket).line.as_ref().and_then(|line| line.bucket_id);
+        id.into_iter().for_each(|id| self.notify_watchers_of(id));
+    }
+
+    fn notify_watchers_of(&mut self, id: BucketId) {
+        if let Some(known) = self.known_buckets.get_mut(&id)
+            && !known.weights.is_empty()
+            && !std::mem::replace(&mut known.is_notified, true)
+        {
+            self.watch_events.push(WatchEvent::MayHaveRoom(id));
+        }
+    }
+
+    /// Ends all watches of a bucket, because its limit goes, or because channels that it blocks may fall under other
+    /// limits now. The queue is told to try them all again.
+    pub(in crate::limiter) fn end_watches(&mut self, bucket: Slot<Bucket>) {
+        if let Some(id) = self.line(bucket).bucket_id.take()
+            && let Some(known) = self.known_buckets.get_mut(&id)
+        {
+            known.bucket = None;
+            if let Some(row) = self.watched.slot(&id)
+                && let Some(watched) = self.watched.get_mut(row)
+            {
+                watched.bucket = None;
+                self.watch_jobs.push(row);
+                self.notify_watchers_of(id);
+            }
+        }
+        self.drop_if_unused(bucket);
+    }
+
+    /// Goes on to tell the queue of a bucket that is gone.
+    pub(crate) fn report_gone_bucket(&mut self, row: Slot<WatchedBucket>) {
+        let id = self.watched.get(row).map(|watched| watched.id);
+        id.into_iter().for_each(|id| self.notify_watchers_of(id));
+    }
+
+    /// Adds or removes the job that reports a bucket which is gone, as its row says.
+    fn set_watch_job(&mut self, row: Slot<WatchedBucket>, cx: &mut Context) {
+        if self.watched.get(row).is_some_and(|watched| watched.bucket.is_none()) {
+            cx.jobs.add(Job::GoneBucket(row));
+        } else {
+            cx.jobs.remove(Job::GoneBucket(row));
+        }
+    }
+
+    /// The id by which the queue knows a bucket. Unless the queue watches the bucket, the id is forgotten after the
+    /// command.
+    pub(in crate::limiter) fn bucket_id(&mut self, bucket: Slot<Bucket>) -> BucketId {
+        if let Some(id) = self.line(bucket).bucket_id {
+            return id;
+        }
+        let of = self.buckets.get(bucket);
+        let id = self.derive_bucket_id(of.limit, &of.values);
+        self.line(bucket).bucket_id = Some(id);
+        self.known_buckets.insert(id, KnownBucket { bucket: Some(bucket), ..KnownBucket::default() });
+        self.new_bucket_ids.push(id);
+        id
+    }
+
+    fn forget_bucket_id(&mut self, id: BucketId) {
+        let Some(known) = self.known_buckets.remove(&id) else { return };
+        if let Some(row) = self.watched.slot(&id) {
+            self.watched.remove(row);
+            self.watch_jobs.push(row);
+        }
+        if let Some(bucket) = known.bucket {
+            self.line(bucket).bucket_id = None;
+            self.drop_if_unused(bucket);
+        }
+    }
+
+    pub(in crate::limiter) fn rebuild_watches(&mut self, cx: &mut Context) {
+        let rows: Vec<_> = self.watched.iter().map(|(row, watched)| (row, watched.clone())).collect();
+        for (row, watched) in rows {
+            let bucket = watched.bucket.map(|(limit, values)| self.buckets.find_or_create(limit, &values));
+            if let Some(bucket) = bucket {
+                self.line(bucket).bucket_id = Some(watched.id);
+            } else {
+                cx.jobs.add(Job::GoneBucket(row));
+            }
+            self.known_buckets.insert(watched.id, KnownBucket { bucket, ..KnownBucket::default() });
+        }
+    }
+
+    /// Call this after a restore, when the queue has all its watches again. Jobs report the buckets that have room.
+    pub(crate) fn finish_rebuild(&mut self) {
+        self.watch_events.clear();
+        self.watch_jobs.clear();
+        self.known_buckets.values_mut().for_each(|known| known.is_notified = false);
+    }
+}

@@ -1,0 +1,13 @@
+//! The commands of the Limiter, one per file: its request, its reply, and the function that applies it.
+
+pub(super) mod create_override;
+pub(super) mod create_rule;
+pub(super) mod decrement;
+pub(super) mod delete_override;
+pub(super) mod delete_rule;
+pub(super) mod heartbeat_hold;
+pub(super) mod increment;
+pub(super) mod release_hold;
+pub(super) mod set_counter;
+pub(super) mod update_override;
+pub(super) mod update_rule;

@@ -1,0 +1,49 @@
+//! Deletes an override. Its counters fall under the rule again, unless another override matches them.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Revision;
+
+use super::create_rule::check_revision;
+use crate::limiter::{
+    Error, Limiter, Outcome, Selector,
+    rules::stage::{CounterScan, Stage},
+    state::rows::LimitRef,
+};
+use crate::{Context, Reply};
+
+/// Deletes an override.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteOverride {
+    /// The rule.
+    pub rule: Selector,
+    /// The override.
+    pub override_: Selector,
+    /// If given, the override must have this revision.
+    pub if_match: Option<Revision>,
+}
+
+operation!(Limit: DeleteOverride -> (), Outcome::Deleted => ());
+
+impl Limiter {
+    pub(in crate::limiter) fn delete_override(&mut self, command: DeleteOverride, cx: &mut Context) -> Reply {
+        let DeleteOverride { rule, override_, if_match } = command;
+        let parent = self.rule_set.find_live_rule(&rule)?;
+        let slot = self.rule_set.find_live_override(parent, &override_)?;
+        let stored = self.rule_set.override_(slot);
+        check_revision(if_match, stored.revision)?;
+        let scan = CounterScan::start(cx);
+        let stage = match stored.stage {
+            Stage::Counting(counted) => Stage::Removing { counted, scan },
+            Stage::TakingOver(taken_over) => Stage::HandingBack { taken_over, scan },
+            Stage::Active | Stage::HandingBack { .. } | Stage::Removing { .. } => {
+                Stage::HandingBack { taken_over: CounterScan::DONE, scan }
+            }
+        };
+        let limit = LimitRef::Override(slot);
+        // A caller may still be waiting for its creation.
+        self.answer_caller(limit, Err(Error::NoSuchOverride.into()), cx);
+        self.enter_stage(limit, stage, cx);
+        self.continue_change(limit, cx);
+        self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)
+    }
+}

@@ -1,0 +1,40 @@
+//! Deletes a rule with its overrides. It limits nothing from then on, and requests that waited for it are served.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Revision;
+
+use super::create_rule::check_revision;
+use crate::limiter::{
+    Error, Limiter, Outcome, Selector,
+    rules::stage::{CounterScan, Stage},
+    state::rows::LimitRef,
+};
+use crate::{Context, Reply};
+
+/// Deletes a rule and its overrides.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteRule {
+    /// The rule.
+    pub rule: Selector,
+    /// If given, the rule must have this revision.
+    pub if_match: Option<Revision>,
+}
+
+operation!(Limit: DeleteRule -> (), Outcome::Deleted => ());
+
+impl Limiter {
+    pub(in crate::limiter) fn delete_rule(&mut self, command: DeleteRule, cx: &mut Context) -> Reply {
+        let DeleteRule { rule, if_match } = command;
+        let slot = self.rule_set.find_live_rule(&rule)?;
+        let stored = self.rule_set.rule(slot);
+        check_revision(if_match, stored.revision)?;
+        let counted = if let Stage::Counting(scan) = stored.stage { scan } else { CounterScan::DONE };
+        let limit = LimitRef::Rule(slot);
+        self.end_item_scan(slot);
+        // A caller may still be waiting for its creation.
+        self.answer_caller(limit, Err(Error::NoSuchRule.into()), cx);
+        self.enter_stage(limit, Stage::Removing { counted, scan: CounterScan::start(cx) }, cx);
+        self.continue_change(limit, cx);
+        self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)
+    }
+}

@@ -1,0 +1,55 @@
+//! Renews a hold's lease.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+
+use super::increment::check_ttl;
+use crate::limiter::{Error, Limiter, Outcome};
+use crate::{Context, Reply, timer::Timer};
+
+/// Renews the lease of a hold.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct HeartbeatHold {
+    /// The hold.
+    pub hold: Id,
+    /// Length of the new lease, in ms. `None` keeps the old length.
+    pub ttl_ms: Option<u64>,
+}
+
+/// A renewed lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Renewal {
+    /// Remaining lease, in ms.
+    pub expires_in_ms: u64,
+    /// Whether it is borrowed, and has to be given back until then: see [`crate::limiter::admission::shares`].
+    pub is_wanted_back: bool,
+}
+
+operation!(
+    Limit: HeartbeatHold -> Renewal,
+    Outcome::Renewed { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back }
+);
+
+impl Limiter {
+    pub(in crate::limiter) fn heartbeat_hold(&mut self, command: &HeartbeatHold, cx: &mut Context) -> Reply {
+        command.ttl_ms.map_or(Ok(()), |ttl_ms| check_ttl(ttl_ms, cx.version))?;
+        self.live_hold(command.hold, cx.now_ms)?;
+        let slot = self.counters.holds.slot(&command.hold).ok_or(Error::NoSuchHold)?;
+        let hold = self.counters.holds.get(slot).expect("its slot was just found");
+        let (amount, key_values) = (hold.amount, self.counters.row(hold.counter).key_values.clone());
+        let give_back_ms =
+            hold.give_back_ms.or_else(|| self.needed_back(&key_values, amount, &|| Box::new(|_, _| None), cx));
+        let hold = self.counters.holds.get_mut(slot).expect("its slot was just found");
+        hold.give_back_ms = give_back_ms;
+        let before_ms = hold.expires_ms;
+        hold.ttl_ms = command.ttl_ms.unwrap_or(hold.ttl_ms);
+        hold.expires_ms = cx.after(hold.ttl_ms).min(give_back_ms.unwrap_or(u64::MAX));
+        let (counter, expires_ms) = (hold.counter, hold.expires_ms);
+        cx.timers.clear(before_ms, Timer::Hold(slot));
+        cx.timers.set(expires_ms, Timer::Hold(slot));
+        self.counters.holds_by_end.remove(&(counter, before_ms, slot));
+        self.counters.holds_by_end.insert((counter, expires_ms, slot));
+        let expires_in_ms = expires_ms.saturating_sub(cx.after(0));
+        Ok(Outcome::Renewed { expires_in_ms, is_wanted_back: give_back_ms.is_some() }.into())
+    }
+}

@@ -1,0 +1,76 @@
+//! Sets the part of a counter that belongs to no hold, without checking any limit. For repairs, and to give somebody a quota back.
+
+use std::cmp::Ordering;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, KeyValues};
+
+use super::increment::check_concrete;
+use crate::limiter::{CounterView, Limiter, Outcome, state::counters::Amounts};
+use crate::{Context, Reply};
+
+/// Sets the part of a counter that belongs to no hold.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SetCounter {
+    /// The key values.
+    pub key_values: KeyValues,
+    /// The new amount. With 0, only the amount of its holds remains.
+    pub amount: u64,
+    /// The counter stays as it is. Instead, exactly this amount has then begun in each window that counts only this counter.
+    #[serde(rename = "+6 only_begun")]
+    pub only_begun: bool,
+}
+
+operation!(Limit: SetCounter -> CounterView, Outcome::Counter(counter) => counter);
+
+impl Limiter {
+    pub(in crate::limiter) fn set_counter(&mut self, command: &SetCounter, cx: &mut Context) -> Reply {
+        let amount = (!command.only_begun).then_some(command.amount);
+        let reply = self.set_amount(&command.key_values, amount, cx)?;
+        if command.only_begun {
+            self.set_begun(&command.key_values, command.amount, cx);
+        }
+        Ok(reply)
+    }
+
+    /// Without an amount, the counter stays as it is.
+    fn set_amount(&mut self, key_values: &KeyValues, amount: Option<u64>, cx: &mut Context) -> Reply {
+        check_concrete(key_values)?;
+        let target = self.target(key_values, cx.now_ms);
+        let (free, held) = target.counter.map_or((0, 0), |slot| {
+            let counter = self.counters.row(slot);
+            (counter.free, counter.held)
+        });
+        let amount = amount.unwrap_or(free);
+        match amount.cmp(&free) {
+            Ordering::Greater => {
+                let more = amount - free;
+                self.check_sum(&target, more)?;
+                self.add(&target, Amounts::free(more), cx);
+            }
+            Ordering::Less => {
+                let slot = target.counter.expect("something is counted there");
+                let with_room = self.subtract(slot, Amounts::free(free - amount), cx);
+                let view = self.set_view(&target.key_values, target.id, amount, held, cx);
+                self.serve_due(with_room, cx);
+                return Ok(Outcome::Counter(view).into());
+            }
+            Ordering::Equal => {}
+        }
+        Ok(Outcome::Counter(self.set_view(&target.key_values, target.id, amount, held, cx)).into())
+    }
+
+    /// The counter after the command, even if it no longer exists.
+    fn set_view(&self, key_values: &KeyValues, id: Id, free: u64, held: u64, cx: &Context) -> CounterView {
+        match self.counters.rows.slot(&id) {
+            Some(slot) => self.counter_view(slot),
+            None => CounterView {
+                id,
+                key_values: key_values.clone(),
+                amount: free.saturating_add(held),
+                held,
+                revision: cx.revision(),
+            },
+        }
+    }
+}

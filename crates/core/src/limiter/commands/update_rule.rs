@@ -1,0 +1,64 @@
+//! Changes the limit, window, mode or name of a rule. If this makes room, waiting requests are served.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{KeyValues, Revision};
+
+use super::create_rule::{check_name, check_revision, check_same, check_window};
+use crate::limiter::{
+    Limit, Limiter, Outcome, RuleMode, RuleView, Selector,
+    admission::waiting_items::check_rule,
+    state::{calendar::Zone, rows::LimitRef},
+};
+use crate::{Context, Reply};
+
+/// Changes a rule.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UpdateRule {
+    /// The rule.
+    pub rule: Selector,
+    /// The new name, if it changes.
+    pub name: Option<Box<str>>,
+    /// The key values, if given, must be the current ones, because they can never change.
+    pub key_values: Option<KeyValues>,
+    /// The new limit. [`Limit::At`] and [`Limit::Unlimited`] keep the window of the rule, if it has one. A window of 0 ms
+    /// takes it away.
+    pub limit: Limit,
+    /// The new mode.
+    pub mode: RuleMode,
+    /// If given, the rule must have this revision.
+    pub if_match: Option<Revision>,
+    /// The new time zone of a window of the calendar, if it changes.
+    #[serde(rename = "+6 zone")]
+    pub zone: Option<Box<Zone>>,
+}
+
+operation!(Limit: UpdateRule -> RuleView, Outcome::Rule(rule) => rule);
+
+impl Limiter {
+    pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {
+        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone } = command;
+        check_window(limit.of_new_rule(), zone.as_deref(), cx.version)?;
+        let slot = self.rule_set.find_live_rule(&rule)?;
+        let stored = self.rule_set.rule(slot);
+        check_revision(if_match, stored.revision)?;
+        check_same(key_values.as_ref(), &stored.key_values)?;
+        if let Some(name) = &name {
+            check_name(name)?;
+            self.check_rule_name(name, Some(slot))?;
+        }
+        let limit = stored.limit.updated_to(limit);
+        check_rule(&stored.key_values, limit)?;
+        self.check_beside(slot, limit)?;
+        self.check_shares_fit(slot, limit)?;
+        self.rule_set.set_rule(slot, limit, mode, cx);
+        if zone.is_some() {
+            self.rule_set.set_zone(slot, zone);
+        }
+        if let Some(name) = &name {
+            self.rule_set.rename_rule(slot, name);
+        }
+        self.start_recheck(slot, name.is_some(), cx);
+        self.continue_change(LimitRef::Rule(slot), cx);
+        Ok(Outcome::Rule(self.rule_view(slot)).into())
+    }
+}

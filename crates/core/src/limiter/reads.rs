@@ -1,0 +1,12 @@
+//! Everything that looks at rules, buckets and holds without changing them.
+
+pub(super) mod awaited;
+pub(super) mod check_hold;
+pub(super) mod explain;
+pub(super) mod gather;
+pub(super) mod needs;
+pub(super) mod query_buckets;
+pub(super) mod query_holds;
+pub(super) mod settings;
+pub(super) mod users;
+pub(super) mod views;

@@ -1,0 +1,148 @@
+//! What waiters need, and who is in their way, for [`crate::chain`].
+
+use willow_model::{Id, KeyValues};
+
+use super::users::User;
+use crate::limiter::{
+    Claim, Limiter,
+    admission::{AppliedLimit, Target, fairness::NEWCOMER},
+    state::{
+        bucket::Bucket,
+        rows::{Counter, LimitRef, WaiterKind},
+    },
+};
+use crate::{
+    WaiterId,
+    chain::{Awaited, Need, Party, PartyKind, Resource},
+    limits,
+    table::Slot,
+};
+
+/// Stands for a bucket as long as nothing changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BucketNumber(usize);
+
+/// A limit that has no room for somebody.
+#[derive(Clone, Debug)]
+pub(crate) struct LimitNeed {
+    /// `None` if nothing counts there.
+    pub(crate) number: Option<BucketNumber>,
+    limit: LimitRef,
+    /// The key values of whoever needs it.
+    key_values: KeyValues,
+    used: u64,
+}
+
+impl Limiter {
+    /// The limits that have no room for a waiter. There are none if it is not a waiter of the Limiter. Also returns how many
+    /// limits apply to it.
+    pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> (Vec<Need>, usize) {
+        let Some(row) = self.waiters.by_key(&waiter) else { return (Vec::new(), 0) };
+        let target = self.target(&row.key_values, now_ms);
+        (self.needs(&target, row.amount, waiter), target.limits.len())
+    }
+
+    /// The limits that have no room for a claim.
+    pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> Vec<Need> {
+        self.needs(&self.target(&claim.counter, now_ms), claim.weight, claim.waiter.unwrap_or(NEWCOMER))
+    }
+
+    fn needs(&self, target: &Target, amount: u64, age: WaiterId) -> Vec<Need> {
+        let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, amount, age));
+        blocking.map(|applied| self.need(*applied, &target.key_values, amount, age)).collect()
+    }
+
+    fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need {
+        let (limit, used) = (applied.limit, self.used(applied));
+        let terms = self.rule_set.terms(limit);
+        // Under a window, time makes room. Under shares, borrowers must give it back, and the line has another order.
+        let is_plain = applied.begun.is_none() && !self.rule_set.has_shares(self.rule_set.rule_of(limit));
+        // The first in line stays there until this limit has room for it. Then it may wait in another line, and be overtaken here.
+        let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
+        let first = line.and_then(|line| line.blocked_here.range(..age).next());
+        let amount = first.map_or(amount, |(_, first)| amount.max(self.waiter(*first).amount));
+        let others_may_keep = terms.room(0).checked_sub(amount).filter(|_| is_plain);
+        let need = LimitNeed {
+            number: applied.bucket.map(|bucket| BucketNumber(bucket.index())),
+            limit,
+            key_values: key_values.clone(),
+            used: u64::try_from(used).unwrap_or(u64::MAX),
+        };
+        Need {
+            resource: Resource::Limit(need),
+            others_may_keep: others_may_keep.map(u128::from),
+            has_room: terms.fits(used, amount),
+            first_in_line: None,
+        }
+    }
+
+    /// The id of a hold's counter, and the amount of the hold.
+    pub(crate) fn counted(&self, hold: Id) -> Option<(Id, u64)> {
+        let hold = self.counters.holds.by_key(&hold)?;
+        Some((self.counters.row(hold.counter).id, hold.amount))
+    }
+
+    /// The id of the counter with these key values.
+    pub(crate) fn counter_id(key_values: &KeyValues) -> Id {
+        Counter::id_of(key_values)
+    }
+
+    pub(crate) fn buckets_of_counter(&self, counter: Id) -> impl Iterator<Item = BucketNumber> {
+        self.bucket_slots(counter).iter().map(|bucket| BucketNumber(bucket.index()))
+    }
+
+    fn bucket_slots(&self, counter: Id) -> &[Slot<Bucket>] {
+        self.counters.rows.slot(&counter).map_or(&[], |slot| self.counters.buckets_of(slot))
+    }
+
+    /// Whether somebody waits for room in one of the buckets of a counter.
+    pub(crate) fn has_line_over(&self, counter: Id) -> bool {
+        let mut lines =
+            self.bucket_slots(counter).iter().filter_map(|bucket| self.buckets.get(*bucket).line.as_deref());
+        lines.any(|line| !line.blocked_here.is_empty() || !line.blocked_elsewhere.is_empty())
+    }
+
+    /// Some of the counters that use a limit, each with up to `holds` holds.
+    pub(crate) fn users_in_the_way(&self, need: &LimitNeed, holds: usize) -> Vec<User> {
+        let has_window = self.rule_set.terms(need.limit).limit.per_ms().is_some();
+        let bucket = need.number.map(|number| Slot::at(number.0)).filter(|_| !has_window);
+        let users = |bucket| self.users_in(bucket, &self.values_of_need(need), 0, limits::CIRCLE_ROWS / 8, holds).found;
+        bucket.map(users).unwrap_or_default()
+    }
+
+    /// The values of the bucket.
+    fn values_of_need(&self, need: &LimitNeed) -> KeyValues {
+        let pattern = self.rule_set.pattern(need.limit);
+        let pairs = need.key_values.iter().filter(|(key, _)| pattern.get_encoded(key).is_some());
+        let pairs = pairs.map(|(key, value)| (key, value.to_value()));
+        KeyValues::collect(willow_model::Origin::Willow, pairs).unwrap_or_else(|_| KeyValues::none())
+    }
+
+    pub(crate) fn awaited_limit(&self, need: &LimitNeed) -> Awaited {
+        let rule = self.rule_set.rule(self.rule_set.rule_of(need.limit));
+        Awaited::Limit {
+            rule: rule.id,
+            rule_name: rule.name.clone(),
+            key_values: self.values_of_need(need),
+            used: need.used,
+            limit: self.rule_set.terms(need.limit).room(0),
+        }
+    }
+
+    pub(crate) fn owner_of(&self, hold: Id, now_ms: u64) -> Option<Party> {
+        let hold = self.counters.holds.by_key(&hold)?;
+        let kind = PartyKind::Hold(self.counters.row(hold.counter).key_values.clone());
+        Some(Party {
+            kind,
+            name: hold.owner.clone(),
+            for_ms: hold.since_ms.map(|since_ms| now_ms.saturating_sub(since_ms)),
+        })
+    }
+
+    pub(crate) fn name_of_waiter(&self, waiter: WaiterId) -> Option<&str> {
+        match &self.waiters.by_key(&waiter)?.kind {
+            WaiterKind::Increment { owner, .. } => owner.as_deref(),
+            WaiterKind::Claim => None,
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Finds buckets: what is used of each limit, for each combination of values.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key, KeyValues, Kind, Origin, ValueRef, fields, reserved};
+use willow_query::{Direction, Filter, Missing, OrderBy, Query};
+
+use crate::limiter::{
+    Limit, Limiter, RuleMode,
+    admission::denial::clamp,
+    rules::{rule_set::Terms, stage::CounterVersion},
+    state::{
+        bucket::{Bucket, pairs, split_values, values_of},
+        rows::{BucketStarts, LimitRef},
+    },
+};
+use crate::{
+    Space, limits,
+    paging::{
+        page::{Listing, PageRead, Shown},
+        scanned_rows::{ScannedRow, ScannedRows},
+    },
+    queue::Queues,
+    read::{Answer, Answered, Lookup},
+    table::Slot,
+};
+
+/// Reads a page of the buckets that count something, or that somebody waits for. Without another order, the fullest come first.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QueryBuckets {
+    /// The query.
+    pub query: Query,
+    /// Only buckets of rules whose key values match this.
+    pub of_rules: Filter,
+}
+
+/// A bucket.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BucketView {
+    /// The rule.
+    pub rule: Id,
+    /// Its name.
+    pub rule_name: Box<str>,
+    /// Whether the rule denies requests.
+    pub mode: RuleMode,
+    /// The override, unless the limit is the rule's own.
+    pub override_: Option<Id>,
+    /// The override's name.
+    pub override_name: Option<Box<str>>,
+    /// The values of the limit's keys. Long values are left out.
+    pub key_values: KeyValues,
+    /// The amount that the bucket counts now. If the limit has a window, this has begun within it.
+    pub used: u64,
+    /// What it may hold.
+    pub limit: Limit,
+    /// How much of the limit is used, in percent. `None` if it is unlimited.
+    pub fullness: Option<u64>,
+    /// Callers and channels that wait for room here.
+    pub waiting: u64,
+    /// Items and callers that wait because there is no room.
+    #[serde(rename = "+7 held_back")]
+    pub held_back: u64,
+}
+
+impl Shown for BucketView {
+    fn bytes(&self) -> usize {
+        self.key_values.as_bytes().len()
+    }
+}
+
+/// A bucket, or one that would exist if it had a counter.
+pub(in crate::limiter) struct BucketRow<'a> {
+    limiter: &'a Limiter,
+    queues: &'a Queues,
+    limit: LimitRef,
+    terms: Terms,
+    values: Cow<'a, [u8]>,
+    used: u64,
+    waiting: u64,
+}
+
+impl Answer for QueryBuckets {
+    type Reply = Listing<BucketView>;
+    type Progress = PageRead<BucketView>;
+
+    fn answer(&self, page: &mut PageRead<BucketView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let (limiter, queues) = (&space.limiter, &space.queues);
+        let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
+        let query = if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(fullest_first(&self.query)) };
+        let is_shown = |row: &BucketRow<'_>| {
+            let rule = limiter.rule_set.rule(limiter.rule_set.rule_of(row.limit));
+            self.of_rules.is_all() || self.of_rules.matches(&|key: &str| rule.key_values.get(key))
+        };
+        let buckets = ScannedRows {
+            scope: b"buckets",
+            end: 2 * limiter.buckets.end().max(limiter.starts.end().index()),
+            rows: |number, now_ms| limiter.bucket_rows(number, queues, now_ms).filter(is_shown),
+            cost: |number| limiter.cost_of_bucket(number),
+        };
+        buckets.read(&query, page, lookup)
+    }
+}
+
+fn fullest_first(query: &Query) -> Query {
+    let key = Key::new(fields::key_of("fullness")).expect("the name of a field is a key");
+    Query { order_by: vec![OrderBy { key, direction: Direction::Desc, missing: Missing::Last }], ..query.clone() }
+}
+
+impl Limiter {
+    /// Even numbers are slots of buckets. Odd numbers are slots of what has begun under limits with a window, because this still
+    /// counts when the bucket is gone.
+    fn bucket_rows<'a>(
+        &'a self,
+        number: usize,
+        queues: &'a Queues,
+        now_ms: u64,
+    ) -> impl Iterator<Item = BucketRow<'a>> {
+        let (bucket, begun) = if number.is_multiple_of(2) {
+            (self.bucket_row(Slot::at(number / 2), queues, now_ms), Vec::new())
+        } else {
+            (None, self.rows_without_bucket(Slot::at(number / 2), queues, now_ms))
+        };
+        bucket.into_iter().chain(begun).filter(|row| row.used > 0 || row.waiting > 0)
+    }
+
+    fn cost_of_bucket(&self, number: usize) -> usize {
+        let window = if self.rule_set.windows.is_empty() { 0 } else { limits::STARTS_COST };
+        if number.is_multiple_of(2) {
+            let Some(bucket) = self.buckets.at(Slot::at(number / 2)) else { return 1 };
+            return 2 + window + bucket.line.as_deref().map_or(0, |line| self.callers_in(line).1) / 8;
+        }
+        match self.starts.get(Slot::at(number / 2)) {
+            None => 1,
+            // To find the overrides that apply, each set of keys is looked up.
+            Some(row) if self.rule_set.overrides_of(row.rule).is_some() => 2 + window + 2 * self.rule_set.shapes(),
+            Some(_) => 2 + window,
+        }
+    }
+
+    fn bucket_row<'a>(&'a self, slot: Slot<Bucket>, queues: &'a Queues, now_ms: u64) -> Option<BucketRow<'a>> {
+        let bucket = self.buckets.at(slot).filter(|bucket| self.rule_set.is_in_force(bucket.limit))?;
+        Some(BucketRow {
+            limiter: self,
+            queues,
+            limit: bucket.limit,
+            terms: self.rule_set.terms(bucket.limit),
+            values: Cow::Borrowed(&bucket.values),
+            used: clamp(self.begun(bucket.limit, &bucket.values, now_ms).unwrap_or(bucket.used)),
+            waiting: bucket.line.as_ref().map_or(0, |line| line.waiting() as u64),
+        })
+    }
+
+    /// A bucket with these values, whether it exists or not.
+    pub(in crate::limiter) fn bucket_row_of<'a>(
+        &'a self,
+        limit: LimitRef,
+        values: &'a [u8],
+        queues: &'a Queues,
+        now_ms: u64,
+    ) -> BucketRow<'a> {
+        let slot = self.buckets.find(limit, values);
+        slot.and_then(|slot| self.bucket_row(slot, queues, now_ms)).unwrap_or_else(|| BucketRow {
+            limiter: self,
+            queues,
+            limit,
+            terms: self.rule_set.terms(limit),
+            values: Cow::Borrowed(values),
+            used: clamp(self.begun(limit, values, now_ms).unwrap_or(0)),
+            waiting: 0,
+        })
+    }
+
+    /// The limits that count what has begun, as far as they have no bucket.
+    fn rows_without_bucket<'a>(
+        &'a self,
+        slot: Slot<BucketStarts>,
+        queues: &'a Queues,
+        now_ms: u64,
+    ) -> Vec<BucketRow<'a>> {
+        let Some(row) = self.starts.get(slot) else { return Vec::new() };
+        let window = self.rule_set.window(row.rule, now_ms).filter(|(since, _)| *since == row.since);
+        let (Some((_, window)), Some(key_values)) = (window, &row.key_values) else { return Vec::new() };
+        let used = clamp(row.starts.begun(window, now_ms));
+        if used == 0 {
+            return Vec::new();
+        }
+        let limits = match self.rule_set.overrides_of(row.rule) {
+            None => vec![LimitRef::Rule(row.rule)],
+            Some(_) => {
+                let all = self.rule_set.limits_of(key_values, CounterVersion::NEW).into_iter().map(|(limit, _)| limit);
+                all.filter(|limit| self.rule_set.rule_of(*limit) == row.rule).collect()
+            }
+        };
+        let pairs = pairs(key_values);
+        let row_of = |limit| {
+            let mut values = Vec::new();
+            values_of(self.rule_set.pattern(limit), &pairs, &mut values);
+            let is_counted_here = self.starts_key(limit, &values, now_ms).is_some_and(|(key, _)| key.id == row.id);
+            let is_shown =
+                is_counted_here && self.rule_set.is_in_force(limit) && self.buckets.find(limit, &values).is_none();
+            let (terms, values) = (self.rule_set.terms(limit), Cow::Owned(values));
+            is_shown.then_some(BucketRow { limiter: self, queues, limit, terms, values, used, waiting: 0 })
+        };
+        limits.into_iter().filter_map(row_of).collect()
+    }
+}
+
+impl BucketRow<'_> {
+    /// The values of the limit's keys, without long ones.
+    fn pairs(&self) -> impl Iterator<Item = (&[u8], ValueRef<'_>)> {
+        let keys = self.limiter.rule_set.pattern(self.limit).byte_pairs().map(|(key, _)| key);
+        keys.zip(split_values(&self.values)).filter_map(|(key, value)| Some((key, ValueRef::decode(value?).ok()?)))
+    }
+
+    /// In percent.
+    fn fullness(&self) -> Option<u64> {
+        let most = self.terms.limit.most()?;
+        if most == 0 { Some(100) } else { Some(clamp(u128::from(self.used) * 100 / u128::from(most))) }
+    }
+
+    /// Items and callers that wait because there is no room.
+    fn held_back(&self) -> u64 {
+        let slot = self.limiter.buckets.find(self.limit, &self.values);
+        let line = slot.and_then(|slot| self.limiter.buckets.get(slot).line.as_deref());
+        let callers = line.map_or(0, |line| self.limiter.callers_in(line).0);
+        let id = self.limiter.derive_bucket_id(self.limit, &self.values);
+        callers + self.queues.blocked_by(id).map(|(_, items)| items).sum::<u64>()
+    }
+}
+
+impl ScannedRow for BucketRow<'_> {
+    type View = BucketView;
+
+    fn id(&self) -> Id {
+        let rules = &self.limiter.rule_set;
+        let limit = match self.limit {
+            LimitRef::Rule(slot) => rules.rule(slot).id,
+            LimitRef::Override(slot) => rules.override_(slot).id,
+        };
+        Id::derive(Kind::Bucket, Some(limit), &self.values)
+    }
+
+    fn key_values(&self) -> Cow<'_, KeyValues> {
+        let pairs = self.pairs().filter_map(|(key, value)| Some((std::str::from_utf8(key).ok()?, value.to_value())));
+        Cow::Owned(KeyValues::collect(Origin::Willow, pairs).unwrap_or_else(|_| KeyValues::none()))
+    }
+
+    fn value(&self, key: &str) -> Option<ValueRef<'_>> {
+        let field = if key == reserved::RULE_NAME { Some("rule") } else { fields::field(key) };
+        Some(match field {
+            None => self.pairs().find(|(other, _)| *other == key.as_bytes())?.1,
+            Some("rule") => {
+                let rules = &self.limiter.rule_set;
+                ValueRef::String(&rules.rule(rules.rule_of(self.limit)).name)
+            }
+            Some("mode") => ValueRef::String(self.terms.mode.as_str()),
+            Some("used") => ValueRef::U64(self.used),
+            Some("limit") => self.terms.limit.most().map_or(ValueRef::String("unlimited"), ValueRef::U64),
+            Some("fullness") => ValueRef::U64(self.fullness()?),
+            Some("waiting") => ValueRef::U64(self.waiting),
+            Some("held_back") => ValueRef::U64(self.held_back()),
+            Some(_) => return None,
+        })
+    }
+
+    fn view(&self) -> BucketView {
+        let rules = &self.limiter.rule_set;
+        let rule = rules.rule(rules.rule_of(self.limit));
+        let override_ = match self.limit {
+            LimitRef::Rule(_) => None,
+            LimitRef::Override(slot) => Some(rules.override_(slot)),
+        };
+        BucketView {
+            rule: rule.id,
+            rule_name: rule.name.clone(),
+            mode: self.terms.mode,
+            override_: override_.map(|override_| override_.id),
+            override_name: override_.map(|override_| override_.name.clone()),
+            key_values: self.key_values().into_owned(),
+            used: self.used,
+            limit: self.terms.limit,
+            fullness: self.fullness(),
+            waiting: self.waiting,
+            held_back: self.held_back(),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Copies what limits a queue, when the queue moves to a space of its own.
+//!
+//! Others can count under these limits, too, with the key `_willow_queue_name`. What they have counted stays in the old
+//! space, because they subtract it there. What has begun under rules with a window counts in both spaces: nobody knows which part
+//! of it belongs to the queue.
+
+use std::collections::BTreeMap;
+
+use willow_model::{KeyValues, ValueRef, reserved};
+
+use super::stage::Stage;
+use crate::limiter::{
+    Limiter, State,
+    admission::waiting_items::ItemScan,
+    state::rows::{BucketStarts, Counter, Hold, Override, Rule, RuleWindow},
+    tables,
+};
+use crate::table::{self, EncodedRow, Slot};
+
+/// Copies rules that can count the items of one queue, their overrides, and the counters of its items in flight.
+#[derive(Debug)]
+pub(crate) struct RuleCopy {
+    queue: Box<str>,
+    rules: BTreeMap<Slot<Rule>, Slot<Rule>>,
+    counters: BTreeMap<Slot<Counter>, Slot<Counter>>,
+}
+
+impl RuleCopy {
+    pub(crate) fn new(queue: &str) -> Self {
+        Self { queue: queue.into(), rules: BTreeMap::new(), counters: BTreeMap::new() }
+    }
+
+    /// Copies a row if it belongs to the queue. The rows must come in the order of a snapshot.
+    pub(crate) fn add(&mut self, to: &mut Limiter, table: u8, row: EncodedRow<'_>) -> Result<(), table::Error> {
+        match table {
+            tables::RULES => {
+                let rule = |rule: Rule| {
+                    // Its counters are counted anew. So it is complete at once.
+                    let is_kept = !is_ending(rule.stage) && self.can_count(&rule.key_values);
+                    is_kept.then_some(Rule { stage: Stage::Active, caller: None, recheck: None, ..rule })
+                };
+                let copied = to.rule_set.rules.add_copy(row, rule)?;
+                self.rules.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
+            }
+            tables::OVERRIDES => {
+                let of_copied = |it: Override| {
+                    let rule = *self.rules.get(&it.rule).filter(|_| !is_ending(it.stage))?;
+                    self.can_count(&it.key_values).then_some(Override {
+                        rule,
+                        stage: Stage::Active,
+                        caller: None,
+                        ..it
+                    })
+                };
+                to.rule_set.overrides.add_copy(row, of_copied)?;
+            }
+            tables::COUNTERS => {
+                let is_own = |counter: &Counter| {
+                    counter.key_values.get(reserved::QUEUE_NAME) == Some(ValueRef::String(&self.queue))
+                };
+                let of_items =
+                    |counter: Counter| (is_own(&counter) && counter.held > 0).then_some(Counter { free: 0, ..counter });
+                let copied = to.counters.rows.add_copy(row, of_items)?;
+                self.counters.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
+            }
+            tables::HOLDS => {
+                let rows = &mut to.counters.rows;
+                to.counters.holds.add_copy(row, |hold: Hold| {
+                    let slot = *self.counters.get(&hold.counter)?;
+                    let counter = rows.get_mut(slot)?;
+                    counter.held = counter.held.saturating_sub(hold.amount);
+                    if counter.held == 0 {
+                        rows.remove(slot);
+                    }
+                    None
+                })?;
+            }
+            tables::WINDOWS => {
+                let of_copied =
+                    |window: RuleWindow| Some(RuleWindow { rule: *self.rules.get(&window.rule)?, ..window });
+                to.rule_set.windows.add_copy(row, of_copied)?;
+            }
+            tables::STARTS => {
+                // Those who wait try again in the new space.
+                let of_copied = |starts: BucketStarts| {
+                    Some(BucketStarts { rule: *self.rules.get(&starts.rule)?, awaited_by: Vec::new(), ..starts })
+                };
+                to.starts.add_copy(row, of_copied)?;
+            }
+            tables::ITEM_SCANS => {
+                // The channels have other slots there, so all of them are counted again.
+                let of_copied = |scan: ItemScan| Some(ItemScan { rule: *self.rules.get(&scan.rule)?, next: Slot::MIN });
+                to.item_scans.add_copy(row, of_copied)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Whether a rule or an override with these key values can apply to items of the queue.
+    fn can_count(&self, key_values: &KeyValues) -> bool {
+        match key_values.get(reserved::QUEUE_NAME) {
+            None | Some(ValueRef::Any) => true,
+            Some(name) => name == ValueRef::String(&self.queue),
+        }
+    }
+}
+
+fn is_ending(stage: Stage) -> bool {
+    stage.state() == State::Deleting
+}

@@ -1,0 +1,112 @@
+//! After a change of a rule or its overrides, waiters and watchers under them are checked again, in steps.
+
+use std::ops::Bound;
+
+use crate::limiter::{
+    Limiter,
+    state::{
+        bucket::Bucket,
+        rows::{BucketKey, LimitRef, Override, Recheck, Rule, Waiter, WaiterLines},
+    },
+};
+use crate::{Context, WaiterId, table::Slot};
+
+/// What it costs to see whether a waiter is in a line of the rule, in rows.
+const COST_OF_WAITER: usize = 2;
+/// What it costs to look up the next bucket and to notify its watchers, in rows.
+const COST_OF_BUCKET: usize = 8;
+/// What it costs to index an override under the rule's new name, in rows.
+const COST_OF_NAME: usize = 16;
+
+impl Limiter {
+    /// Starts a recheck. If one is under way, it starts again, because it may have passed a waiter that this change
+    /// concerns.
+    pub(in crate::limiter) fn start_recheck(&mut self, rule: Slot<Rule>, is_renamed: bool, cx: &mut Context) {
+        let first = (rule, LimitRef::Rule(Slot::MIN), Box::default());
+        let has_lines = self.buckets.next_with_line(&first).is_some();
+        if let Some(row) = self.rule_set.rules.get_mut(rule) {
+            let rename =
+                if is_renamed { Some(Slot::MIN) } else { row.recheck.take().and_then(|recheck| recheck.rename) };
+            // Nobody waits under most rules.
+            let needs_recheck = has_lines || rename.is_some();
+            row.recheck = needs_recheck.then_some(Recheck { waiter: WaiterId(0), bucket: first, rename });
+        }
+        self.set_job(LimitRef::Rule(rule), cx);
+    }
+
+    /// Continues the recheck of a rule; true when nothing is left to do.
+    pub(in crate::limiter) fn continue_recheck(&mut self, rule: Slot<Rule>, cx: &mut Context) -> bool {
+        let recheck = self.rule_set.rules.get(rule).and_then(|rule| rule.recheck.clone());
+        let Some(mut recheck) = recheck else { return true };
+        let is_done = self.recheck_waiters(rule, &mut recheck.waiter, cx)
+            && self.recheck_watches(&mut recheck.bucket, cx)
+            && self.rename_on_overrides(rule, &mut recheck.rename, cx);
+        if let Some(rule) = self.rule_set.rules.get_mut(rule) {
+            rule.recheck = (!is_done).then_some(recheck);
+        }
+        self.set_job(LimitRef::Rule(rule), cx);
+        is_done
+    }
+
+    /// Puts every waiter under the rule or its overrides into its lines anew, the oldest first.
+    fn recheck_waiters(&mut self, rule: Slot<Rule>, last: &mut WaiterId, cx: &mut Context) -> bool {
+        while let Some((id, slot)) = self.waiters_by_age.range((Bound::Excluded(*last), Bound::Unbounded)).next() {
+            if cx.work.is_spent() {
+                return false;
+            }
+            let (id, slot) = (*id, *slot);
+            *last = id;
+            cx.work.spend(COST_OF_WAITER);
+            if self.waits_under(slot, rule) {
+                self.leave_lines(slot);
+                self.join_lines(slot, cx);
+            }
+        }
+        self.serve_due(Vec::new(), cx);
+        true
+    }
+
+    fn waits_under(&self, slot: Slot<Waiter>, rule: Slot<Rule>) -> bool {
+        let Some(WaiterLines { blocked_by, also_needs, .. }) = &self.waiter(slot).lines else { return false };
+        std::iter::once(blocked_by).chain(also_needs).any(|limit| self.rule_set.rule_of(*limit) == rule)
+    }
+
+    /// Notifies the watchers of every bucket: it may have room now, or limit nothing any more.
+    fn recheck_watches(&mut self, last: &mut BucketKey, cx: &mut Context) -> bool {
+        while let Some((key, bucket)) = self.buckets.next_with_line(last) {
+            if cx.work.is_spent() {
+                return false;
+            }
+            *last = key.clone();
+            cx.work.spend(COST_OF_BUCKET);
+            self.recheck_watches_of(bucket, cx);
+        }
+        true
+    }
+
+    fn recheck_watches_of(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+        let of = self.buckets.get(bucket);
+        let Some(id) = of.line.as_ref().and_then(|line| line.bucket_id) else { return };
+        if self.rule_set.is_in_force(of.limit) && self.derive_bucket_id(of.limit, &of.values) == id {
+            self.notify_watchers(bucket);
+            self.await_room_if_needed(bucket, cx);
+        } else {
+            self.end_watches(bucket);
+        }
+    }
+
+    /// Indexes the overrides of a rule under its new name.
+    fn rename_on_overrides(&mut self, rule: Slot<Rule>, next: &mut Option<Slot<Override>>, cx: &mut Context) -> bool {
+        while let Some(from) = *next {
+            if cx.work.is_spent() {
+                return false;
+            }
+            cx.work.spend(COST_OF_NAME);
+            let overrides = self.rule_set.overrides_of(rule);
+            let override_ = overrides.and_then(|overrides| overrides.range(from.doc()..).next()).map(Slot::of_doc);
+            *next = override_.map(Slot::next);
+            override_.into_iter().for_each(|override_| self.rule_set.index_rule_name(override_));
+        }
+        true
+    }
+}

@@ -1,0 +1,8 @@
+//! The rows that the Limiter stores, and the usage of buckets and windows.
+
+pub(super) mod bucket;
+pub(super) mod calendar;
+pub(super) mod counters;
+pub(crate) mod rows;
+pub(super) mod starts;
+pub(super) mod window;

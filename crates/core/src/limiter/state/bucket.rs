@@ -1,0 +1,319 @@
+//! Buckets: what is used under a limit, for each combination of values.
+//!
+//! Buckets are derived from the counters and the waiters; only [`super::rows::LineRow`] is stored. A bucket exists
+//! while it counts something, while somebody waits in its line, or while the queue watches it.
+
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    hash::{BuildHasher, Hasher},
+    ops::Bound,
+};
+
+use foldhash::quality::FixedState;
+use willow_model::KeyValues;
+use willow_query::NumbersByHash;
+
+use super::rows::{BucketKey, LimitRef, LineRow, Rule, Waiter};
+use crate::limiter::BucketId;
+use crate::{WaiterId, chunked::ChunkedVec, table::Slot};
+
+impl LimitRef {
+    /// 0 for a rule, 1 for an override; and the index of its slot.
+    const fn parts(self) -> (usize, usize) {
+        match self {
+            Self::Rule(slot) => (0, slot.index()),
+            Self::Override(slot) => (1, slot.index()),
+        }
+    }
+}
+
+/// One bucket.
+#[derive(Debug)]
+pub(in crate::limiter) struct Bucket {
+    /// The sum of its counters. It is wider than a counter, so that it cannot overflow.
+    pub(in crate::limiter) used: u128,
+    pub(in crate::limiter) limit: LimitRef,
+    /// The counters' values for the limit's keys; see [`values_of`].
+    pub(in crate::limiter) values: Box<[u8]>,
+    pub(in crate::limiter) line: Option<Box<Line>>,
+}
+
+/// Who waits for room in a bucket. See [`crate::limiter::admission::wait`].
+#[derive(Debug, Default)]
+pub(in crate::limiter) struct Line {
+    /// The rule that its limit belongs to.
+    pub(in crate::limiter) rule: Slot<Rule>,
+    /// Waiters that this bucket blocks, by age: nobody younger gets room here.
+    pub(in crate::limiter) blocked_here: BTreeMap<WaiterId, Slot<Waiter>>,
+    /// Waiters that another bucket blocks and that need room here, too, each with the amount.
+    pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
+    /// Waiters that want more than the limit allows at all. They wait until the limit changes, and block nobody.
+    pub(in crate::limiter) can_never_fit: BTreeMap<WaiterId, Slot<Waiter>>,
+    /// The id by which the queue knows the bucket, if it has been given one.
+    pub(in crate::limiter) bucket_id: Option<BucketId>,
+    /// Whether the line is about to be served. Always false between commands.
+    pub(in crate::limiter) is_due: bool,
+    /// Its [`super::rows::LineRow`], if it has one.
+    pub(in crate::limiter) row: Option<Slot<LineRow>>,
+}
+
+impl Line {
+    fn is_idle(&self) -> bool {
+        let is_empty =
+            self.blocked_here.is_empty() && self.blocked_elsewhere.is_empty() && self.can_never_fit.is_empty();
+        is_empty && self.bucket_id.is_none() && self.row.is_none() && !self.is_due
+    }
+
+    /// How many wait here, for whatever reason.
+    pub(in crate::limiter) fn waiting(&self) -> usize {
+        self.blocked_here.len() + self.blocked_elsewhere.len() + self.can_never_fit.len()
+    }
+
+    /// Whether this bucket blocks a waiter that is older than `age`.
+    pub(in crate::limiter) fn has_older_waiter(&self, age: WaiterId) -> bool {
+        self.blocked_here.first_key_value().is_some_and(|(first, _)| *first < age)
+    }
+}
+
+/// All buckets.
+#[derive(Debug, Default)]
+pub(in crate::limiter) struct Buckets {
+    slots: ChunkedVec<Option<Bucket>>,
+    free: Vec<Slot<Bucket>>,
+    by_values: NumbersByHash,
+    /// Buckets with a line. Their order must not depend on the slots of buckets, which are not replicated.
+    with_line: BTreeMap<BucketKey, Slot<Bucket>>,
+    /// How many buckets of each rule, and of each override, count something: by slot.
+    counting: [Vec<u32>; 2],
+}
+
+fn hash(limit: LimitRef, values: &[u8]) -> u32 {
+    let (kind, slot) = limit.parts();
+    let mut hasher = FixedState::default().build_hasher();
+    hasher.write_u64((kind as u64) << 32 | slot as u64);
+    hasher.write(values);
+    hasher.finish() as u32
+}
+
+impl Buckets {
+    pub(in crate::limiter) fn get(&self, slot: Slot<Bucket>) -> &Bucket {
+        self.slots[slot.index()].as_ref().expect("a bucket lives as long as something refers to it")
+    }
+
+    fn get_mut(&mut self, slot: Slot<Bucket>) -> &mut Bucket {
+        self.slots[slot.index()].as_mut().expect("a bucket lives as long as something refers to it")
+    }
+
+    /// The bucket in a slot, if there is one.
+    pub(in crate::limiter) fn at(&self, slot: Slot<Bucket>) -> Option<&Bucket> {
+        self.slots.get(slot.index())?.as_ref()
+    }
+
+    /// One more than the highest slot that was ever used.
+    pub(in crate::limiter) fn end(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(in crate::limiter) fn find(&self, limit: LimitRef, values: &[u8]) -> Option<Slot<Bucket>> {
+        let same = |number| {
+            let bucket = self.get(Slot::of_doc(number));
+            bucket.limit == limit && *bucket.values == *values
+        };
+        self.by_values.find(hash(limit, values), same).map(Slot::of_doc)
+    }
+
+    pub(in crate::limiter) fn find_or_create(&mut self, limit: LimitRef, values: &[u8]) -> Slot<Bucket> {
+        self.find(limit, values).unwrap_or_else(|| self.create(limit, values))
+    }
+
+    /// Creates a bucket, which must not exist yet.
+    pub(in crate::limiter) fn create(&mut self, limit: LimitRef, values: &[u8]) -> Slot<Bucket> {
+        debug_assert!(self.find(limit, values).is_none(), "a bucket is made once");
+        let bucket = Some(Bucket { used: 0, limit, values: values.into(), line: None });
+        let slot = match self.free.pop() {
+            Some(slot) => {
+                self.slots[slot.index()] = bucket;
+                slot
+            }
+            None => {
+                self.slots.push(bucket);
+                Slot::of_doc(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 buckets"))
+            }
+        };
+        self.by_values.insert(hash(limit, values), slot.doc());
+        slot
+    }
+
+    pub(in crate::limiter) fn add(&mut self, slot: Slot<Bucket>, amount: u64) {
+        let bucket = self.get_mut(slot);
+        let first = bucket.used == 0 && amount > 0;
+        bucket.used += u128::from(amount);
+        if first {
+            let limit = bucket.limit;
+            *self.counting_mut(limit) += 1;
+        }
+    }
+
+    /// Subtracts an amount that was added before. The caller then calls [`Buckets::drop_if_unused`].
+    pub(in crate::limiter) fn subtract(&mut self, slot: Slot<Bucket>, amount: u64) {
+        let bucket = self.get_mut(slot);
+        debug_assert!(bucket.used >= u128::from(amount), "more is taken off a bucket than was added");
+        let before = bucket.used;
+        bucket.used = before.saturating_sub(u128::from(amount));
+        if before > 0 && bucket.used == 0 {
+            let limit = bucket.limit;
+            *self.counting_mut(limit) -= 1;
+        }
+    }
+
+    fn counting_mut(&mut self, limit: LimitRef) -> &mut u32 {
+        let (kind, slot) = limit.parts();
+        let counting = &mut self.counting[kind];
+        if counting.len() <= slot {
+            counting.resize(slot + 1, 0);
+        }
+        &mut counting[slot]
+    }
+
+    /// How many buckets of a limit count something.
+    pub(in crate::limiter) fn counting(&self, limit: LimitRef) -> u32 {
+        let (kind, slot) = limit.parts();
+        self.counting[kind].get(slot).copied().unwrap_or(0)
+    }
+
+    /// Drops the line if nobody is left in it, and the bucket if it also counts nothing.
+    pub(in crate::limiter) fn drop_if_unused(&mut self, slot: Slot<Bucket>) {
+        let Some(bucket) = self.slots.get_mut(slot.index()).and_then(Option::as_mut) else { return };
+        if let Some(line) = &bucket.line {
+            if !line.is_idle() {
+                return;
+            }
+            self.with_line.remove(&(line.rule, bucket.limit, bucket.values.clone()));
+            bucket.line = None;
+        }
+        if bucket.used == 0 {
+            self.by_values.remove(hash(bucket.limit, &bucket.values), slot.doc());
+            self.slots[slot.index()] = None;
+            self.free.push(slot);
+        }
+    }
+
+    pub(in crate::limiter) fn has_line(&self, slot: Slot<Bucket>) -> bool {
+        self.get(slot).line.is_some()
+    }
+
+    /// The bucket's line, to change it; `rule` is the one that its limit belongs to.
+    pub(in crate::limiter) fn line(&mut self, slot: Slot<Bucket>, rule: Slot<Rule>) -> &mut Line {
+        let bucket = self.slots[slot.index()].as_mut().expect("a bucket lives as long as something refers to it");
+        bucket.line.get_or_insert_with(|| {
+            self.with_line.insert((rule, bucket.limit, bucket.values.clone()), slot);
+            Box::new(Line { rule, ..Line::default() })
+        })
+    }
+
+    /// The next bucket that has a line, of whichever rule.
+    pub(in crate::limiter) fn with_line_after(&self, after: Option<&BucketKey>) -> Option<(&BucketKey, Slot<Bucket>)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let (key, slot) = self.with_line.range((from, Bound::Unbounded)).next()?;
+        Some((key, *slot))
+    }
+
+    /// The next bucket of the same rule that has a line.
+    pub(in crate::limiter) fn next_with_line(&self, after: &BucketKey) -> Option<(&BucketKey, Slot<Bucket>)> {
+        let (key, slot) = self.with_line.range((Bound::Excluded(after), Bound::Unbounded)).next()?;
+        (key.0 == after.0).then_some((key, *slot))
+    }
+
+    /// All buckets with their slots. The order may differ between replicas.
+    #[cfg(test)]
+    pub(in crate::limiter) fn iter(&self) -> impl Iterator<Item = (Slot<Bucket>, &Bucket)> {
+        (0..).zip(self.slots.iter()).filter_map(|(number, bucket)| Some((Slot::of_doc(number), bucket.as_ref()?)))
+    }
+}
+
+/// Longer values are replaced by their hash, because a counter may have 127 KB of values under hundreds of limits.
+const VALUE_BYTES_MAX: usize = 64;
+/// In place of a length, it says that a hash follows.
+const HASHED: u16 = u16::MAX;
+
+/// The pairs of a counter, split once for all its limits: each key with its value, as buckets have it.
+pub(in crate::limiter) type Pairs<'a> = Vec<(&'a [u8], Cow<'a, [u8]>)>;
+
+/// The pairs of key values, in their order.
+pub(in crate::limiter) fn pairs(key_values: &KeyValues) -> Pairs<'_> {
+    let hash = |value: &'_ [u8]| blake3::hash(value).as_bytes().to_vec();
+    let pair = |(key, value)| {
+        let value: &[u8] = value;
+        (key, if value.len() > VALUE_BYTES_MAX { Cow::Owned(hash(value)) } else { Cow::Borrowed(value) })
+    };
+    key_values.byte_pairs().map(pair).collect()
+}
+
+/// Appends the values that `pairs` have for the keys of `pattern` to `out`, each after its length. Together with the
+/// limit, they identify a bucket. The pattern must match.
+pub(in crate::limiter) fn values_of(pattern: &KeyValues, pairs: &Pairs<'_>, out: &mut Vec<u8>) {
+    let mut rest = pairs.iter();
+    for (key, _) in pattern.byte_pairs() {
+        let Some((_, value)) = rest.find(|(other, _)| *other == key) else {
+            debug_assert!(false, "{pattern} does not match");
+            return;
+        };
+        push_value(value, matches!(value, Cow::Owned(_)), out);
+    }
+}
+
+fn push_value(value: &[u8], is_hash: bool, out: &mut Vec<u8>) {
+    let len = if is_hash { HASHED } else { u16::try_from(value.len()).unwrap_or(HASHED) };
+    out.extend_from_slice(&len.to_be_bytes());
+    out.extend_from_slice(value);
+}
+
+/// The reverse of [`values_of`]: encoded, in the order of the pattern's keys. `None` for long values, because their hash does not
+/// show them.
+pub(in crate::limiter) fn split_values(mut values: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+    std::iter::from_fn(move || {
+        let (len, rest) = values.split_first_chunk()?;
+        let len = u16::from_be_bytes(*len);
+        let (value, rest) = rest.split_at_checked(if len == HASHED { blake3::OUT_LEN } else { len.into() })?;
+        values = rest;
+        Some((len != HASHED).then_some(value))
+    })
+}
+
+/// The parts of the values of a bucket, each with its length.
+fn parts(mut values: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let len = u16::from_be_bytes(*values.first_chunk()?);
+        let len = if len == HASHED { blake3::OUT_LEN } else { len.into() };
+        let (part, rest) = values.split_at_checked(size_of::<u16>() + len)?;
+        values = rest;
+        Some(part)
+    })
+}
+
+/// The values of the bucket of a share, which lies within this bucket of its rule. The share has all keys of the rule.
+pub(in crate::limiter) fn values_within(rule: &KeyValues, values: &[u8], share: &KeyValues) -> Vec<u8> {
+    let (mut keys, mut parts) = (rule.byte_pairs().map(|(key, _)| key).peekable(), parts(values));
+    let mut within = Vec::with_capacity(values.len() + 32);
+    for pair in pairs(share) {
+        if keys.next_if_eq(&pair.0).is_some() {
+            within.extend_from_slice(parts.next().unwrap_or_default());
+        } else {
+            push_value(&pair.1, matches!(pair.1, Cow::Owned(_)), &mut within);
+        }
+    }
+    within
+}
+
+/// The reverse of [`values_within`].
+pub(in crate::limiter) fn values_around(rule: &KeyValues, values: &[u8], share: &KeyValues) -> Vec<u8> {
+    let mut keys = rule.byte_pairs().map(|(key, _)| key).peekable();
+    let of_rule = share.byte_pairs().zip(parts(values)).filter(|((key, _), _)| keys.next_if_eq(key).is_some());
+    of_rule.flat_map(|(_, part)| part).copied().collect()
+}
+
+/// Whether a bucket shows all these values, because none of them is long.
+pub(in crate::limiter) fn shows(key_values: &KeyValues) -> bool {
+    key_values.byte_pairs().all(|(_, value)| value.len() <= VALUE_BYTES_MAX)
+}

@@ -1,0 +1,270 @@
+//! Counters and the buckets each is counted in.
+
+use std::collections::BTreeSet;
+
+use willow_model::Revision;
+use willow_query::{Index, Options};
+
+use super::{
+    bucket::{Bucket, pairs, values_of},
+    rows::{Counter, Hold, LimitRef},
+};
+use crate::limiter::{
+    CounterView, Limiter,
+    admission::{AppliedLimit, Target, waiting_items::is_for_waiting},
+    rules::stage::CounterVersion,
+};
+use crate::{
+    Context,
+    chunked::ChunkedVec,
+    table::{Slot, Table},
+};
+
+/// Stored counters and holds, with all that finds them.
+#[derive(Debug)]
+pub(in crate::limiter) struct Counters {
+    pub(in crate::limiter) rows: Table<Counter>,
+    pub(in crate::limiter) holds: Table<Hold>,
+    /// Derived, like all below.
+    pub(in crate::limiter) index: Index,
+    /// The buckets in which each counter is counted, by its slot, in the order of their limits.
+    buckets: ChunkedVec<Box<[Slot<Bucket>]>>,
+    /// The holds of each counter by the end of their leases: (counter, end, hold).
+    pub(in crate::limiter) holds_by_end: BTreeSet<(Slot<Counter>, u64, Slot<Hold>)>,
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        Self {
+            rows: Table::default(),
+            holds: Table::default(),
+            index: Index::new(Options::default()),
+            buckets: ChunkedVec::default(),
+            holds_by_end: BTreeSet::new(),
+        }
+    }
+}
+
+impl Counters {
+    pub(in crate::limiter) fn row(&self, slot: Slot<Counter>) -> &Counter {
+        self.rows.get(slot).expect("a counter lives as long as something refers to it")
+    }
+
+    pub(in crate::limiter) fn row_mut(&mut self, slot: Slot<Counter>) -> &mut Counter {
+        self.rows.get_mut(slot).expect("a counter lives as long as something refers to it")
+    }
+
+    /// The buckets in which a counter is counted.
+    pub(in crate::limiter) fn buckets_of(&self, slot: Slot<Counter>) -> &[Slot<Bucket>] {
+        self.buckets.get(slot.index()).map_or(&[], |buckets| buckets)
+    }
+
+    fn take_buckets_of(&mut self, slot: Slot<Counter>) -> Box<[Slot<Bucket>]> {
+        self.buckets.get_mut(slot.index()).map(std::mem::take).unwrap_or_default()
+    }
+
+    pub(in crate::limiter) fn set_buckets_of(&mut self, slot: Slot<Counter>, buckets: Vec<Slot<Bucket>>) {
+        let index = slot.index();
+        while self.buckets.len() <= index {
+            self.buckets.push(Box::default());
+        }
+        self.buckets[index] = buckets.into_boxed_slice();
+    }
+}
+
+/// Added to a counter, or subtracted from it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct Amounts {
+    pub(in crate::limiter) free: u64,
+    pub(in crate::limiter) held: u64,
+}
+
+impl Amounts {
+    pub(in crate::limiter) const fn free(amount: u64) -> Self {
+        Self { free: amount, held: 0 }
+    }
+
+    pub(in crate::limiter) const fn held(amount: u64) -> Self {
+        Self { free: 0, held: amount }
+    }
+}
+
+impl Limiter {
+    pub(in crate::limiter) fn counter_view(&self, slot: Slot<Counter>) -> CounterView {
+        let counter = self.counters.row(slot);
+        CounterView {
+            id: counter.id,
+            key_values: counter.key_values.clone(),
+            amount: counter.free.saturating_add(counter.held),
+            held: counter.held,
+            revision: counter.revision,
+        }
+    }
+
+    /// Adds to a counter and to its buckets. Creates the counter if it does not exist. The sum was checked.
+    pub(in crate::limiter) fn add(&mut self, target: &Target, amounts: Amounts, cx: &mut Context) -> Slot<Counter> {
+        let revision = cx.next_revision();
+        let slot = target.counter.unwrap_or_else(|| self.create_counter(target));
+        let counter = self.counters.row_mut(slot);
+        counter.free = counter.free.saturating_add(amounts.free);
+        counter.held = counter.held.saturating_add(amounts.held);
+        counter.revision = revision;
+        for bucket in self.counters.buckets_of(slot) {
+            self.buckets.add(*bucket, amounts.free + amounts.held);
+        }
+        self.serve_again_if_share_is_used(slot);
+        self.update_buckets_if_rules_change(slot);
+        slot
+    }
+
+    /// A counter that changes is counted as if all scans had passed it: see [`crate::limiter::rules::stage`].
+    fn update_buckets_if_rules_change(&mut self, slot: Slot<Counter>) {
+        if self.rule_set.changing > 0 {
+            self.update_buckets_of(slot);
+        }
+    }
+
+    fn create_counter(&mut self, target: &Target) -> Slot<Counter> {
+        let buckets = self.find_or_create_buckets(target);
+        let slot = self.counters.rows.insert(Counter {
+            id: target.id,
+            key_values: target.key_values.clone(),
+            free: 0,
+            held: 0,
+            revision: Revision(0),
+        });
+        self.counters.index.insert(slot.doc(), target.id, &target.key_values, &[]);
+        self.counters.set_buckets_of(slot, buckets);
+        slot
+    }
+
+    /// The buckets of a new counter, created where they do not exist.
+    fn find_or_create_buckets(&mut self, target: &Target) -> Vec<Slot<Bucket>> {
+        let mut start = 0;
+        let find_or_create = |applied: &AppliedLimit| {
+            let values = &target.values[std::mem::replace(&mut start, applied.end)..applied.end];
+            applied.bucket.unwrap_or_else(|| self.buckets.create(applied.limit, values))
+        };
+        target.limits.iter().map(find_or_create).collect()
+    }
+
+    /// Subtracts from a counter and its buckets, and removes the counter at 0. The caller knows that the counter has so
+    /// much.
+    ///
+    /// Returns the buckets that have a line, in order. The caller gives their room to waiters with
+    /// [`Limiter::serve_due`].
+    #[must_use]
+    pub(in crate::limiter) fn subtract(
+        &mut self,
+        slot: Slot<Counter>,
+        amounts: Amounts,
+        cx: &mut Context,
+    ) -> Vec<Slot<Bucket>> {
+        let counter = self.counters.row_mut(slot);
+        debug_assert!(counter.free >= amounts.free && counter.held >= amounts.held, "more is taken than there is");
+        counter.free = counter.free.saturating_sub(amounts.free);
+        counter.held = counter.held.saturating_sub(amounts.held);
+        counter.revision = cx.next_revision();
+        let is_gone = counter.free == 0 && counter.held == 0;
+        let buckets = if is_gone {
+            self.counters.rows.remove(slot);
+            self.counters.index.remove(slot.doc());
+            self.counters.take_buckets_of(slot)
+        } else {
+            self.counters.buckets_of(slot).into()
+        };
+        // A counter may fall under hundreds of limits.
+        cx.work.spend(buckets.len());
+        let amount = amounts.free + amounts.held;
+        let with_line = buckets.into_iter().filter(|bucket| self.subtract_from_bucket(*bucket, amount)).collect();
+        if !is_gone {
+            self.update_buckets_if_rules_change(slot);
+        }
+        with_line
+    }
+
+    /// Subtracts from one bucket; true if it has a line. Without a line, an empty bucket is dropped.
+    fn subtract_from_bucket(&mut self, bucket: Slot<Bucket>, amount: u64) -> bool {
+        self.buckets.subtract(bucket, amount);
+        self.notify_shares(bucket);
+        let has_line = self.buckets.has_line(bucket);
+        if !has_line {
+            self.buckets.drop_if_unused(bucket);
+        }
+        has_line
+    }
+
+    /// Moves a counter into the buckets where it belongs now, while a limit is created or deleted.
+    pub(in crate::limiter) fn update_buckets_of(&mut self, slot: Slot<Counter>) {
+        let counter = self.counters.row(slot);
+        let (key_values, amount) = (counter.key_values.clone(), counter.free.saturating_add(counter.held));
+        let limits = self.rule_set.limits_of(&key_values, CounterVersion { slot, revision: counter.revision });
+        let old = self.counters.buckets_of(slot).to_vec();
+        let before: Vec<LimitRef> = old.iter().map(|bucket| self.buckets.get(*bucket).limit).collect();
+        if limits.iter().map(|(limit, _)| limit).eq(&before) {
+            return;
+        }
+        let pairs = pairs(&key_values);
+        let mut values = Vec::new();
+        let find_or_create = |(limit, _): &(LimitRef, bool)| {
+            if let Ok(at) = before.binary_search(limit) {
+                return old[at];
+            }
+            values.clear();
+            values_of(self.rule_set.pattern(*limit), &pairs, &mut values);
+            let bucket = self.buckets.find_or_create(*limit, &values);
+            self.buckets.add(bucket, amount);
+            bucket
+        };
+        let buckets: Vec<_> = limits.iter().map(find_or_create).collect();
+        for (bucket, limit) in old.iter().zip(&before) {
+            if limits.binary_search_by_key(limit, |(limit, _)| *limit).is_err()
+                && self.subtract_from_bucket(*bucket, amount)
+            {
+                self.mark_due(*bucket);
+            }
+        }
+        let is_used = !buckets.is_empty() || !is_for_waiting(&key_values);
+        self.counters.set_buckets_of(slot, buckets);
+        if !is_used {
+            // No rule is left that limits how many items wait here.
+            self.counters.rows.remove(slot);
+            self.counters.index.remove(slot.doc());
+        }
+    }
+
+    /// Removes a hold and takes its amount off the counter.
+    pub(in crate::limiter) fn end_hold(&mut self, hold: Slot<Hold>, cx: &mut Context) -> Option<u64> {
+        let Hold { counter, amount, expires_ms, give_back_ms, .. } = self.counters.holds.remove(hold)?;
+        if give_back_ms.is_some() {
+            let key_values = self.counters.row(counter).key_values.clone();
+            self.gave_back(&key_values, amount, cx.now_ms);
+        }
+        self.counters.holds_by_end.remove(&(counter, expires_ms, hold));
+        let with_room = self.subtract(counter, Amounts::held(amount), cx);
+        self.serve_due(with_room, cx);
+        Some(amount)
+    }
+
+    /// Rebuilds what is derived of counters; rules are there already.
+    pub(in crate::limiter) fn rebuild_counters(&mut self) {
+        let slots: Vec<_> = self.counters.rows.iter().map(|(slot, _)| slot).collect();
+        for slot in slots {
+            let counter = self.counters.row(slot);
+            let (id, amount) = (counter.id, counter.free.saturating_add(counter.held));
+            let version = CounterVersion { slot, revision: counter.revision };
+            let key_values = counter.key_values.clone();
+            let buckets = self.find_or_create_buckets(&self.target_of_new_counter(id, key_values.clone(), version));
+            if buckets.is_empty() && is_for_waiting(&key_values) {
+                // The queue has just moved to this space, and a rule that was being deleted has not.
+                self.counters.rows.remove(slot);
+                continue;
+            }
+            self.counters.index.insert(slot.doc(), id, &key_values, &[]);
+            for bucket in &buckets {
+                self.buckets.add(*bucket, amount);
+            }
+            self.counters.set_buckets_of(slot, buckets);
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! What the Limiter stores. Everything else it knows is derived from these rows.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Holding, Id, KeyValues, Kind, Revision};
+
+use super::{calendar::Zone, starts::Starts};
+use crate::limiter::{BucketId, Error, Limit, RuleMode, rules::stage::Stage};
+use crate::{
+    WaiterId,
+    table::{Row, Slot},
+};
+
+/// A rule's own limit, or an override's. Limits are checked in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum LimitRef {
+    Rule(Slot<Rule>),
+    Override(Slot<Override>),
+}
+
+/// A stored rule.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Rule {
+    pub(in crate::limiter) id: Id,
+    pub(in crate::limiter) name: Box<str>,
+    pub(in crate::limiter) key_values: KeyValues,
+    pub(in crate::limiter) limit: Limit,
+    pub(in crate::limiter) mode: RuleMode,
+    pub(in crate::limiter) revision: Revision,
+    pub(in crate::limiter) shadow_denials: u64,
+    /// Part of the ids of its buckets. A new override may change which limit blocks the queue's channels. So the
+    /// buckets get new ids then, and all these channels are tried again.
+    pub(in crate::limiter) epoch: Revision,
+    pub(in crate::limiter) stage: Stage,
+    /// The caller that waits until the rule is created or deleted.
+    pub(in crate::limiter) caller: Option<WaiterId>,
+    /// Set while waiters under the rule or its overrides are checked again, after a change.
+    pub(in crate::limiter) recheck: Option<Recheck>,
+}
+
+impl Rule {
+    /// Refuses another rule that has its name or its key values.
+    pub(in crate::limiter) fn already_exists(&self) -> Error {
+        Error::AlreadyExists { existing: self.id, what: format!("the rule {:?}", self.name).into() }
+    }
+}
+
+impl Row for Rule {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+/// What a rule with a window has besides its row, which is the same in every version of the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RuleWindow {
+    pub(in crate::limiter) rule: Slot<Rule>,
+    /// When the rule got its window. It counts from zero then, even if an earlier rule had the same key values.
+    pub(in crate::limiter) since: Revision,
+    /// What began before this time, in ms since the Unix epoch, had left an earlier and shorter window.
+    pub(in crate::limiter) from_ms: u64,
+    /// The time zone of a window of the calendar. `None` is UTC.
+    #[serde(rename = "+6 zone")]
+    pub(in crate::limiter) zone: Option<Box<Zone>>,
+}
+
+impl Row for RuleWindow {
+    type Key = Slot<Rule>;
+    fn key(&self) -> Slot<Rule> {
+        self.rule
+    }
+}
+
+/// What has begun in a bucket of a rule with a window. It stays when the counters of the bucket are gone.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct BucketStarts {
+    /// Derived from the rule or override, from `since`, and from the values of the bucket.
+    pub(in crate::limiter) id: Id,
+    pub(in crate::limiter) rule: Slot<Rule>,
+    /// As in [`RuleWindow`]. If they differ, nobody needs this row any more.
+    pub(in crate::limiter) since: Revision,
+    /// The values of the bucket, to list it when its counters are gone. `None` if one of them is long.
+    pub(in crate::limiter) key_values: Option<KeyValues>,
+    pub(in crate::limiter) starts: Starts,
+    /// The buckets whose lines are served when the next start leaves the window.
+    pub(in crate::limiter) awaited_by: Vec<(LimitRef, Box<[u8]>)>,
+    /// When to look at this row again.
+    pub(in crate::limiter) due_ms: u64,
+}
+
+impl Row for BucketStarts {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+/// How far a recheck of a rule's waiters is. See [`crate::limiter::rules::recheck`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) struct Recheck {
+    /// The last waiter that was checked. They are checked by age.
+    pub(in crate::limiter) waiter: WaiterId,
+    /// The last bucket whose watchers were notified.
+    pub(in crate::limiter) bucket: BucketKey,
+    /// If the rule has a new name: the next override to index under this name.
+    pub(in crate::limiter) rename: Option<Slot<Override>>,
+}
+
+/// The rule, the limit and the values of a bucket. So the buckets of a rule and of its overrides follow one another.
+pub(in crate::limiter) type BucketKey = (Slot<Rule>, LimitRef, Box<[u8]>);
+
+/// A stored override.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Override {
+    pub(in crate::limiter) id: Id,
+    /// Its rule, which outlives it.
+    pub(in crate::limiter) rule: Slot<Rule>,
+    pub(in crate::limiter) name: Box<str>,
+    pub(in crate::limiter) key_values: KeyValues,
+    pub(in crate::limiter) limit: Limit,
+    pub(in crate::limiter) revision: Revision,
+    pub(in crate::limiter) stage: Stage,
+    /// The caller that waits until the override is created or deleted.
+    pub(in crate::limiter) caller: Option<WaiterId>,
+    /// What it guarantees, if it is a share. Then it replaces no limit: see [`crate::limiter::admission::shares`].
+    #[serde(rename = "+6 guarantee")]
+    pub(in crate::limiter) guarantee: Option<u64>,
+}
+
+impl Override {
+    pub(in crate::limiter) fn id_of(rule: Id, key_values: &KeyValues) -> Id {
+        Id::derive(Kind::Override, Some(rule), key_values.as_bytes())
+    }
+
+    /// Refuses another override of the rule that has its name or its key values.
+    pub(in crate::limiter) fn already_exists(&self) -> Error {
+        Error::AlreadyExists { existing: self.id, what: format!("the override {:?}", self.name).into() }
+    }
+}
+
+impl Row for Override {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+/// A stored counter; `free` and `held` are never both 0.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) struct Counter {
+    pub(in crate::limiter) id: Id,
+    pub(in crate::limiter) key_values: KeyValues,
+    /// The amount that belongs to no hold and to no item in flight.
+    pub(in crate::limiter) free: u64,
+    /// The amount of its holds and of items in flight. `free + held` always fits 64 bits.
+    pub(in crate::limiter) held: u64,
+    pub(in crate::limiter) revision: Revision,
+}
+
+impl Counter {
+    pub(in crate::limiter) fn id_of(key_values: &KeyValues) -> Id {
+        Id::derive(Kind::Counter, None, key_values.as_bytes())
+    }
+}
+
+impl Row for Counter {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+/// A stored hold.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Hold {
+    pub(in crate::limiter) id: Id,
+    /// Its counter, which stays as long as it has holds.
+    pub(in crate::limiter) counter: Slot<Counter>,
+    pub(in crate::limiter) amount: u64,
+    pub(in crate::limiter) ttl_ms: u64,
+    pub(in crate::limiter) expires_ms: u64,
+    /// Until when it has to be given back, because it is borrowed and others need it.
+    #[serde(rename = "+6 give_back_ms")]
+    pub(in crate::limiter) give_back_ms: Option<u64>,
+    /// Who has it, for others.
+    #[serde(rename = "+6 owner")]
+    pub(in crate::limiter) owner: Option<Box<str>>,
+    /// When it began.
+    #[serde(rename = "+7 since_ms")]
+    pub(in crate::limiter) since_ms: Option<u64>,
+}
+
+impl Row for Hold {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+/// An increment or a claim that waits for room. Ids grow, so the smallest id waits longest.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Waiter {
+    pub(in crate::limiter) id: WaiterId,
+    pub(in crate::limiter) key_values: KeyValues,
+    pub(in crate::limiter) amount: u64,
+    pub(in crate::limiter) kind: WaiterKind,
+    /// `None` while its caller is away: then it is in no line.
+    pub(in crate::limiter) lines: Option<WaiterLines>,
+}
+
+/// Who waits.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) enum WaiterKind {
+    /// A caller with an increment.
+    Increment {
+        hold_ttl_ms: Option<u64>,
+        /// From the envelope of the increment. It becomes the id of the hold.
+        entropy: u128,
+        deadline_ms: u64,
+        #[serde(rename = "+6 owner")]
+        owner: Option<Box<str>>,
+        /// What its caller does not give back while it waits.
+        #[serde(rename = "+7 within")]
+        within: Box<[Holding]>,
+    },
+    /// The queue with a claim. It is told when nothing blocks the claim any more.
+    Claim,
+}
+
+/// The lines that a waiter is in. They are named by their limits; the key values tell which bucket of each.
+///
+/// These are the limits that applied when the waiter joined the lines. A newer rule may be missing.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) struct WaiterLines {
+    /// The limit that has no room for it.
+    pub(in crate::limiter) blocked_by: LimitRef,
+    /// False if it wants more than this limit allows at all. Then it is in no other line.
+    pub(in crate::limiter) can_ever_fit: bool,
+    /// The other limits under which it needs room.
+    pub(in crate::limiter) also_needs: Box<[LimitRef]>,
+    /// Its share of the limit that has no room for it.
+    #[serde(rename = "+6 share")]
+    pub(in crate::limiter) share: Option<LimitRef>,
+}
+
+impl Row for Waiter {
+    type Key = WaiterId;
+    fn key(&self) -> WaiterId {
+        self.id
+    }
+}
+
+/// The part of a bucket's line that cannot be derived from its waiters.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LineRow {
+    pub(in crate::limiter) limit: LimitRef,
+    /// The values of the bucket.
+    #[serde(with = "serde_bytes")]
+    pub(in crate::limiter) values: Box<[u8]>,
+    /// The youngest requests that overtook an older waiter, which was blocked elsewhere. In order of age; at most
+    /// [`crate::limits::OVERTAKING_MAX`].
+    pub(in crate::limiter) overtook: Vec<WaiterId>,
+    /// True if there may be room for the first in line, but the entry had no time left to serve it.
+    pub(in crate::limiter) is_unserved: bool,
+    /// How much has to be given back to those who wait, by the share that uses it: see [`crate::limiter::admission::give_back`].
+    #[serde(rename = "+6 asked")]
+    pub(in crate::limiter) asked: Vec<(Option<LimitRef>, u64)>,
+    /// When all of this has been given back at the latest.
+    #[serde(rename = "+6 asked_until_ms")]
+    pub(in crate::limiter) asked_until_ms: u64,
+}
+
+impl Row for LineRow {
+    type Key = (LimitRef, Box<[u8]>);
+    fn key(&self) -> Self::Key {
+        (self.limit, self.values.clone())
+    }
+}
+
+/// A bucket that the queue watches. The queue knows it by its id, from which limit and values cannot be read.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct WatchedBucket {
+    pub(in crate::limiter) id: BucketId,
+    /// The limit and the values of the bucket. `None` once its limit is gone, or once channels that it blocks may fall
+    /// under other limits: then the queue is told to try them all again.
+    pub(in crate::limiter) bucket: Option<(LimitRef, Box<[u8]>)>,
+}
+
+impl Row for WatchedBucket {
+    type Key = BucketId;
+    fn key(&self) -> BucketId {
+        self.id
+    }
+}

@@ -1,0 +1,218 @@
+//! What has begun under a limit with a window: when, and how much.
+//!
+//! ```text
+//!          ├──────── window ────────┤ now
+//!   3   1  │ 2      1   5      1    │          12 begun in all, 9 of them count
+//!   forgotten
+//! ```
+//! Up to [`limits::STARTS`] starts are exact. If there are more, neighbours count together, with the time of the last one. So
+//! there may be less room than the limit allows, for a moment, but never more.
+
+use serde::{Deserialize, Serialize};
+use willow_model::bugs::{self, Bug};
+
+use crate::limits;
+
+/// The window of a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::limiter) struct Window {
+    /// Its length.
+    pub(in crate::limiter) per_ms: u64,
+    /// What began before this time does not count: see [`super::rows::RuleWindow`].
+    pub(in crate::limiter) from_ms: u64,
+    /// Of a window of the calendar: when everything leaves it.
+    pub(in crate::limiter) until_ms: Option<u64>,
+}
+
+impl Window {
+    pub(in crate::limiter) const fn sliding(per_ms: u64, from_ms: u64) -> Self {
+        Self { per_ms, from_ms, until_ms: None }
+    }
+
+    /// When something that begins at `at_ms` leaves the window.
+    fn end_ms(self, at_ms: u64) -> u64 {
+        match self.until_ms {
+            Some(until_ms) if at_ms < until_ms => until_ms,
+            _ => at_ms.saturating_add(self.per_ms),
+        }
+    }
+
+    /// What began before this time has left the window, and stays away if the window changes.
+    pub(in crate::limiter) fn counts_from_ms(self, now_ms: u64) -> u64 {
+        let slides_from_ms = self.until_ms.map_or_else(|| (now_ms + 1).saturating_sub(self.per_ms), |_| 0);
+        self.from_ms.max(slides_from_ms)
+    }
+
+    /// Whether two starts leave it at the same time.
+    fn ends_both(self, one_ms: u64, other_ms: u64) -> bool {
+        one_ms == other_ms || self.until_ms.is_some_and(|until_ms| one_ms.max(other_ms) < until_ms)
+    }
+
+    fn contains(self, at_ms: u64, now_ms: u64) -> bool {
+        if bugs::is_on(Bug::FixedWindow) {
+            return at_ms / self.per_ms == now_ms / self.per_ms;
+        }
+        at_ms >= self.from_ms && self.end_ms(at_ms) > now_ms
+    }
+}
+
+/// Something that began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Start {
+    at_ms: u64,
+    amount: u64,
+}
+
+/// What has begun, in the order of time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::limiter) struct Starts(Vec<Start>);
+
+impl Starts {
+    /// Adds something that begins at `at_ms`, and forgets what has left the window.
+    pub(in crate::limiter) fn add(&mut self, at_ms: u64, amount: u64, window: Window, now_ms: u64) {
+        self.0.retain(|start| window.contains(start.at_ms, now_ms));
+        match self.0.last_mut() {
+            Some(last) if last.at_ms >= at_ms || window.ends_both(last.at_ms, at_ms) => {
+                last.amount = last.amount.saturating_add(amount)
+            }
+            _ => self.0.push(Start { at_ms, amount }),
+        }
+        if self.0.len() > limits::STARTS {
+            self.merge(window.per_ms);
+        }
+    }
+
+    /// Lets neighbours count together, until at least a fifth of the places is free.
+    fn merge(&mut self, per_ms: u64) {
+        let mut part_ms = per_ms.div_ceil(limits::WINDOW_PARTS).max(1);
+        // The window touches one part more than it has. Only if the time of the machine is behind, there may be others.
+        while self.0.len() > limits::WINDOW_PARTS as usize + 1 {
+            self.0.dedup_by(|later, start| {
+                let is_same = later.at_ms / part_ms == start.at_ms / part_ms;
+                if is_same {
+                    *start = Start { at_ms: later.at_ms, amount: start.amount.saturating_add(later.amount) };
+                }
+                is_same
+            });
+            part_ms = part_ms.saturating_mul(2);
+        }
+    }
+
+    fn within(&self, window: Window, now_ms: u64) -> impl DoubleEndedIterator<Item = &Start> {
+        self.0.iter().filter(move |start| window.contains(start.at_ms, now_ms))
+    }
+
+    /// How much counts now.
+    pub(in crate::limiter) fn begun(&self, window: Window, now_ms: u64) -> u128 {
+        self.within(window, now_ms).map(|start| u128::from(start.amount)).sum()
+    }
+
+    /// When the next start leaves the window.
+    pub(in crate::limiter) fn next_end_ms(&self, window: Window, now_ms: u64) -> Option<u64> {
+        self.within(window, now_ms).next().map(|start| window.end_ms(start.at_ms))
+    }
+
+    /// When the last start leaves the window.
+    pub(in crate::limiter) fn last_end_ms(&self, window: Window, now_ms: u64) -> Option<u64> {
+        self.within(window, now_ms).next_back().map(|start| window.end_ms(start.at_ms))
+    }
+
+    /// When so much will have left the window that at most `rest` still counts, if nothing else begins.
+    pub(in crate::limiter) fn falls_to_ms(&self, rest: u64, window: Window, now_ms: u64) -> u64 {
+        let mut begun = self.begun(window, now_ms);
+        let mut at_ms = now_ms;
+        for start in self.within(window, now_ms) {
+            if begun <= rest.into() {
+                break;
+            }
+            begun -= u128::from(start.amount);
+            at_ms = window.end_ms(start.at_ms);
+        }
+        at_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limiter::tests::random::Random;
+
+    const WINDOW: Window = Window::sliding(60_000, 0);
+
+    #[test]
+    fn a_start_counts_until_the_window_has_passed() {
+        let mut starts = Starts::default();
+        starts.add(1_000, 2, WINDOW, 1_000);
+        starts.add(1_500, 1, WINDOW, 1_500);
+        starts.add(1_500, 4, WINDOW, 1_500);
+        assert_eq!([1_500, 60_999, 61_000, 61_499, 61_500].map(|now_ms| starts.begun(WINDOW, now_ms)), [7, 7, 5, 5, 0]);
+        assert_eq!(starts.next_end_ms(WINDOW, 1_500), Some(61_000));
+        assert_eq!(starts.last_end_ms(WINDOW, 1_500), Some(61_500));
+        assert_eq!(
+            [7, 6, 5, 4, 0].map(|rest| starts.falls_to_ms(rest, WINDOW, 1_500)),
+            [1_500, 61_000, 61_000, 61_500, 61_500]
+        );
+        let resized = |window: Window, per_ms, now_ms| Window::sliding(per_ms, window.counts_from_ms(now_ms));
+        let shorter = resized(WINDOW, 100, 1_550);
+        assert_eq!(starts.begun(shorter, 1_550), 5);
+        // What had left the shorter window stays away, however often the length changes.
+        let longer = resized(shorter, 60_000, 1_550);
+        assert_eq!([longer, resized(longer, 50_000, 1_560)].map(|window| starts.begun(window, 1_560)), [5, 5]);
+    }
+
+    #[test]
+    fn all_starts_leave_a_window_of_the_calendar_together() {
+        let first = Window { per_ms: 1_000, from_ms: 1_000, until_ms: Some(2_000) };
+        let next = Window { per_ms: 1_000, from_ms: 2_000, until_ms: Some(3_000) };
+        let mut starts = Starts::default();
+        for at_ms in 1_000..2_000 {
+            starts.add(at_ms, 2, first, at_ms);
+        }
+        assert_eq!(
+            (starts.0.len(), starts.begun(first, 1_999), starts.last_end_ms(first, 1_999)),
+            (1, 2_000, Some(2_000))
+        );
+        assert_eq!((starts.falls_to_ms(0, first, 1_999), starts.begun(next, 2_000)), (2_000, 0));
+        // The time of the machine may be behind that of its log.
+        starts.add(2_003, 1, first, 1_999);
+        assert_eq!((starts.begun(first, 1_999), starts.begun(next, 2_003)), (2_001, 1));
+    }
+
+    /// Compares with a list of all starts.
+    #[test]
+    fn many_starts_take_little_memory_and_never_count_too_little() {
+        for seed in 0..8 {
+            let mut random = Random(seed);
+            let (mut starts, mut all, mut now_ms) = (Starts::default(), Vec::new(), 1_000_000);
+            let pause = 1 + random.below(300);
+            for number in 0..3_000 {
+                now_ms += random.below(pause);
+                let amount = 1 + random.below(3);
+                starts.add(now_ms, amount, WINDOW, now_ms);
+                all.push((now_ms, amount));
+                assert!(starts.0.len() <= limits::STARTS);
+                if number % 10 > 0 {
+                    continue;
+                }
+                let begun = |per_ms: u64| {
+                    let within = all.iter().rev().take_while(|(at_ms, _)| at_ms + per_ms > now_ms);
+                    within.map(|(_, amount)| u128::from(*amount)).sum::<u128>()
+                };
+                let counted = starts.begun(WINDOW, now_ms);
+                let part_ms = WINDOW.per_ms / limits::WINDOW_PARTS;
+                assert!(begun(WINDOW.per_ms) <= counted, "seed {seed}: too little at {now_ms}");
+                assert!(counted <= begun(WINDOW.per_ms + part_ms), "seed {seed}: too much at {now_ms}");
+            }
+        }
+    }
+
+    #[test]
+    fn memory_is_bounded_even_if_the_time_of_the_machine_stands_still() {
+        let mut starts = Starts::default();
+        for number in 0..100_000 {
+            starts.add(number * 1_000, 1, WINDOW, 0);
+            assert!(starts.0.len() <= limits::STARTS);
+        }
+        assert_eq!(starts.begun(WINDOW, 0), 100_000);
+    }
+}

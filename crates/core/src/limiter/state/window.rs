@@ -1,0 +1,210 @@
+//! Rules with a window: they limit what begins within any span of this length, whatever has ended since.
+//!
+//! ```text
+//!  increment, claim ──► BucketStarts: what has begun in this bucket, and when     (a decrement does not change it)
+//!                           │
+//!       somebody waits ─────┤ the next start leaves the window ──► serve the lines of the bucket, notify the queue
+//!       nobody waits ───────┘ the last start has left it       ──► the row is dropped
+//! ```
+//! **What counts.** A rule counts from the moment it gets its window. An override has the window of its rule. If it has the same
+//! keys, both use the same row. So nothing is forgotten or counted twice when it is created or deleted. An override with more
+//! keys has smaller buckets. It counts from its own creation, and the rule does not count what begins under it.
+//!
+//! **Time.** Something begins at the time of its log entry. The time of the machine may be behind this time, but never ahead. So
+//! nothing leaves the window too early.
+
+use willow_model::{Id, KeyValues, Kind, Revision};
+
+use super::{
+    bucket::{Bucket, pairs, shows, values_of},
+    rows::{BucketStarts, Counter, LimitRef, Rule},
+    starts::{Starts, Window},
+};
+use crate::limiter::{Limit, Limiter, admission::denial::bucket_of};
+use crate::{Context, limits, table::Slot, timer::Timer};
+
+/// Where to find what has begun in a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::limiter) struct StartsKey {
+    pub(in crate::limiter) id: Id,
+    rule: Slot<Rule>,
+    since: Revision,
+}
+
+impl Limiter {
+    /// `None` if the limit has no window.
+    pub(in crate::limiter) fn starts_key(
+        &self,
+        limit: LimitRef,
+        values: &[u8],
+        now_ms: u64,
+    ) -> Option<(StartsKey, Window)> {
+        let rule = self.rule_set.rule_of(limit);
+        let (since, window) = self.rule_set.window(rule, now_ms)?;
+        let bytes = [&since.0.to_be_bytes(), values].concat();
+        let id = Id::derive(Kind::Bucket, Some(self.rule_set.counts_starts_for(limit)), &bytes);
+        Some((StartsKey { id, rule, since }, window))
+    }
+
+    /// What has begun in a bucket and still counts. `None` if its limit has no window.
+    pub(in crate::limiter) fn begun(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> Option<u128> {
+        if self.rule_set.windows.is_empty() {
+            return None;
+        }
+        let (key, window) = self.starts_key(limit, values, now_ms)?;
+        Some(self.starts.by_key(&key.id).map_or(0, |row| row.starts.begun(window, now_ms)))
+    }
+
+    /// What has begun in the bucket of a counter, and the window as it would be with these terms. `None` if nothing is known.
+    pub(in crate::limiter) fn starts_within(
+        &self,
+        terms: Limit,
+        limit: LimitRef,
+        key_values: &KeyValues,
+        now_ms: u64,
+    ) -> Option<(&Starts, Window)> {
+        let mut values = Vec::new();
+        values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
+        let (key, window) = self.starts_key(limit, &values, now_ms)?;
+        let rule = self.rule_set.rule_of(limit);
+        let window = if self.rule_set.rule(rule).limit.has_window_of(terms) {
+            window
+        } else {
+            self.rule_set.window_as(rule, terms, window.counts_from_ms(now_ms), now_ms)?
+        };
+        Some((&self.starts.by_key(&key.id)?.starts, window))
+    }
+
+    /// Notes that something begins which this counter counts.
+    pub(in crate::limiter) fn note_start(&mut self, counter: Slot<Counter>, amount: u64, cx: &mut Context) {
+        if self.rule_set.windows.is_empty() {
+            return;
+        }
+        let keys = self.counters.buckets_of(counter).iter().filter_map(|bucket| {
+            let of = self.buckets.get(*bucket);
+            let (key, window) = self.starts_key(of.limit, &of.values, cx.now_ms)?;
+            Some((key, window, of.limit))
+        });
+        let mut keys: Vec<_> = keys.collect();
+        keys.sort_unstable_by_key(|(key, ..)| *key);
+        keys.dedup_by_key(|(key, ..)| *key);
+        cx.work.spend(keys.len() * limits::STARTS_COST);
+        for (key, window, limit) in keys {
+            let counted = self.counters.row(counter).key_values.clone();
+            self.add_start(key, window, (limit, &counted), amount, cx);
+        }
+    }
+
+    /// Adds to what has begun in the bucket of a limit where these key values count.
+    fn add_start(
+        &mut self,
+        key: StartsKey,
+        window: Window,
+        (limit, counted): (LimitRef, &KeyValues),
+        amount: u64,
+        cx: &mut Context,
+    ) {
+        let at_ms = cx.after(0);
+        let slot = self.starts.slot(&key.id).unwrap_or_else(|| {
+            let StartsKey { id, rule, since } = key;
+            let due_ms = forgotten_at_ms(at_ms.saturating_add(window.per_ms));
+            let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(shows);
+            let (starts, awaited_by) = (Starts::default(), Vec::new());
+            let slot = self.starts.insert(BucketStarts { id, rule, since, key_values, starts, awaited_by, due_ms });
+            cx.timers.set(due_ms, Timer::Starts(slot));
+            slot
+        });
+        if let Some(row) = self.starts.get_mut(slot) {
+            row.starts.add(at_ms, amount, window, cx.now_ms);
+        }
+    }
+
+    /// Corrects what has begun in the windows that count only this counter. Others may have begun something in all other windows.
+    pub(in crate::limiter) fn set_begun(&mut self, key_values: &KeyValues, amount: u64, cx: &mut Context) {
+        if self.rule_set.windows.is_empty() {
+            return;
+        }
+        let keys = key_values.byte_pairs().count();
+        for limit in self.target(key_values, cx.now_ms).limits.into_iter().map(|applied| applied.limit) {
+            let pattern = self.rule_set.pattern(limit);
+            if pattern.byte_pairs().count() != keys {
+                continue;
+            }
+            let mut values = Vec::new();
+            values_of(pattern, &pairs(key_values), &mut values);
+            let Some((key, window)) = self.starts_key(limit, &values, cx.now_ms) else { continue };
+            cx.work.spend(limits::STARTS_COST);
+            let before = self.starts.slot(&key.id);
+            if let Some(row) = before.and_then(|slot| self.starts.get_mut(slot)) {
+                row.starts = Starts::default();
+            }
+            if amount > 0 {
+                self.add_start(key, window, (limit, key_values), amount, cx);
+            }
+            if let Some((slot, due_ms)) = before.and_then(|slot| Some((slot, self.starts.get(slot)?.due_ms))) {
+                cx.timers.clear(due_ms, Timer::Starts(slot));
+                self.starts_due(slot, cx);
+            }
+        }
+    }
+
+    /// If the bucket has a window: serves its line again when the next start leaves it.
+    pub(in crate::limiter) fn await_room(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+        if self.rule_set.windows.is_empty() {
+            return;
+        }
+        let of = self.buckets.get(bucket);
+        // Requests of a share wait for the limit that it belongs to.
+        let (limit, values) = self.bucket_around(of).unwrap_or_else(|| (of.limit, of.values.to_vec()));
+        let Some((key, window)) = self.starts_key(limit, &values, cx.now_ms) else { return };
+        let Some(slot) = self.starts.slot(&key.id) else { return };
+        let (bucket, row) =
+            ((of.limit, of.values.clone()), self.starts.get_mut(slot).expect("its slot was just found"));
+        let Some(next_ms) = row.starts.next_end_ms(window, cx.now_ms) else { return };
+        if !row.awaited_by.contains(&bucket) {
+            row.awaited_by.push(bucket);
+        }
+        if next_ms < row.due_ms {
+            cx.timers.clear(row.due_ms, Timer::Starts(slot));
+            cx.timers.set(next_ms, Timer::Starts(slot));
+            row.due_ms = next_ms;
+        }
+    }
+
+    /// The same, but only if somebody waits in the line of the bucket or watches it.
+    pub(in crate::limiter) fn await_room_if_needed(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+        if self.buckets.get(bucket).line.as_ref().is_some_and(|line| !line.blocked_here.is_empty())
+            || self.is_watched(bucket)
+        {
+            self.await_room(bucket, cx);
+        }
+    }
+
+    /// Something has left the window of a bucket: serves those who wait for room, or drops the row if nothing counts any more.
+    pub(crate) fn starts_due(&mut self, slot: Slot<BucketStarts>, cx: &mut Context) {
+        let Some(row) = self.starts.get_mut(slot) else { return };
+        let awaited_by = std::mem::take(&mut row.awaited_by);
+        let window = self.rule_set.window(row.rule, cx.now_ms).filter(|(since, _)| *since == row.since);
+        if let Some(last_ms) = window.and_then(|(_, window)| row.starts.last_end_ms(window, cx.now_ms)) {
+            row.due_ms = forgotten_at_ms(last_ms);
+            cx.timers.set(row.due_ms, Timer::Starts(slot));
+        } else {
+            self.starts.remove(slot);
+        }
+        for (limit, values) in awaited_by {
+            if let Some(bucket) = self.buckets.find(limit, &values) {
+                self.mark_due(bucket);
+            }
+        }
+        self.serve_due(Vec::new(), cx);
+    }
+
+    pub(in crate::limiter) fn rebuild_starts(&self, cx: &mut Context) {
+        self.starts.iter().for_each(|(slot, row)| cx.timers.set(row.due_ms, Timer::Starts(slot)));
+    }
+}
+
+/// When a row is dropped whose last start leaves the window at this time.
+fn forgotten_at_ms(end_ms: u64) -> u64 {
+    end_ms.checked_next_multiple_of(limits::STARTS_FORGOTTEN_EVERY_MS).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,56 @@
+//! Creates or changes a queue, also with the settings that the older commands do not have.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+
+use crate::queue::{CreateQueue, Outcome, PatchQueue, QueueView, Queues, UpdateQueue, id_of, queue_id, validate};
+use crate::{Context, Reply, limits};
+
+/// Creates or changes a queue, and sets the most bytes of its history.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ConfigureQueue {
+    /// What else to do.
+    pub change: QueueChange,
+    /// Up to [`limits::HISTORY_BYTES_OF_QUEUE`]. With 0, the queue has no history, and does not count what it does.
+    pub history_bytes: u64,
+}
+
+/// Creates or changes a queue. These commands do not change its history.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum QueueChange {
+    /// Adds a queue.
+    Create(CreateQueue),
+    /// Replaces its other settings.
+    Update(UpdateQueue),
+    /// Changes some of its other settings.
+    Patch(PatchQueue),
+}
+
+operation!(Queue: ConfigureQueue -> QueueView, Outcome::Queue(queue) => queue);
+
+impl ConfigureQueue {
+    /// The id of the queue.
+    pub(in crate::queue) fn queue(&self) -> Id {
+        match &self.change {
+            QueueChange::Create(create) => queue_id(&create.name),
+            QueueChange::Update(update) => id_of(&update.queue),
+            QueueChange::Patch(patch) => id_of(&patch.queue),
+        }
+    }
+}
+
+impl Queues {
+    pub(in crate::queue) fn configure_queue(&mut self, command: ConfigureQueue, cx: &mut Context) -> Reply {
+        let (queue, history_bytes) = (command.queue(), command.history_bytes);
+        validate::range("history_bytes", history_bytes, 0, limits::HISTORY_BYTES_OF_QUEUE)?;
+        let reply = match command.change {
+            QueueChange::Create(create) => self.create_queue(create, cx),
+            QueueChange::Update(update) => self.update_queue(update, cx),
+            QueueChange::Patch(patch) => self.patch_queue(&patch, cx),
+        }?;
+        if let Some(slot) = self.queues.slot(&queue) {
+            self.set_history_bytes(slot, history_bytes, cx);
+        }
+        Ok(reply)
+    }
+}

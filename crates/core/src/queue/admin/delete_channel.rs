@@ -1,0 +1,48 @@
+//! Deletes a channel: its metadata at once, its items in steps.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+use willow_query::Query;
+
+use crate::queue::{
+    Error, Outcome, Queues, Removed,
+    state::rows::{PurgePosition, PurgedList},
+};
+use crate::{Context, Feature, Reply, limiter::Limiter, selector::Selector};
+
+/// Removes the metadata and all items. The work on those in flight is cancelled: see [`super::cancel`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteChannel {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the channel.
+    pub channel: Id,
+}
+
+operation!(Queue: DeleteChannel -> Removed, Outcome::Removed(removed) => removed);
+
+impl Queues {
+    pub(in crate::queue) fn delete_channel(
+        &mut self,
+        command: &DeleteChannel,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let slot = self.channels.slot(&command.channel).filter(|slot| self.channel_row(*slot).queue == queue);
+        let slot = slot.ok_or(Error::NoSuchChannel)?;
+        let query = Query { ids: Some(vec![command.channel]), ..Query::default() };
+        self.check_purges(queue)?;
+        self.set_metadata(slot, None, limiter);
+        let revision = cx.next_revision();
+        self.channel_mut(slot).revision = revision;
+        self.update_channel(slot, limiter, cx);
+        let (after, within) = (None, (PurgedList::Delayed, None));
+        let at = if !cx.has(Feature::FieldQueries) {
+            PurgePosition::Items { after, within }
+        } else {
+            PurgePosition::AllItems { after, within }
+        };
+        self.purge_items(queue, query, at, limiter, cx)
+    }
+}

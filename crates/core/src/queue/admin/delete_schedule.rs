@@ -1,0 +1,28 @@
+//! Deletes the schedule of a recurring item.
+
+use serde::{Deserialize, Serialize};
+use willow_model::KeyValues;
+
+use crate::queue::{Error, Outcome, Queues};
+use crate::{Context, Reply, selector::Selector};
+
+/// The item is not added any more. Those that were added already stay.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeleteSchedule {
+    /// The queue.
+    pub queue: Selector,
+    /// The key values of the item.
+    pub key_values: KeyValues,
+}
+
+operation!(Queue: DeleteSchedule -> (), Outcome::Scheduled => ());
+
+impl Queues {
+    pub(in crate::queue) fn delete_schedule(&mut self, command: &DeleteSchedule, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let slot = self.schedule_of(queue, &command.key_values).ok_or(Error::NoSuchSchedule)?;
+        cx.next_revision();
+        self.remove_schedule(slot);
+        Ok(Outcome::Scheduled.into())
+    }
+}

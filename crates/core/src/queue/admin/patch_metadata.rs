@@ -1,0 +1,124 @@
+//! Changes the metadata and the taints of a channel.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+pub use willow_model::words::TaintEffect;
+use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
+
+use crate::queue::{
+    ChannelView, Error, Outcome, Queues,
+    state::rows::{BlockedBy, Channel, Meta},
+    validate,
+};
+use crate::{Context, Reply, limiter::Limiter, limits, selector::Selector, table::Slot};
+
+/// Changes the metadata and taints of a channel that exists. See also [`crate::queue::PrepareChannel`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PatchMetadata {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the channel.
+    pub channel: Id,
+    /// `None` removes the key.
+    pub set: Vec<(Key, Option<Value>)>,
+    /// If given, replaces all taints.
+    pub taints: Option<Vec<Taint>>,
+    /// If given, the channel must have this revision.
+    pub if_match: Option<Revision>,
+}
+
+/// Keeps consumers away, except those that tolerate it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Taint {
+    /// Its key.
+    pub key: Box<str>,
+    /// The value, which may be empty.
+    pub value: Box<str>,
+    /// The effect.
+    pub effect: TaintEffect,
+}
+
+operation!(Queue: PatchMetadata -> Option<ChannelView>, Outcome::Channel(channel) => channel);
+
+impl Queues {
+    pub(in crate::queue) fn patch_metadata(
+        &mut self,
+        command: PatchMetadata,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let slot = self.channels.slot(&command.channel).filter(|slot| self.channel_row(*slot).queue == queue);
+        let slot = slot.ok_or(Error::NoSuchChannel)?;
+        let channel = self.channel_row(slot);
+        if command.if_match.is_some_and(|revision| revision != channel.revision) {
+            return Err(Error::RevisionMismatch { current: channel.revision }.into());
+        }
+        let mut pairs = channel.meta.as_ref().map_or_else(BTreeMap::new, |meta| meta.pairs.clone());
+        for (key, value) in command.set {
+            match value {
+                Some(value) => {
+                    check_pair(&key, &value)?;
+                    pairs.insert(key, value);
+                }
+                None => {
+                    pairs.remove(&key);
+                }
+            }
+        }
+        let taints = match command.taints {
+            Some(taints) => check_taints(taints)?,
+            None => channel.taints().to_vec(),
+        };
+        if pairs.len() > limits::METADATA_PAIRS {
+            return Err(Error::TooMuchMetadata.into());
+        }
+        let meta = Meta { pairs, taints };
+        let revision = cx.next_revision();
+        self.channel_mut(slot).revision = revision;
+        self.set_metadata(slot, Some(meta), limiter);
+        let view = self.channel_view(slot, cx.now_ms);
+        self.update_channel(slot, limiter, cx);
+        let view = self.channels.slot(&command.channel).map(|_| view);
+        Ok(Outcome::Channel(view).into())
+    }
+
+    /// Replaces the metadata of a channel and takes it out of its pool. The caller then calls
+    /// [`Queues::update_channel`]. A pause that blocks the channel may not match it any more, so it is tried again.
+    pub(in crate::queue) fn set_metadata(&mut self, slot: Slot<Channel>, meta: Option<Meta>, limiter: &mut Limiter) {
+        self.leave_pool(slot, limiter);
+        let before = self.channel_row(slot).meta.as_ref().map_or_else(BTreeMap::new, |meta| meta.pairs.clone());
+        let empty = BTreeMap::new();
+        let after = meta.as_ref().map_or(&empty, |meta| &meta.pairs);
+        for key in before.keys().filter(|key| !after.contains_key(*key)) {
+            self.index_metadata(slot, key, None);
+        }
+        for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
+            self.index_metadata(slot, key, Some(value));
+        }
+        let channel = self.channel_mut(slot);
+        if matches!(channel.blocked_by, Some(BlockedBy::Pause(_))) {
+            channel.blocked_by = None;
+        }
+        channel.meta = meta.filter(|meta| !meta.pairs.is_empty() || !meta.taints.is_empty()).map(Box::new);
+    }
+}
+
+fn check_pair(key: &Key, value: &Value) -> Result<(), Error> {
+    let checked = KeyValues::collect(Origin::Metadata, [(key.as_str(), value.clone())]);
+    checked.map(|_| ()).map_err(|error| validate::out_of_bounds("metadata", error.to_string()))
+}
+
+pub(in crate::queue) fn check_taints(mut taints: Vec<Taint>) -> Result<Vec<Taint>, Error> {
+    if taints.len() > limits::TAINTS {
+        return Err(Error::TooMuchMetadata);
+    }
+    for taint in &taints {
+        validate::range("taints.key", taint.key.len() as u64, 1, limits::LABEL_BYTES as u64)?;
+        validate::label("taints.value", Some(&taint.value))?;
+    }
+    taints.sort_unstable();
+    taints.dedup();
+    Ok(taints)
+}

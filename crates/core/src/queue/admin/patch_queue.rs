@@ -1,0 +1,38 @@
+//! Changes some settings of a queue, and keeps the others.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Revision;
+
+use crate::queue::{Outcome, QueueConfig, QueueView, Queues, SomeItemOptions};
+use crate::{Context, Reply, selector::Selector};
+
+/// Changes some settings of a queue. Settings that are `None` keep the value that they have when the command is
+/// applied. So two callers who change different settings do not undo each other's changes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PatchQueue {
+    /// The queue.
+    pub queue: Selector,
+    /// See [`QueueConfig`]. The inner `None` means no limit.
+    pub max_items: Option<Option<u64>>,
+    /// See [`QueueConfig`].
+    pub max_dead_letters: Option<u64>,
+    /// See [`QueueConfig`].
+    pub defaults: SomeItemOptions,
+    /// If given, the queue must have this revision.
+    pub if_match: Option<Revision>,
+}
+
+operation!(Queue: PatchQueue -> QueueView, Outcome::Queue(queue) => queue);
+
+impl Queues {
+    pub(in crate::queue) fn patch_queue(&mut self, command: &PatchQueue, cx: &mut Context) -> Reply {
+        let slot = self.active_queue(&command.queue)?;
+        let config = &self.queue_row(slot).config;
+        let config = QueueConfig {
+            max_items: command.max_items.unwrap_or(config.max_items),
+            max_dead_letters: command.max_dead_letters.unwrap_or(config.max_dead_letters),
+            defaults: config.defaults.with(&command.defaults),
+        };
+        self.configure(slot, config, command.if_match, cx)
+    }
+}

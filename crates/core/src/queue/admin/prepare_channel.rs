@@ -1,0 +1,47 @@
+//! Prepares a channel before its first item is there. So no item of it is delivered before its taints are set.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key, KeyValues, Kind, Value};
+
+use crate::queue::{ChannelView, Outcome, PatchMetadata, Queues, Taint, validate};
+use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+
+/// Changes the metadata and taints of a channel, which is created if it does not exist.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PrepareChannel {
+    /// The queue.
+    pub queue: Selector,
+    /// The key values of the channel.
+    pub key_values: KeyValues,
+    /// `None` removes the key.
+    pub set: Vec<(Key, Option<Value>)>,
+    /// If given, replaces all taints.
+    pub taints: Option<Vec<Taint>>,
+}
+
+operation!(Queue: PrepareChannel -> Option<ChannelView>, Outcome::Channel(channel) => channel);
+
+impl Queues {
+    pub(in crate::queue) fn prepare_channel(
+        &mut self,
+        command: PrepareChannel,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let PrepareChannel { queue: selector, key_values, set, taints } = command;
+        validate::key_values(&key_values)?;
+        let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
+        let slot = match self.channels.slot(&id) {
+            Some(slot) => slot,
+            None => self.create_channel(queue, id, key_values, cx),
+        };
+        let patch = PatchMetadata { queue: selector, channel: id, set, taints, if_match: None };
+        let reply = self.patch_metadata(patch, limiter, cx);
+        if reply.is_err() {
+            // A new channel goes again, because it has nothing.
+            self.update_channel(slot, limiter, cx);
+        }
+        reply
+    }
+}

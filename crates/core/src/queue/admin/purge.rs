@@ -1,0 +1,323 @@
+//! Removes waiting and delayed items by query. A log entry does as much of it as it has time for, and the queue's job
+//! does the rest. Items that came after the command, or are in flight, stay. Deleting a channel, going through dead letters, and
+//! bringing items forward work the same way.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Revision};
+use willow_query::{Compiled, Divided, Filter, Query};
+
+use super::pause::selection;
+use crate::queue::{
+    CHANNEL_REMOVED, Error, ItemChange, Outcome, Queues, ROW_CHANGED, RescheduleTo, WorkResult,
+    state::{
+        changed_items::note_change,
+        item_list::ItemEntry,
+        rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State},
+    },
+    validate,
+};
+use crate::{Context, Feature, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
+
+/// Removes waiting and delayed items in steps.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Purge {
+    /// The queue.
+    pub queue: Selector,
+    /// Selects the items, by the key values of their channels and by their fields. `None` means all.
+    pub query: Option<Query>,
+}
+
+/// The number of items that were removed at once. The rest follows in steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Removed {
+    /// Number of items so far.
+    pub items: u64,
+    /// Whether more items are removed in the background.
+    pub continuing: bool,
+}
+
+operation!(Queue: Purge -> Removed, Outcome::Removed(removed) => removed);
+
+/// Most unfinished purges on one queue.
+const PURGES_PER_QUEUE: usize = 64;
+/// Rows that are listed before they are purged, because an index cannot be read while it changes.
+pub(in crate::queue) const LISTED: usize = 256;
+
+/// The cost of a channel without items to change, in rows.
+const CHANNEL_READ: usize = 8;
+/// Items that a command cancels before anybody works on them, and that come into the history. More would push out all others.
+const REMEMBERED: u64 = 100;
+
+/// Preparing a query and testing it once costs as much as so many tests.
+const COMPILED: usize = 4;
+
+/// What a purge does with an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Remove,
+    /// Also stops the work on items in flight.
+    Cancel,
+    /// Or changes the items, if there is a change.
+    Reschedule(RescheduleTo, Option<ItemChange>),
+}
+
+impl Action {
+    /// The list of a channel that follows, if this action is about its items.
+    fn list_after(self, list: PurgedList) -> Option<PurgedList> {
+        match list {
+            PurgedList::Delayed if self != Self::Reschedule(RescheduleTo::Now, None) => Some(PurgedList::Waiting),
+            PurgedList::Waiting if self == Self::Cancel => Some(PurgedList::InFlight),
+            PurgedList::Delayed | PurgedList::Waiting | PurgedList::InFlight => None,
+        }
+    }
+}
+
+/// What a purge does, and with which items of the matching channels.
+#[derive(Clone, Copy, Debug)]
+struct Task<'a> {
+    action: Action,
+    /// Only items that were there at this revision.
+    until: Revision,
+    /// Only items whose fields pass this.
+    rest: &'a Filter,
+    /// How many items come into the history, if they are cancelled before anybody works on them.
+    remembered: u64,
+    /// The purge stops when only so many rows are left.
+    spare: usize,
+}
+
+/// Divides the query of a purge into what an index can answer, and what must be tested. In the first version of the log,
+/// queries could not look at fields.
+pub(in crate::queue) fn divide(query: &Query, version: LogVersion) -> Divided {
+    if version.has(Feature::FieldQueries) {
+        query.divide()
+    } else {
+        Divided { keys: query.clone(), rest: Filter::all() }
+    }
+}
+
+/// The progress of one step of a purge.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::queue) struct Purged {
+    /// Number of items that were removed, moved back, or brought forward.
+    pub(in crate::queue) items: u64,
+    /// Whether the purge is complete.
+    pub(in crate::queue) is_done: bool,
+    /// Whether there are, or may be, more matching items.
+    pub(in crate::queue) more: bool,
+}
+
+impl Queues {
+    pub(in crate::queue) fn purge(&mut self, command: Purge, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let query = command.query.map_or_else(Query::default, selection);
+        validate::query(&query)?;
+        let at = PurgePosition::Items { after: None, within: (PurgedList::Delayed, None) };
+        self.purge_items(queue, query, at, limiter, cx)
+    }
+
+    pub(in crate::queue) fn check_purges(&self, queue: Slot<QueueRow>) -> Result<(), Error> {
+        validate::length("purges under way", self.queue_row(queue).purges.len() + 1, PURGES_PER_QUEUE)
+    }
+
+    pub(in crate::queue) fn purge_items(
+        &mut self,
+        queue: Slot<QueueRow>,
+        query: Query,
+        at: PurgePosition,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let purged = self.start_purge(queue, query, at, limiter, cx)?;
+        Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
+    }
+
+    /// Does as much of a purge as the entry has time for, and leaves the rest to the queue's job.
+    pub(in crate::queue) fn start_purge(
+        &mut self,
+        queue: Slot<QueueRow>,
+        query: Query,
+        at: PurgePosition,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<Purged, Error> {
+        self.check_purges(queue)?;
+        let mut purge = PurgeRow { query, until: cx.revision(), at };
+        cx.next_revision();
+        let purged = self.continue_purge(queue, &mut purge, 0, limiter, cx);
+        if !purged.is_done {
+            self.queue_mut(queue).purges.push(purge);
+            self.add_job(queue, cx);
+        }
+        Ok(purged)
+    }
+
+    /// Continues the oldest purge. If consumers are waiting for a search, half of the entry's rows are left for them.
+    pub(in crate::queue) fn continue_purges(&mut self, queue: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
+        let Some(mut purge) = self.queue_row(queue).purges.first().cloned() else { return };
+        let spare = if self.is_searching(queue) { cx.work.left() / 2 } else { 0 };
+        let purged = self.continue_purge(queue, &mut purge, spare, limiter, cx);
+        let purges = &mut self.queue_mut(queue).purges;
+        if purged.is_done {
+            purges.remove(0);
+        } else {
+            purges[0] = purge;
+        }
+    }
+
+    /// Continues until the purge is done, or until only `spare` rows are left.
+    fn continue_purge(
+        &mut self,
+        queue: Slot<QueueRow>,
+        purge: &mut PurgeRow,
+        spare: usize,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Purged {
+        let PurgeRow { query, until, at } = purge;
+        let (after, within, action) = match at {
+            PurgePosition::DeadLetters { .. } => {
+                return self.continue_dead_letters(queue, purge, spare, limiter, cx);
+            }
+            PurgePosition::Items { after, within } => (after, within, Action::Remove),
+            PurgePosition::AllItems { after, within } => (after, within, Action::Cancel),
+            PurgePosition::Rescheduled { after, within, to, change } => {
+                (after, within, Action::Reschedule(*to, *change))
+            }
+        };
+        let Divided { keys, rest } = divide(query, cx.version);
+        let is_first_step = after.is_none() && within.1.is_none();
+        let remembered = if action == Action::Cancel && is_first_step { REMEMBERED } else { 0 };
+        let task = Task { action, until: *until, rest: &rest, remembered, spare };
+        let compiled = self.state(queue).index.compile(&keys);
+        let mut items = 0;
+        loop {
+            let channels = self.channels_after(queue, &compiled, *after);
+            if channels.is_empty() {
+                return Purged { items, is_done: true, more: false };
+            }
+            for channel in channels {
+                if cx.work.left() <= spare {
+                    return Purged { items, is_done: false, more: true };
+                }
+                cx.work.spend(compiled.rows_per_test());
+                let id = self.channel_row(channel).id;
+                if self.state(queue).index.matches(channel.doc(), &compiled) {
+                    let is_done = self.purge_channel(channel, &task, within, &mut items, cx);
+                    self.update_channel(channel, limiter, cx);
+                    if self.channels.get(channel).is_none() {
+                        cx.work.spend(CHANNEL_REMOVED);
+                    } else if matches!(action, Action::Reschedule(..)) || !rest.is_all() {
+                        // Many channels may have nothing to change.
+                        cx.work.spend(CHANNEL_READ);
+                    }
+                    if !is_done {
+                        return Purged { items, is_done: false, more: true };
+                    }
+                }
+                (*after, *within) = (Some(id), (PurgedList::Delayed, None));
+            }
+        }
+    }
+
+    /// The next channels by id, among them all that match.
+    fn channels_after(&self, queue: Slot<QueueRow>, compiled: &Compiled, after: Option<Id>) -> Vec<Slot<Channel>> {
+        let index = &self.state(queue).index;
+        if index.exact_candidate_count(compiled).is_none_or(|few| few > LISTED) {
+            return index.by_id(after).take(LISTED).map(Slot::of_doc).collect();
+        }
+        let id = |channel: &Slot<Channel>| self.channel_row(*channel).id;
+        let mut few: Vec<_> = index.exact_candidates(compiled).into_iter().map(Slot::of_doc).collect();
+        few.retain(|channel| after.is_none_or(|after| id(channel) > after));
+        few.sort_unstable_by_key(id);
+        few
+    }
+
+    /// Does this with the channel's old items. Returns whether this is done.
+    fn purge_channel(
+        &mut self,
+        channel: Slot<Channel>,
+        task: &Task<'_>,
+        (line, after): &mut (PurgedList, Option<ItemEntry>),
+        items: &mut u64,
+        cx: &mut Context,
+    ) -> bool {
+        loop {
+            let state = &self.channel_row(channel).state;
+            let entries = match line {
+                PurgedList::Delayed => state.delayed.after(*after),
+                PurgedList::Waiting => state.waiting.after(*after),
+                PurgedList::InFlight => state.in_flight.after(*after),
+            };
+            let entries: Vec<ItemEntry> = entries.take(LISTED).collect();
+            if entries.is_empty() {
+                let Some(next) = task.action.list_after(*line) else { return true };
+                (*line, *after) = (next, None);
+            }
+            for entry in entries {
+                if cx.work.left() <= task.spare {
+                    return false;
+                }
+                cx.work.spend(1 + task.rest.rows_per_test());
+                let now_ms = cx.now_ms;
+                let passes = || task.rest.matches(&|key: &str| self.value_of_item(entry.item, key, now_ms));
+                if self.item_row(entry.item).sequence <= task.until && passes() {
+                    cx.work.spend(ROW_CHANGED);
+                    *items += u64::from(self.purge_item(entry.item, task.action, *items < task.remembered, cx));
+                }
+                *after = Some(entry);
+            }
+        }
+    }
+
+    /// Tells the consumer of an item to stop, with its next call.
+    pub(in crate::queue) fn stop_work(&mut self, item: Slot<Item>) {
+        self.change_extra(item, |extra| extra.is_cancelled = true);
+        note_change(&mut self.changes, &self.channels, self.items.get(item).expect("the item is stored"));
+    }
+
+    /// If an unfinished command cancels this item, but has not come to it yet, this is done now. Otherwise the item could come back
+    /// into a list that the command has finished already.
+    pub(in crate::queue) fn cancel_early(&mut self, slot: Slot<Item>, cx: &mut Context) {
+        let item = self.item_row(slot);
+        let Channel { id, queue, .. } = self.channel_row(item.channel);
+        let is_cancelled = self.queue_row(*queue).purges.iter().any(|purge| {
+            let PurgePosition::AllItems { after, .. } = purge.at else { return false };
+            let is_done = item.sequence > purge.until || after.is_some_and(|after| *id <= after);
+            // A batch may end many deliveries while there are many long commands.
+            if is_done || cx.work.is_spent() {
+                return false;
+            }
+            let Divided { keys, rest } = divide(&purge.query, cx.version);
+            let index = &self.state(*queue).index;
+            let compiled = index.compile(&keys);
+            cx.work.spend(COMPILED * compiled.rows_per_test() + rest.rows_per_test());
+            let value = |key: &str| self.value_of_item(slot, key, cx.now_ms);
+            index.matches(item.channel.doc(), &compiled) && rest.matches(&value)
+        });
+        if is_cancelled {
+            self.stop_work(slot);
+        }
+    }
+
+    /// Returns whether the item counts as changed.
+    fn purge_item(&mut self, item: Slot<Item>, action: Action, is_remembered: bool, cx: &mut Context) -> bool {
+        match (action, &self.item_row(item).state) {
+            (Action::Reschedule(_, Some(change)), _) => return self.change_item(item, &change, cx),
+            (Action::Reschedule(to, None), _) => drop(self.reschedule_item(item, to, cx)),
+            (Action::Remove | Action::Cancel, State::InFlight(_)) => {
+                self.stop_work(item);
+            }
+            (Action::Remove | Action::Cancel, _) => {
+                if is_remembered {
+                    self.remember_cancelled(item, cx);
+                } else {
+                    self.end_for_others(self.item_row(item).id, WorkResult::Cancelled, cx);
+                    self.count_cancelled(self.channel_row(self.item_row(item).channel).queue, cx);
+                }
+                self.remove_item(item, cx);
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,33 @@
+//! Removes dead letters for good.
+
+use serde::{Deserialize, Serialize};
+use willow_query::Query;
+
+use crate::queue::{Outcome, Queues, Removed};
+use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+
+/// Removes dead letters.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PurgeDeadLetters {
+    /// The queue.
+    pub queue: Selector,
+    /// Selects dead letters. `None` means all.
+    pub query: Option<Query>,
+    /// At most this many, up to [`crate::limits::ROWS_PER_STEP`].
+    pub max_items: u32,
+}
+
+operation!(Queue: PurgeDeadLetters -> Removed, Outcome::Removed(removed) => removed);
+
+impl Queues {
+    pub(in crate::queue) fn purge_dead_letters(
+        &mut self,
+        command: &PurgeDeadLetters,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let purged = self.start_dead_letters(queue, command.query.clone(), (command.max_items, false), limiter, cx)?;
+        Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
+    }
+}

@@ -1,0 +1,149 @@
+//! Moves dead letters back to their channels.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+use willow_query::Query;
+
+use crate::queue::{
+    Data, Error, Outcome, Position, Queues,
+    state::{
+        after::held_state,
+        positions::position_at,
+        rows::{Channel, DeadLetter, Item, QueueRow, State},
+    },
+    validate,
+};
+use crate::{Context, Reply, access::IdentityNumber, limiter::Limiter, selector::Selector, table::Slot};
+
+/// Moves dead letters back to their channels, oldest first. Their attempts are reset.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Redrive {
+    /// The queue.
+    pub queue: Selector,
+    /// Selects dead letters. `None` means all.
+    pub query: Option<Query>,
+    /// At most this many, up to [`crate::limits::ROWS_PER_STEP`].
+    pub max_items: u32,
+    /// Only this one, with other data.
+    #[serde(rename = "+5 corrected")]
+    pub corrected: Option<Box<Corrected>>,
+}
+
+/// Other data for a dead letter.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Corrected {
+    /// The dead letter.
+    pub item: Id,
+    /// Its new data.
+    pub data: Data,
+    /// The content type of the data.
+    pub content_type: Box<str>,
+}
+
+/// The result of a redrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redriven {
+    /// Number of dead letters that were moved back.
+    pub items: u64,
+    /// Whether there are more matching dead letters.
+    pub more: bool,
+}
+
+operation!(Queue: Redrive -> Redriven, Outcome::Redriven(redriven) => redriven);
+
+impl Queues {
+    /// Moves dead letters back, oldest first, as if they were enqueued now. Resets their attempts and age, and an
+    /// expiry that has passed. If the channel has a newer item, an updatable one is dropped instead.
+    pub(in crate::queue) fn redrive(&mut self, command: &Redrive, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        if let Some(corrected) = &command.corrected {
+            self.redrive_corrected(queue, corrected, limiter, cx)?;
+            return Ok(Outcome::Redriven(Redriven { items: 1, more: false }).into());
+        }
+        let purged = self.start_dead_letters(queue, command.query.clone(), (command.max_items, true), limiter, cx)?;
+        Ok(Outcome::Redriven(Redriven { items: purged.items, more: purged.more }).into())
+    }
+
+    fn redrive_corrected(
+        &mut self,
+        queue: Slot<QueueRow>,
+        Corrected { item, data, content_type }: &Corrected,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        validate::data(data, content_type)?;
+        let slot = self.dead_letters.slot(item).filter(|slot| self.dead_letter(*slot).queue == queue);
+        let slot = slot.ok_or(Error::NoSuchItem)?;
+        if let Some(max_items) = self.queue_row(queue).config.max_items.filter(|_| self.is_full(queue)) {
+            return Err(Error::QueueFull { max_items });
+        }
+        let letter = self.dead_letter(slot);
+        let newer = self.channels.slot(&letter.channel).filter(|channel| self.is_outdated(*channel, &letter.item));
+        if letter.item.options.updatable && newer.is_some() {
+            return Err(validate::out_of_bounds("item", "one without newer data in its channel"));
+        }
+        let added_by = self.extra_of(*item).added_by;
+        if let Some(mut letter) = self.remove_dead_letter(slot) {
+            letter.item.revision = cx.next_revision();
+            (letter.item.data, letter.item.content_type) = (data.clone(), Arc::from(&**content_type));
+            self.return_dead_letter(letter, added_by, limiter, cx);
+        }
+        Ok(())
+    }
+
+    pub(in crate::queue) fn is_full(&self, queue: Slot<QueueRow>) -> bool {
+        let counts = self.state(queue).counts;
+        let max_items = self.queue_row(queue).config.max_items;
+        max_items.is_some_and(|max| counts.waiting + counts.delayed + counts.in_flight >= max)
+    }
+
+    /// Puts a dead letter back into its channel.
+    pub(in crate::queue) fn return_dead_letter(
+        &mut self,
+        letter: DeadLetter,
+        added_by: Option<IdentityNumber>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        let DeadLetter { queue, channel: id, key_values, mut item, .. } = letter;
+        let channel = match self.channels.slot(&id) {
+            Some(channel) => channel,
+            None => self.create_channel(queue, id, key_values, cx),
+        };
+        if item.options.updatable && self.is_outdated(channel, &item) {
+            return self.update_channel(channel, limiter, cx);
+        }
+        let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
+        let older = older.and_then(|older| self.remove_item(older, cx));
+        let after = self.hold_again(queue, item.after.take());
+        let sequence = cx.next_revision();
+        let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
+        let item = Item {
+            channel,
+            attempts: 0,
+            sequence,
+            position: position_at(Position::Back, sequence),
+            enqueued_ms: cx.now_ms,
+            expires_ms,
+            expired: false,
+            state: held_state(State::Waiting, after.is_some(), cx),
+            after,
+            ..item
+        };
+        let slot = self.insert_item(item, cx);
+        if let Some(older) = older {
+            self.wait_for_newer(older.id, slot, cx);
+        }
+        self.change_extra(slot, |extra| extra.added_by = added_by);
+        self.update_channel(channel, limiter, cx);
+    }
+
+    /// Whether the channel has a newer item, in any state.
+    fn is_outdated(&self, channel: Slot<Channel>, item: &Item) -> bool {
+        let state = &self.channel_row(channel).state;
+        let newest = [&state.waiting, &state.delayed, &state.in_flight].map(|line| line.newest());
+        newest.into_iter().max().flatten() > Some(item.revision)
+    }
+}

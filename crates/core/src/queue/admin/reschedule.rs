@@ -1,0 +1,160 @@
+//! Changes when work is done: items go to the front of their queue, are due at another time, or get another priority.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+pub use willow_model::words::RescheduleTo;
+use willow_query::Query;
+
+use super::pause::selection;
+use crate::queue::{
+    Error, ItemOptions, Outcome, Queues,
+    state::{
+        after::held_state,
+        items::is_due,
+        positions::{front_of_priorities, front_of_queue},
+        rows::{Item, PurgePosition, PurgedList, State},
+    },
+    validate,
+};
+use crate::{Context, Feature, Reply, limiter::Limiter, limits, selector::Selector, table::Slot};
+
+/// Brings waiting or delayed items forward, in steps.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Reschedule {
+    /// The queue.
+    pub queue: Selector,
+    /// Only this item.
+    pub item: Option<Id>,
+    /// If there is no `item`: selects the items, by the key values of their channels and by their fields. `None` means all.
+    pub query: Option<Query>,
+    /// What happens with the items, unless there is a `change`.
+    pub to: RescheduleTo,
+    /// What to change instead.
+    #[serde(rename = "+5 change")]
+    pub change: Option<ItemChange>,
+}
+
+/// A change of waiting and delayed items. What is `None` stays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ItemChange {
+    /// The item is due after this time, in ms.
+    pub delay_ms: Option<u64>,
+    /// The item is due at this time, in ms since the Unix epoch.
+    pub due_ms: Option<u64>,
+    /// Its new priority.
+    pub priority: Option<i32>,
+}
+
+/// The number of items that were brought forward at once. The rest follows in steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rescheduled {
+    /// Number of items so far.
+    pub items: u64,
+    /// Whether more items follow in the background.
+    pub continuing: bool,
+}
+
+operation!(Queue: Reschedule -> Rescheduled, Outcome::Rescheduled(rescheduled) => rescheduled);
+
+impl Queues {
+    pub(in crate::queue) fn reschedule(
+        &mut self,
+        command: Reschedule,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let change = command.change.map(|change| checked(change, cx)).transpose()?;
+        if let Some(item) = command.item {
+            let slot = self.item_slot(queue, item).ok_or(Error::NoSuchItem)?;
+            let items = match &change {
+                Some(change) if self.expires_before(slot, change) => {
+                    return Err(validate::out_of_bounds("delay_ms", "less than the time until the item expires").into());
+                }
+                Some(change) => self.change_item(slot, change, cx),
+                None => self.reschedule_item(slot, command.to, cx),
+            };
+            let items = u64::from(items);
+            self.update_channel(self.item_row(slot).channel, limiter, cx);
+            return Ok(Outcome::Rescheduled(Rescheduled { items, continuing: false }).into());
+        }
+        let query = command.query.map_or_else(Query::default, selection);
+        validate::query(&query)?;
+        let at =
+            PurgePosition::Rescheduled { after: None, within: (PurgedList::Delayed, None), to: command.to, change };
+        let done = self.start_purge(queue, query, at, limiter, cx)?;
+        Ok(Outcome::Rescheduled(Rescheduled { items: done.items, continuing: done.more }).into())
+    }
+
+    /// Brings an item forward. Returns false if it is in flight, or if it is not delayed but should be due now. The caller then
+    /// calls [`Queues::update_channel`].
+    pub(in crate::queue) fn reschedule_item(&mut self, slot: Slot<Item>, to: RescheduleTo, cx: &mut Context) -> bool {
+        let item = self.item_row(slot);
+        match (to, &item.state) {
+            (_, State::InFlight(_)) | (RescheduleTo::Now, State::Waiting) => return false,
+            (RescheduleTo::Front, _) if item.is_in_front() => return true,
+            (RescheduleTo::Front | RescheduleTo::Now, _) => {}
+        }
+        self.unlink_item(slot, cx);
+        let item = self.item_mut(slot);
+        match to {
+            RescheduleTo::Front if cx.has(Feature::FrontOfPriorities) => {
+                item.position = front_of_priorities(item.sequence)
+            }
+            RescheduleTo::Front => item.position = front_of_queue(item.sequence),
+            // Whoever wants it now does not want it to wait for others.
+            RescheduleTo::Now => (item.state, item.after) = (State::Waiting, None),
+        }
+        self.link_item(slot, cx);
+        true
+    }
+
+    /// Changes an item that nobody works on. Returns false if it is in flight or stays as it is. The caller then calls
+    /// [`Queues::update_channel`].
+    pub(in crate::queue) fn change_item(&mut self, slot: Slot<Item>, change: &ItemChange, cx: &mut Context) -> bool {
+        let item = self.item_row(slot);
+        let state = |due_ms: u64| if due_ms > cx.now_ms { State::Delayed { due_ms } } else { State::Waiting };
+        let state = change.due_ms.map(|due_ms| held_state(state(due_ms), item.after.is_some(), cx));
+        let state = state.filter(|state| *state != item.state);
+        let priority = change.priority.filter(|priority| *priority != item.options.priority);
+        let is_same = state.is_none() && priority.is_none();
+        if is_same || matches!(item.state, State::InFlight(_)) || self.expires_before(slot, change) {
+            return false;
+        }
+        let is_due_now = state.as_ref().is_some_and(is_due);
+        self.unlink_item(slot, cx);
+        let item = self.item_mut(slot);
+        if let Some(state) = state {
+            item.state = state;
+        }
+        if let Some(priority) = priority {
+            item.options = Arc::new(ItemOptions { priority, ..ItemOptions::clone(&item.options) });
+        }
+        self.link_item(slot, cx);
+        if is_due_now {
+            self.note_due(slot, cx);
+        }
+        true
+    }
+
+    /// Whether the item would expire before it is due.
+    fn expires_before(&self, slot: Slot<Item>, change: &ItemChange) -> bool {
+        self.item_row(slot)
+            .expires_ms
+            .is_some_and(|expires_ms| change.due_ms.is_some_and(|due_ms| due_ms >= expires_ms))
+    }
+}
+
+/// The same change with the time at which the items are due, because it may be made in several steps.
+fn checked(change: ItemChange, cx: &Context) -> Result<ItemChange, Error> {
+    validate::delay("delay_ms", change.delay_ms.unwrap_or(0))?;
+    let latest_ms = cx.after(limits::ITEM_DELAY_MAX_MS);
+    if change.due_ms.is_some_and(|due_ms| due_ms > latest_ms) {
+        return Err(validate::out_of_bounds("due_at", "at most 366 days from now"));
+    }
+    let due_ms =
+        change.due_ms.or_else(|| change.delay_ms.map(|delay_ms| if delay_ms == 0 { 0 } else { cx.after(delay_ms) }));
+    Ok(ItemChange { delay_ms: None, due_ms, ..change })
+}

@@ -1,0 +1,63 @@
+//! Creates or replaces the schedule of a recurring item.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Kind};
+
+use crate::queue::{Error, NewItem, Outcome, Queues, Timetable, state::schedules::Schedule, validate};
+use crate::{Context, Reply, limits, selector::Selector};
+
+/// Adds an item again and again. Replaces the schedule for the same key values, if there is one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SetSchedule {
+    /// The queue.
+    pub queue: Selector,
+    /// The item. It has no idempotency key.
+    pub item: NewItem,
+    /// When the item is due.
+    pub timetable: Timetable,
+    /// The first due time, in ms since the Unix epoch. It does not count if there is a schedule with the same timetable. So no
+    /// due time gets lost if somebody sets the same schedule again.
+    pub due_ms: Option<u64>,
+}
+
+operation!(Queue: SetSchedule -> (), Outcome::Scheduled => ());
+
+impl Queues {
+    pub(in crate::queue) fn set_schedule(&mut self, command: SetSchedule, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let SetSchedule { item, timetable, due_ms, .. } = command;
+        validate::item(&item, cx)?;
+        validate::key_values(&item.key_values)?;
+        validate::options(&self.queue_row(queue).config.defaults.with(&item.options), cx.version)?;
+        validate::timetable(&timetable)?;
+        if item.idempotency_key.is_some() {
+            let bounds = "a recurring item has none, because only the first one would be added".to_owned();
+            return Err(validate::out_of_bounds("idempotency_key", bounds).into());
+        }
+        if item.source.is_some() {
+            return Err(
+                validate::out_of_bounds("source", "a recurring item has none, because it has no position").into()
+            );
+        }
+        let revision = cx.next_revision();
+        let set_by = cx.identity;
+        if let Some(slot) = self.schedule_of(queue, &item.key_values) {
+            let due_ms = if self.schedule(slot).timetable == timetable { self.schedule(slot).due_ms } else { due_ms };
+            let schedule = self.schedules.get_mut(slot).expect("its slot was just found");
+            schedule.item = item;
+            schedule.timetable = timetable;
+            schedule.revision = revision;
+            schedule.set_by = set_by;
+            self.set_due(slot, due_ms);
+            return Ok(Outcome::Scheduled.into());
+        }
+        if self.schedules_of(queue) >= limits::SCHEDULES_PER_QUEUE as u64 {
+            return Err(Error::TooManySchedules.into());
+        }
+        let channel = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), item.key_values.as_bytes());
+        let last = None;
+        let slot = self.schedules.insert(Schedule { channel, queue, item, timetable, revision, due_ms, last, set_by });
+        self.link_schedule(slot);
+        Ok(Outcome::Scheduled.into())
+    }
+}

@@ -1,0 +1,58 @@
+//! Taints all channels that match a query.
+
+use serde::{Deserialize, Serialize};
+use willow_query::{Filter, Query};
+
+use super::patch_metadata::check_taints;
+use crate::queue::{Error, Outcome, QueryTaints, Queues, Taint, state::rows::QueueRow, validate};
+use crate::{Context, Reply, limits, selector::Selector, table::Slot};
+
+/// Replaces the taints for all channels that match this query. They also apply to channels that are created later.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TaintChannels {
+    /// The queue.
+    pub queue: Selector,
+    /// The condition for the channels. [`Filter::all`] means the whole queue.
+    pub filter: Filter,
+    /// The new taints. If there are none, those for exactly this condition are removed.
+    pub taints: Vec<Taint>,
+}
+
+operation!(Queue: TaintChannels -> (), Outcome::ChannelsTainted => ());
+
+impl Queues {
+    pub(in crate::queue) fn taint_channels(&mut self, command: TaintChannels, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let TaintChannels { filter, taints, .. } = command;
+        validate::query(&Query::of(filter.clone()))?;
+        validate::length("taints", taints.len(), limits::TAINTS)?;
+        let taints = check_taints(taints)?;
+        let mut all = self.query_taints.by_key(&queue).map_or_else(Vec::new, |row| row.by_query.clone());
+        let old = all.iter().position(|old| old.filter == filter);
+        match old {
+            None if taints.is_empty() => return Err(Error::NoSuchQueryTaints.into()),
+            Some(old) if taints.is_empty() => drop(all.remove(old)),
+            Some(old) => all[old].taints = taints,
+            None => all.push(QueryTaints { filter, taints }),
+        }
+        self.check_room_for_taints(queue, &all)?;
+        cx.next_revision();
+        self.set_query_taints(queue, all);
+        if old.is_some() {
+            // Waiting consumers may get items now that they did not tolerate before.
+            self.resumed_queues.push_back(queue);
+        }
+        Ok(Outcome::ChannelsTainted.into())
+    }
+
+    fn check_room_for_taints(&self, queue: Slot<QueueRow>, all: &[QueryTaints]) -> Result<(), Error> {
+        let joined = Query::of(Filter::or(all.iter().map(|taints| taints.filter.clone())));
+        let rows = self.state(queue).index.compile(&joined).rows_per_test();
+        let is_small = willow_encoding::fixed_len(&joined.filter) <= limits::QUERY_TAINT_BYTES_PER_QUEUE;
+        let taints: usize = all.iter().map(|taints| taints.taints.len()).sum();
+        if taints > limits::QUERY_TAINTS_PER_QUEUE || rows > limits::QUERY_TAINT_ROWS_PER_QUEUE || !is_small {
+            return Err(Error::TooManyQueryTaints);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! Replaces a queue's settings.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Revision;
+
+use crate::queue::{Error, Outcome, QueueConfig, QueueView, Queues, state::rows::QueueRow, validate};
+use crate::{Context, Reply, selector::Selector, table::Slot};
+
+/// Replaces all settings of a queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct UpdateQueue {
+    /// The queue.
+    pub queue: Selector,
+    /// The new settings.
+    pub config: QueueConfig,
+    /// If given, the queue must have this revision.
+    pub if_match: Option<Revision>,
+}
+
+operation!(Queue: UpdateQueue -> QueueView, Outcome::Queue(queue) => queue);
+
+impl Queues {
+    pub(in crate::queue) fn update_queue(&mut self, command: UpdateQueue, cx: &mut Context) -> Reply {
+        let slot = self.active_queue(&command.queue)?;
+        self.configure(slot, command.config, command.if_match, cx)
+    }
+
+    /// Changes the settings for new items. Existing items keep theirs.
+    pub(in crate::queue) fn configure(
+        &mut self,
+        slot: Slot<QueueRow>,
+        config: QueueConfig,
+        if_match: Option<Revision>,
+        cx: &mut Context,
+    ) -> Reply {
+        validate::config(&config, cx.version)?;
+        self.check_revision(slot, if_match)?;
+        let max_dead_letters = config.max_dead_letters;
+        let revision = cx.next_revision();
+        let row = self.queue_mut(slot);
+        row.config = config;
+        row.revision = revision;
+        self.trim_dead_letters(slot, max_dead_letters, cx);
+        Ok(Outcome::Queue(self.queue_view(slot)).into())
+    }
+
+    pub(in crate::queue) fn check_revision(
+        &self,
+        slot: Slot<QueueRow>,
+        if_match: Option<Revision>,
+    ) -> Result<(), Error> {
+        let current = self.queue_row(slot).revision;
+        match if_match {
+            Some(revision) if revision != current => Err(Error::RevisionMismatch { current }),
+            _ => Ok(()),
+        }
+    }
+}

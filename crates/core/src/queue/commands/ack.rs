@@ -1,0 +1,38 @@
+//! Acknowledges items whose work is done.
+
+use serde::{Deserialize, Serialize};
+
+use crate::queue::{Delivered, Error, Outcome, Queues, state::rows::QueueRow, validate};
+use crate::{Context, Reply, limiter::Limiter, selector::Selector, table::Slot};
+
+/// Acknowledges items.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Ack {
+    /// The queue.
+    pub queue: Selector,
+    /// 1 to [`crate::limits::BATCH_ITEMS`] items. Each has its own result.
+    pub items: Vec<Delivered>,
+}
+
+operation!(Queue: Ack -> Vec<Result<(), Error>>, Outcome::Acked(answers) => answers);
+
+impl Queues {
+    pub(in crate::queue) fn ack(&mut self, command: &Ack, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        validate::batch("items", command.items.len())?;
+        let answers = command.items.iter().map(|delivered| self.ack_one(queue, delivered, limiter, cx));
+        Ok(Outcome::Acked(answers.collect()).into())
+    }
+
+    fn ack_one(
+        &mut self,
+        queue: Slot<QueueRow>,
+        delivered: &Delivered,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        let slot = self.delivery(queue, delivered, cx.now_ms)?;
+        self.finish(slot, None, limiter, cx);
+        Ok(())
+    }
+}

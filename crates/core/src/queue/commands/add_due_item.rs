@@ -1,0 +1,59 @@
+//! Adds a recurring item that is due, once for each due time.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{
+    Id, Revision,
+    bugs::{self, Bug},
+};
+
+use crate::queue::{LastDue, Outcome, Queues};
+use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+
+/// Adds the item of a schedule. Does nothing if the schedule has changed, or is due at another time by now. So it does no
+/// harm if two leaders send this, or one sends it twice.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AddDueItem {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the item's channel.
+    pub channel: Id,
+    /// The revision of the schedule.
+    pub revision: Revision,
+    /// The time at which the item is due, in ms since the Unix epoch.
+    pub due_ms: u64,
+    /// The next due time, if there is one.
+    pub next_ms: Option<u64>,
+    /// Whether this time is skipped, because it was missed.
+    pub is_skipped: bool,
+}
+
+operation!(Queue: AddDueItem -> (), Outcome::Scheduled => ());
+
+impl Queues {
+    pub(in crate::queue) fn add_due_item(
+        &mut self,
+        command: &AddDueItem,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let Some(slot) = self.schedules.slot(&command.channel) else { return Ok(Outcome::Scheduled.into()) };
+        let schedule = self.schedule(slot);
+        let is_due = schedule.due_ms == Some(command.due_ms) || bugs::is_on(Bug::DueTimeCountsTwice);
+        if schedule.revision != command.revision || !is_due {
+            return Ok(Outcome::Scheduled.into());
+        }
+        let (item, set_by) = (schedule.item.clone(), schedule.set_by);
+        let added = (!command.is_skipped).then(|| {
+            let sender = std::mem::replace(&mut cx.identity, set_by);
+            let added = self.enqueue_one(queue, item, limiter, cx);
+            cx.identity = sender;
+            added.map(|added| added.item)
+        });
+        self.set_due(slot, command.next_ms);
+        if let Some(schedule) = self.schedules.get_mut(slot) {
+            schedule.last = Some(LastDue { due_ms: command.due_ms, added });
+        }
+        Ok(Outcome::Scheduled.into())
+    }
+}

@@ -1,0 +1,311 @@
+//! Takes items from a queue, and ends waits.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key, KeyValues, Revision, Value, limits as model_limits};
+use willow_query::{OrderBy, Query};
+
+use crate::queue::{
+    Data, Delivered, Error, LeaseToken, Outcome, Queues, TaintEffect,
+    dispatch::take_items::{TakeRequest, Taken},
+    state::{
+        items::mix,
+        rows::{Consumer, LostDeliveries},
+    },
+    validate,
+};
+use crate::{
+    Context, LogVersion, Refusal, Reply, WaiterId, jobs::Job, limiter::Limiter, limits, selector::Selector,
+    table::Slot, timer::Timer,
+};
+
+/// Takes items from matching channels.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Dequeue {
+    /// The queue.
+    pub queue: Selector,
+    /// The channels. Only the filter, ids, key_count and matching of the query are used.
+    pub query: Query,
+    /// The order of the channels.
+    pub order: Order,
+    /// Taints that the consumer accepts.
+    pub tolerations: Vec<Toleration>,
+    /// Most items to take, 1 to [`crate::limits::BATCH_ITEMS`].
+    pub max_items: u32,
+    /// Length of the lease in ms. `None` means that of the item.
+    pub lease_ms: Option<u64>,
+    /// How long to wait for the first item, in ms.
+    pub wait_ms: u64,
+    /// The name of the consumer, shown to people.
+    pub consumer: Option<Box<str>>,
+}
+
+/// The order of the channels.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Order {
+    /// The channel whose next item is the oldest.
+    Oldest,
+    /// The channel whose next item has the highest priority, then the oldest.
+    Priority,
+    /// The next channel by id, after the last one that was delivered with this cursor.
+    RoundRobin {
+        /// The name of the cursor in this queue.
+        cursor: Box<str>,
+    },
+    /// A random channel. All have the same chance.
+    Random,
+    /// The channel whose last delivery is longest ago. Channels without a delivery come first, oldest first.
+    LongestIdle,
+    /// Ordered by these keys or `metadata.<key>`s, then by channel id.
+    By(Vec<OrderBy>),
+    /// The values of a key take turns, whatever they have queued. In its turn, a value gives the item with the highest
+    /// priority, then the oldest. Channels without the key count as one value.
+    Fair(Box<Fair>),
+}
+
+/// A key whose values take turns.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Fair {
+    /// The key, or `metadata.<key>`.
+    pub key: Key,
+    /// How many turns in a row these values have. All others have one.
+    pub weights: Vec<(Value, u32)>,
+}
+
+impl Order {
+    /// The values of this key take turns. These values have so many in a row, and all others one.
+    #[must_use]
+    pub fn fair(key: Key, weights: Vec<(Value, u32)>) -> Self {
+        Self::Fair(Box::new(Fair { key, weights }))
+    }
+}
+
+/// A toleration for taints, as in Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Toleration {
+    /// The key of the taint. `None` accepts every key, and needs `Exists`.
+    pub key: Option<Box<str>>,
+    /// How the value is compared.
+    pub operator: TolerationOperator,
+    /// The effect. `None` accepts every effect.
+    pub effect: Option<TaintEffect>,
+}
+
+/// How the value of a toleration is compared.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TolerationOperator {
+    /// Accepts any value.
+    Exists,
+    /// Accepts this value.
+    Equal(Box<str>),
+}
+
+/// An item that was delivered to a consumer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The item.
+    pub item: Id,
+    /// The id of its channel.
+    pub channel: Id,
+    /// The channel's key values.
+    pub key_values: KeyValues,
+    /// The item's data.
+    pub data: Data,
+    /// The content type of the data.
+    pub content_type: Box<str>,
+    /// Number of deliveries, including this one.
+    pub attempt: u32,
+    /// The revision of the data. Newer data has a larger one.
+    pub revision: Revision,
+    /// The token for ack, nack, release and extend.
+    pub token: LeaseToken,
+    /// Remaining lease, in ms.
+    pub expires_in_ms: u64,
+    /// Its priority.
+    pub priority: i32,
+    /// Time since the item was enqueued, in ms.
+    pub age_ms: u64,
+    /// The trace to which it belongs.
+    #[serde(rename = "+4 trace")]
+    pub trace: Option<Arc<str>>,
+}
+
+operation!(Queue: Dequeue -> Vec<Delivery>, Outcome::Dequeued(deliveries) => deliveries);
+
+/// How long the queue is searched for a dequeue that does not want to wait, in ms.
+pub(in crate::queue) const SEARCH_MS: u64 = 5000;
+/// The cost of returning an item to its channel, in rows: some 10 µs.
+const ITEM_RETURNED: usize = 100;
+
+impl Queues {
+    pub(in crate::queue) fn dequeue(&mut self, dequeue: Dequeue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&dequeue.queue)?;
+        check(&dequeue, cx.version)?;
+        self.note_request(queue, &dequeue, cx.now_ms);
+        let seed = mix(cx.entropy, 0);
+        let mut taken = Taken::default();
+        // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
+        if !self.is_searching(queue) || self.is_searched_for_equals(queue, &dequeue) != Some(false) {
+            taken = self.take_items(
+                queue,
+                TakeRequest { dequeue: &dequeue, seed, offered: None, only: None, scan: None },
+                limiter,
+                cx,
+            );
+        }
+        // If that search is complete, there is nothing. Otherwise the others would have got it.
+        let is_done = taken.is_done || self.is_searched_for_equals(queue, &dequeue) == Some(true);
+        if !taken.items.is_empty() || (dequeue.wait_ms == 0 && is_done) {
+            return Ok(Outcome::Dequeued(taken.items).into());
+        }
+        let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
+        let deadline_ms = cx.after(if dequeue.wait_ms == 0 { SEARCH_MS } else { dequeue.wait_ms });
+        let dequeue = Arc::new(dequeue);
+        let slot = self.consumers.insert(Consumer { waiter, queue, dequeue, deadline_ms, entropy: seed });
+        self.link_consumer(slot, cx);
+        if !is_done && self.state(queue).groups.group_of(waiter).is_some() {
+            self.search_in_background(waiter, taken.scan, None, cx);
+        } else if !is_done {
+            self.extend_sweep(queue, waiter);
+        }
+        Ok(crate::Outcome::Waiting(waiter))
+    }
+
+    /// Sets up what is derived from a waiting consumer.
+    pub(in crate::queue) fn link_consumer(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
+        let consumer = self.consumers.get(slot).expect("the caller's consumer is stored");
+        let state = self.queue_states[consumer.queue.index()].as_mut().expect("a consumer's queue is stored");
+        if cx.callers.is_away(consumer.waiter) {
+            state.groups.away.insert(consumer.waiter);
+        } else {
+            state.groups.insert(consumer.waiter, &consumer.dequeue, &state.index);
+        }
+        cx.timers.set(consumer.deadline_ms, Timer::ConsumerWait(slot));
+    }
+
+    /// Sets a consumer aside whose caller has gone away. Does nothing if it is not a waiter of the Queue.
+    pub(crate) fn caller_leaves(&mut self, waiter: WaiterId) {
+        let Some(Consumer { queue, dequeue, .. }) = self.consumers.by_key(&waiter) else { return };
+        let dequeue = Arc::clone(dequeue);
+        let state = self.queue_states[queue.index()].as_mut().expect("a consumer's queue is stored");
+        state.groups.remove(waiter, &dequeue);
+        state.groups.away.insert(waiter);
+        self.hand_on_search(waiter, &dequeue);
+    }
+
+    /// Searches again for a consumer whose caller is back. It waits at its old place. Does nothing if it is not a
+    /// waiter of the Queue.
+    pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
+        let Some(Consumer { queue, dequeue, .. }) = self.consumers.by_key(&waiter) else { return };
+        let state = self.queue_states[queue.index()].as_mut().expect("a consumer's queue is stored");
+        state.groups.away.remove(&waiter);
+        state.groups.insert(waiter, dequeue, &state.index);
+        self.serve_returned(waiter, limiter, cx);
+    }
+
+    /// Removes a waiting consumer.
+    fn remove_consumer(&mut self, slot: Slot<Consumer>) -> Option<Consumer> {
+        let consumer = self.consumers.remove(slot)?;
+        self.state_mut(consumer.queue).groups.remove(consumer.waiter, &consumer.dequeue);
+        self.hand_on_search(consumer.waiter, &consumer.dequeue);
+        Some(consumer)
+    }
+
+    /// Ends a wait with a reply.
+    pub(crate) fn end_wait(&mut self, waiter: WaiterId, reply: Reply, cx: &mut Context) {
+        let Some(slot) = self.consumers.slot(&waiter) else { return };
+        if let Some(consumer) = self.remove_consumer(slot) {
+            cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot));
+            cx.resolve(waiter, reply);
+        }
+    }
+
+    /// Ends the wait of a consumer whose deadline has come.
+    pub(crate) fn wait_expired(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
+        if let Some(consumer) = self.remove_consumer(slot) {
+            cx.resolve(consumer.waiter, Ok(Outcome::Dequeued(vec![]).into()));
+        }
+    }
+
+    /// Returns items whose delivery did not reach the consumer: as many as the entry has time for, and the rest in a
+    /// job.
+    pub(crate) fn return_lost_deliveries(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) {
+        let left = self.return_items(deliveries, limiter, cx);
+        if left > 0 {
+            let slot = self
+                .lost_deliveries
+                .insert(LostDeliveries { since: cx.next_revision(), deliveries: deliveries[..left].to_vec() });
+            cx.jobs.add(Job::LostDeliveries(slot));
+        }
+    }
+
+    /// Continues to return such items.
+    pub(crate) fn continue_returning(&mut self, slot: Slot<LostDeliveries>, limiter: &mut Limiter, cx: &mut Context) {
+        let lost = self.lost_deliveries.get_mut(slot).map(|lost| std::mem::take(&mut lost.deliveries));
+        let mut deliveries = lost.unwrap_or_default();
+        let left = self.return_items(&deliveries, limiter, cx);
+        deliveries.truncate(left);
+        if deliveries.is_empty() {
+            self.lost_deliveries.remove(slot);
+            cx.jobs.remove(Job::LostDeliveries(slot));
+        } else if let Some(lost) = self.lost_deliveries.get_mut(slot) {
+            lost.deliveries = deliveries;
+        }
+    }
+
+    /// Returns items from the last to the first, and says how many are left.
+    fn return_items(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) -> usize {
+        for (left, delivered) in deliveries.iter().enumerate().rev() {
+            if cx.work.is_spent() {
+                return left + 1;
+            }
+            cx.work.spend(ITEM_RETURNED);
+            let Some(slot) = self.items.slot(&delivered.item) else { continue };
+            let queue = self.channel_row(self.item_row(slot).channel).queue;
+            if let Ok(slot) = self.delivery(queue, delivered, cx.now_ms) {
+                let delivery = self.end_delivery(slot, false, limiter, cx);
+                self.return_item(slot, delivery, cx, limiter);
+            }
+        }
+        0
+    }
+}
+
+pub(in crate::queue) fn check(dequeue: &Dequeue, version: LogVersion) -> Result<(), Error> {
+    validate::batch("max_items", dequeue.max_items as usize)?;
+    if let Some(lease_ms) = dequeue.lease_ms {
+        validate::lease(lease_ms, version)?;
+    }
+    validate::range("wait_ms", dequeue.wait_ms, 0, limits::wait_max_ms(version))?;
+    validate::label("consumer", dequeue.consumer.as_deref())?;
+    validate::length("tolerations", dequeue.tolerations.len(), limits::TOLERATIONS)?;
+    validate::query(&dequeue.query)?;
+    for toleration in &dequeue.tolerations {
+        validate::label("tolerations.key", toleration.key.as_deref())?;
+        if let TolerationOperator::Equal(value) = &toleration.operator {
+            validate::label("tolerations.value", Some(value))?;
+            if toleration.key.is_none() {
+                return Err(validate::out_of_bounds("tolerations.key", "given, unless the operator is Exists"));
+            }
+        }
+    }
+    match &dequeue.order {
+        Order::RoundRobin { cursor } => {
+            validate::chosen_name("order.cursor", cursor, model_limits::CURSOR_NAME_BYTES, version)
+        }
+        Order::By(keys) => {
+            validate::range("order_by", keys.len() as u64, 1, model_limits::QUERY_ORDER_KEYS as u64)?;
+            validate::query(&crate::queue::dispatch::consumer_groups::channel_query(dequeue))
+        }
+        Order::Fair(fair) => {
+            validate::length("order.fair.weights", fair.weights.len(), limits::FAIR_WEIGHTS)?;
+            fair.weights.iter().try_for_each(|(value, weight)| {
+                let value = value.as_ref().check();
+                value.map_err(|error| validate::out_of_bounds("order.fair.weights.value", error.to_string()))?;
+                validate::range("order.fair.weights.weight", (*weight).into(), 1, limits::FAIR_WEIGHT_MAX.into())
+            })
+        }
+        Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle => Ok(()),
+    }
+}

@@ -1,0 +1,400 @@
+//! Adds items, or updates waiting ones.
+
+use std::{borrow::Cow, ops::Deref, sync::Arc};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use willow_model::{Id, KeyValues, Kind, Revision};
+
+use crate::queue::{
+    After, Error, ItemOptions, ItemSource, Outcome, PauseKind, Period, Position, Queues, SomeItemOptions,
+    admin::pause,
+    state::{
+        activity::add,
+        after::{Held, held_state},
+        items::{due, earlier, is_due, raise_priority},
+        positions::position_at,
+        rows::{Channel, Item, QueueRow, State},
+    },
+    validate,
+};
+use crate::{Context, Feature, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
+
+/// Adds items. Each has its own result. If one is refused, the others are still added, unless it has a source.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Enqueue {
+    /// The queue.
+    pub queue: Selector,
+    /// 1 to [`crate::limits::BATCH_ITEMS`] items.
+    pub items: Vec<NewItem>,
+}
+
+impl Enqueue {
+    /// Whether one of the items is added once in a period.
+    pub(crate) fn has_period(&self) -> bool {
+        self.items.iter().any(NewItem::has_period)
+    }
+
+    /// The same request without the times of its periods. A client may repeat it after midnight.
+    pub(crate) fn without_times(mut self) -> Self {
+        for item in self.items.iter_mut().filter(|item| item.has_period()) {
+            item.idempotency_key = Some("".into());
+        }
+        self
+    }
+}
+
+/// A new item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NewItem {
+    /// The key values of its channel.
+    pub key_values: KeyValues,
+    /// The item's data.
+    pub data: Data,
+    /// The content type of the data.
+    pub content_type: Box<str>,
+    /// The options. Those that are `None` come from the queue's defaults.
+    pub options: SomeItemOptions,
+    /// Earliest delivery, in ms from now.
+    pub delay_ms: u64,
+    /// If the item is not done after this time, it becomes a dead letter. In ms from now.
+    pub expires_in_ms: Option<u64>,
+    /// If the queue already has an item with the same key, the answer contains that item, and no new one is created. See also
+    /// [`Period::idempotency_key`].
+    pub idempotency_key: Option<Box<str>>,
+    /// The trace to which it belongs, as a text for the tracing system.
+    #[serde(rename = "+4 trace")]
+    pub trace: Option<Arc<str>>,
+    /// When it is due, besides its delay.
+    #[serde(rename = "+5 timing")]
+    pub timing: Option<Box<Timing>>,
+    /// The system from which it comes, and its place there. The queue adds no item of a source twice.
+    #[serde(rename = "+6 source")]
+    pub source: Option<Box<ItemSource>>,
+}
+
+/// When a new item is due, besides its delay.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    /// Not before this time, in ms since the Unix epoch.
+    pub due_ms: Option<u64>,
+    /// If it updates a delayed item, that item is postponed until the new one would be due, but for no longer than this since it was
+    /// enqueued, in ms.
+    pub postpone_max_ms: Option<u64>,
+    /// Not before these have ended. If it updates an item, this replaces what that one waits for.
+    pub after: Option<After>,
+}
+
+impl NewItem {
+    /// An item with the queue's defaults. It is available at once and does not expire.
+    #[must_use]
+    pub fn new(key_values: KeyValues, data: Data, content_type: &str) -> Self {
+        Self {
+            key_values,
+            data,
+            content_type: content_type.into(),
+            options: SomeItemOptions::default(),
+            delay_ms: 0,
+            expires_in_ms: None,
+            idempotency_key: None,
+            trace: None,
+            timing: None,
+            source: None,
+        }
+    }
+
+    fn postpone_max_ms(&self) -> Option<u64> {
+        self.timing.as_ref().and_then(|timing| timing.postpone_max_ms)
+    }
+
+    /// The state of the item if it is added now.
+    fn state(&self, cx: &Context) -> State {
+        let due_ms = self.timing.as_ref().and_then(|timing| timing.due_ms);
+        match due_ms.filter(|due_ms| *due_ms > cx.after(self.delay_ms)) {
+            Some(due_ms) => State::Delayed { due_ms },
+            None => due(self.delay_ms, cx),
+        }
+    }
+
+    /// Makes its delay and its expiry count from its creation in its source.
+    fn subtract_age(&mut self, cx: &Context) {
+        let Some(created_ms) = self.source.as_ref().and_then(|source| source.created_ms) else { return };
+        let age_ms = cx.after(0).saturating_sub(created_ms);
+        self.delay_ms = self.delay_ms.saturating_sub(age_ms);
+        self.expires_in_ms = self.expires_in_ms.map(|ms| ms.saturating_sub(age_ms));
+        if self.expires_in_ms == Some(0) {
+            // Its timer makes it a dead letter. Until then, no consumer may get it.
+            self.delay_ms = 1;
+        }
+    }
+
+    /// Whether it is added once in a period.
+    fn has_period(&self) -> bool {
+        self.idempotency_key.as_deref().and_then(Period::of_key).is_some()
+    }
+}
+
+/// The data of an item. It is shared, because every reply needs a copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Data(Arc<[u8]>);
+
+impl Deref for Data {
+    type Target = [u8];
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl<T: Into<Arc<[u8]>>> From<T> for Data {
+    fn from(bytes: T) -> Self {
+        Self(bytes.into())
+    }
+}
+
+/// Writes all bytes at once. By default, serde writes and reads them one by one.
+impl Serialize for Data {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Data {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes: Cow<'de, [u8]> = serde_bytes::deserialize(deserializer)?;
+        Ok(bytes.into())
+    }
+}
+
+/// The result of enqueuing an item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Enqueued {
+    /// The item.
+    pub item: Id,
+    /// Its channel.
+    pub channel: Id,
+    /// The revision of the item's data.
+    pub revision: Revision,
+    /// What happened.
+    pub how: How,
+}
+
+/// What an enqueue did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum How {
+    /// A new item.
+    Created,
+    /// A waiting updatable item got new data.
+    Updated,
+    /// The idempotency key was already used.
+    Duplicate,
+}
+
+operation!(Queue: Enqueue -> Vec<Result<Enqueued, Error>>, Outcome::Enqueued(answers) => answers);
+
+impl Queues {
+    pub(in crate::queue) fn enqueue(&mut self, command: Enqueue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        validate::batch("items", command.items.len())?;
+        Ok(Outcome::Enqueued(self.enqueue_in_order(queue, command.items, limiter, cx)).into())
+    }
+
+    pub(in crate::queue) fn enqueue_one(
+        &mut self,
+        queue: Slot<QueueRow>,
+        mut new: NewItem,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<Enqueued, Error> {
+        validate::item(&new, cx)?;
+        new.subtract_age(cx);
+        if cx.has(Feature::ReservedKeys) {
+            validate::key_values(&new.key_values)?;
+        }
+        let options = self.options_of(queue, &new, cx.version)?;
+        if new.postpone_max_ms().is_some() && !options.updatable {
+            return Err(validate::out_of_bounds("updatable", "true, because `postpone_max_ms` is given"));
+        }
+        let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), new.key_values.as_bytes());
+        // In the first version of the log, callers could choose such a key themselves.
+        let period = new.idempotency_key.as_deref().filter(|_| cx.has(Feature::OncePerPeriod)).and_then(Period::of_key);
+        let key = match period {
+            Some(period) => Some(period.key_of(id, cx.clock_ms)?),
+            None => new.idempotency_key.clone(),
+        };
+        if let Some(key) = &key
+            && let Some(known) = self.idempotency_keys.by_key(&(self.queue_row(queue).created, key.clone()))
+            && known.expires_ms > cx.now_ms
+        {
+            return Ok(Enqueued { how: How::Duplicate, ..known.enqueued.clone() });
+        }
+        if period.is_some() {
+            self.key_ages.check_room_for_period(self.queue_row(queue).created)?;
+        }
+        let channel = self.channels.slot(&id);
+        if self.is_draining(queue, id, channel, &new) {
+            return Err(Error::Draining);
+        }
+        let updated = channel.and_then(|channel| self.channel_row(channel).state.updatable);
+        let held = self.hold(queue, new.timing.as_ref().and_then(|timing| timing.after.as_ref()), updated, cx)?;
+        let enqueued = match updated {
+            Some(slot) => self.update(slot, new, options, held, cx),
+            None => {
+                self.check_waiting_items(queue, &new.key_values, limiter, cx)?;
+                self.add(queue, (id, channel), new, options, held, cx)?
+            }
+        };
+        let slot = self.items.slot(&enqueued.item).map(|slot| self.item_row(slot).channel);
+        if let Some(channel) = slot {
+            self.update_channel(channel, limiter, cx);
+            self.want_back(channel, limiter, cx);
+        }
+        if let Some(key) = key {
+            self.forget_old_idempotency_keys(cx.now_ms);
+            self.remember_idempotency_key(queue, key, enqueued.clone(), cx);
+        }
+        Ok(enqueued)
+    }
+
+    /// Replaces the data and options of a waiting updatable item. The item keeps its id, its place and its age. It is postponed
+    /// only if the new one wants this, and keeps its priority if that is higher.
+    fn update(
+        &mut self,
+        slot: Slot<Item>,
+        new: NewItem,
+        options: Arc<ItemOptions>,
+        held: Option<Box<Held>>,
+        cx: &mut Context,
+    ) -> Enqueued {
+        let content_type =
+            self.shared_content_type(self.channel_row(self.item_row(slot).channel).queue, &new.content_type);
+        let channel = self.item_row(slot).channel;
+        self.unlink_item(slot, cx);
+        let revision = cx.next_revision();
+        let item = self.item_mut(slot);
+        let (expired_before, failures) = (item.expires_ms, item.attempts);
+        let is_first_version = !cx.has(Feature::UpdateKeepsUrgency);
+        let latest_ms = new.postpone_max_ms().map(|ms| item.enqueued_ms.saturating_add(ms));
+        let state = match (&item.state, new.state(cx), latest_ms) {
+            (_, new_state, _) if is_first_version => new_state,
+            (State::Delayed { .. }, State::Delayed { due_ms }, Some(latest_ms)) if latest_ms > cx.now_ms => {
+                State::Delayed { due_ms: due_ms.min(latest_ms) }
+            }
+            (old_state, new_state, _) => earlier(old_state, new_state),
+        };
+        let state = held_state(state, held.is_some(), cx);
+        let is_due_now = is_due(&state) && !is_due(&item.state);
+        (item.state, item.after) = (state, held);
+        let priority = item.options.priority;
+        item.revision = revision;
+        item.attempts = 0;
+        item.reason = None;
+        item.data = new.data;
+        item.content_type = content_type;
+        item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
+        item.options = options;
+        if !is_first_version {
+            raise_priority(&mut item.options, priority);
+        }
+        item.expires_ms = new.expires_in_ms.map(|ms| cx.after(ms));
+        let (id, expires_ms) = (item.id, item.expires_ms);
+        let timer = crate::timer::Timer::ItemExpiry(slot);
+        if let Some(at_ms) = expired_before {
+            cx.timers.clear(at_ms, timer);
+        }
+        if let Some(at_ms) = expires_ms {
+            cx.timers.set(at_ms, timer);
+        }
+        self.link_item(slot, cx);
+        if !is_first_version {
+            self.change_extra(slot, |extra| {
+                extra.earlier_failures = extra.earlier_failures.saturating_add(failures);
+                extra.added_by = cx.identity;
+            });
+        }
+        if is_due_now {
+            self.note_due(slot, cx);
+        }
+        Enqueued { item: id, channel: self.channel_row(channel).id, revision, how: How::Updated }
+    }
+
+    fn add(
+        &mut self,
+        queue: Slot<QueueRow>,
+        (id, channel): (Id, Option<Slot<Channel>>),
+        new: NewItem,
+        options: Arc<ItemOptions>,
+        held: Option<Box<Held>>,
+        cx: &mut Context,
+    ) -> Result<Enqueued, Error> {
+        let counts = self.state(queue).counts;
+        if let Some(max_items) = self.queue_row(queue).config.max_items
+            && counts.waiting + counts.delayed + counts.in_flight >= max_items
+        {
+            return Err(Error::QueueFull { max_items });
+        }
+        let state = held_state(new.state(cx), held.is_some(), cx);
+        let channel = match channel {
+            Some(channel) => channel,
+            None => self.create_channel(queue, id, new.key_values, cx),
+        };
+        let revision = cx.next_revision();
+        let item_id = crate::queue::item_id(id, revision);
+        let content_type = self.shared_content_type(queue, &new.content_type);
+        let slot = self.insert_item(
+            Item {
+                id: item_id,
+                channel,
+                attempts: 0,
+                sequence: revision,
+                position: position_at(Position::Back, revision),
+                revision,
+                enqueued_ms: cx.now_ms,
+                expires_ms: new.expires_in_ms.map(|ms| cx.after(ms)),
+                expired: false,
+                state,
+                data: new.data,
+                content_type,
+                options,
+                reason: None,
+                // In an older log, snapshots have no place for it.
+                trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
+                after: held,
+            },
+            cx,
+        );
+        if cx.identity.is_some() {
+            self.change_extra(slot, |extra| extra.added_by = cx.identity);
+        }
+        self.count(queue, cx, |minute| add(&mut minute.enqueued));
+        Ok(Enqueued { item: item_id, channel: id, revision, how: How::Created })
+    }
+
+    fn is_draining(&self, queue: Slot<QueueRow>, id: Id, channel: Option<Slot<Channel>>, new: &NewItem) -> bool {
+        let mut pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Enqueue);
+        let channel = channel.map(|slot| self.channel_row(slot));
+        pauses.any(|pause| pause.query.as_ref().is_none_or(|query| pause::holds(query, id, &new.key_values, channel)))
+    }
+
+    /// The item's options. Those that it does not set come from the queue's defaults.
+    fn options_of(
+        &mut self,
+        queue: Slot<QueueRow>,
+        new: &NewItem,
+        version: LogVersion,
+    ) -> Result<Arc<ItemOptions>, Error> {
+        let options = self.queue_row(queue).config.defaults.with(&new.options);
+        validate::options(&options, version)?;
+        let state = self.state_mut(queue);
+        if *state.last_options != options {
+            state.last_options = Arc::new(options);
+        }
+        Ok(Arc::clone(&state.last_options))
+    }
+
+    fn shared_content_type(&mut self, queue: Slot<QueueRow>, content_type: &str) -> Arc<str> {
+        let state = self.state_mut(queue);
+        if &*state.last_content_type != content_type {
+            state.last_content_type = content_type.into();
+        }
+        Arc::clone(&state.last_content_type)
+    }
+}

@@ -1,0 +1,39 @@
+//! Renews the lease of an item in flight.
+
+use serde::{Deserialize, Serialize};
+
+use crate::queue::{Delivered, Outcome, Queues, validate};
+use crate::{
+    Context, Reply,
+    limiter::{Limiter, Renewal},
+    selector::Selector,
+};
+
+/// Renews the lease of a delivery.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Extend {
+    /// The queue.
+    pub queue: Selector,
+    /// The delivery.
+    pub delivered: Delivered,
+    /// New length of the lease, in ms from now. `None` keeps the old length.
+    pub lease_ms: Option<u64>,
+}
+
+operation!(
+    Queue: Extend -> Renewal,
+    Outcome::Extended { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back }
+);
+
+impl Queues {
+    /// Restarts the lease.
+    pub(in crate::queue) fn extend(&mut self, command: &Extend, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        if let Some(lease_ms) = command.lease_ms {
+            validate::lease(lease_ms, cx.version)?;
+        }
+        let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
+        let Renewal { expires_in_ms, is_wanted_back } = self.renew(slot, command.lease_ms, limiter, cx)?;
+        Ok(Outcome::Extended { expires_in_ms, is_wanted_back }.into())
+    }
+}

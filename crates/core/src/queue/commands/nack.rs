@@ -1,0 +1,54 @@
+//! Reports that the work on an item failed.
+
+use serde::{Deserialize, Serialize};
+
+use crate::queue::{Delivered, Outcome, Position, Queues, state::items::Wishes, validate};
+use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+
+/// Reports a failed item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Nack {
+    /// The queue.
+    pub queue: Selector,
+    /// The delivery.
+    pub delivered: Delivered,
+    /// Delay in ms, instead of the backoff.
+    pub delay_ms: Option<u64>,
+    /// The place in the channel, instead of the item's `retry_position`.
+    pub position: Option<Position>,
+    /// A reason for people, which is stored with the item.
+    pub reason: Option<Box<str>>,
+}
+
+/// What happened to a failed item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Nacked {
+    /// The item is tried again.
+    Retry {
+        /// After this many ms.
+        delay_ms: u64,
+    },
+    /// The item has had its last attempt, and is now a dead letter.
+    DeadLetter,
+    /// A newer item waits in its place, so the failed one was dropped.
+    Superseded,
+    /// The work was cancelled meanwhile, so the item was dropped.
+    Cancelled,
+}
+
+operation!(Queue: Nack -> Nacked, Outcome::Nacked(nacked) => nacked);
+
+impl Queues {
+    /// Handles a failed item: it is tried again, becomes a dead letter, or is dropped if a newer one waits.
+    pub(in crate::queue) fn nack(&mut self, command: Nack, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        validate::delay("delay_ms", command.delay_ms.unwrap_or(0))?;
+        validate::label("reason", command.reason.as_deref())?;
+        let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
+        let delivery = self.end_delivery(slot, false, limiter, cx);
+        let wishes = Wishes { delay_ms: command.delay_ms, position: command.position, gives_up: false };
+        self.item_mut(slot).reason = command.reason;
+        let nacked = self.fail(slot, delivery, wishes, cx, limiter);
+        Ok(Outcome::Nacked(nacked).into())
+    }
+}

@@ -1,0 +1,28 @@
+//! Returns an item to its channel, without counting the attempt.
+
+use serde::{Deserialize, Serialize};
+
+use crate::queue::{Delivered, Outcome, Queues};
+use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+
+/// Returns an item to its channel.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Release {
+    /// The queue.
+    pub queue: Selector,
+    /// The delivery.
+    pub delivered: Delivered,
+}
+
+operation!(Queue: Release -> (), Outcome::Released => ());
+
+impl Queues {
+    /// Returns the item to its old place, without counting the attempt.
+    pub(in crate::queue) fn release(&mut self, command: &Release, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
+        let delivery = self.end_delivery(slot, false, limiter, cx);
+        self.return_item(slot, delivery, cx, limiter);
+        Ok(Outcome::Released.into())
+    }
+}

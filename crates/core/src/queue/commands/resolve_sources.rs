@@ -1,0 +1,55 @@
+//! Settles positions of a source that are in doubt: says whether their items were added, and makes that answer final.
+//!
+//! This is a command, not a read, because an enqueue may still be on its way. Once the last position of the source has passed a
+//! position, such an enqueue is refused. So the producer can send an item that was not added again, with a new position.
+
+use serde::{Deserialize, Serialize};
+
+use crate::queue::{Error, ItemSource, Outcome, Queues, SourceStatus, state::rows::QueueRow, validate};
+use crate::{Context, Reply, selector::Selector, table::Slot};
+
+/// Finds out which of these items a queue has added, and closes the positions of the others.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ResolveSources {
+    /// The queue.
+    pub queue: Selector,
+    /// The sources of 1 to [`crate::limits::BATCH_ITEMS`] items.
+    pub items: Vec<ItemSource>,
+}
+
+/// What became of one item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resolved {
+    /// Whether it was added.
+    pub status: SourceStatus,
+    /// The last position of its source. New items need higher ones.
+    pub last: u64,
+}
+
+operation!(Queue: ResolveSources -> Vec<Resolved>, Outcome::SourcesResolved(answers) => answers);
+
+impl Queues {
+    pub(in crate::queue) fn resolve_sources(&mut self, command: ResolveSources, cx: &Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        validate::batch("items", command.items.len())?;
+        command.items.iter().try_for_each(|source| source.validate(cx))?;
+        let answers = command.items.iter().map(|source| self.resolve_source(queue, source)).collect();
+        Ok(Outcome::SourcesResolved(answers).into())
+    }
+
+    fn resolve_source(&mut self, queue: Slot<QueueRow>, source: &ItemSource) -> Resolved {
+        let last = match self.last_position(queue, &source.name) {
+            Ok(last) => last.map_or(source.position, |last| last.max(source.position)),
+            // A queue never forgets a source, so this one can never add an item.
+            Err(error) => {
+                debug_assert_eq!(error, Error::TooManySources);
+                return Resolved { status: SourceStatus::NotAdded, last: source.position };
+            }
+        };
+        let receipts = self.receipts_mut(queue, &source.name);
+        receipts.is_exact = true;
+        let status = receipts.status(source.position, source.id);
+        self.queue_mut(queue).sources.insert(source.name.clone(), last);
+        Resolved { status, last }
+    }
+}

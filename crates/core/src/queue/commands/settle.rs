@@ -1,0 +1,279 @@
+//! Settles deliveries, and takes the next items in the same step. So a worker needs one call for each item.
+
+use serde::{Deserialize, Serialize};
+
+use super::dequeue;
+use crate::queue::{
+    Data, Delivered, Delivery, Dequeue, Error, Nacked, Outcome, Position, Queues, WorkResult,
+    dispatch::take_items::TakeRequest,
+    state::{
+        items::{EndedDelivery, Wishes, mix},
+        rows::{Item, QueueRow, State},
+    },
+    validate,
+};
+use crate::{
+    Context, LogVersion, Reply,
+    limiter::{Limiter, Renewal},
+    selector::Selector,
+    table::Slot,
+    timer::Timer,
+};
+
+/// Settles deliveries, and takes the next items. This never waits for the next items, because the caller must know at once
+/// whether it has settled the others.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Settle {
+    /// The queue.
+    pub queue: Selector,
+    /// 1 to [`crate::limits::BATCH_ITEMS`] deliveries. Each has its own result.
+    pub settlements: Vec<Settlement>,
+    /// What to take afterwards. It is for the same queue, and does not wait.
+    pub next: Option<Box<Dequeue>>,
+}
+
+/// What to do with a delivery.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Settlement {
+    /// The delivery.
+    pub delivered: Delivered,
+    /// What to do with it.
+    pub how: How,
+}
+
+/// What to do with a delivery.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum How {
+    /// The work is done.
+    Ack {
+        /// The item has to be done again after so many ms. It begins afresh: earlier failures do not count.
+        again_in_ms: Option<u64>,
+        /// What the work has returned: JSON of at most [`willow_model::limits::OUTPUT_BYTES`]. The history keeps it.
+        #[serde(rename = "+5 output")]
+        output: Option<Data>,
+    },
+    /// The work has failed. See [`crate::queue::Nack`].
+    Nack {
+        /// Delay in ms, instead of the backoff.
+        delay_ms: Option<u64>,
+        /// The place in the channel, instead of the item's `retry_position`.
+        position: Option<Position>,
+        /// A reason for people, which is stored with the item.
+        reason: Option<Box<str>>,
+        /// It is never tried again, and becomes a dead letter at once.
+        #[serde(rename = "+5 gives_up")]
+        gives_up: bool,
+        /// What the work has returned although it has failed, as with `Ack`.
+        #[serde(rename = "+6 output")]
+        output: Option<Data>,
+    },
+    /// The item goes back to its old place. This does not count as an attempt.
+    Release,
+    /// The work goes on.
+    Extend {
+        /// New length of the lease, in ms from now. `None` keeps the old length.
+        lease_ms: Option<u64>,
+        /// How far the work is, as a text for people. `None` means as far as before.
+        #[serde(rename = "+5 progress")]
+        progress: Option<Box<str>>,
+    },
+}
+
+/// What happened to a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Settled {
+    /// The item is done.
+    Done,
+    /// The item waits once more, as the caller wanted.
+    Again,
+    /// The item has failed, and is tried again.
+    Retry {
+        /// After this many ms.
+        delay_ms: u64,
+    },
+    /// The item has had its last attempt, and is now a dead letter.
+    DeadLetter,
+    /// A newer item waits in its place, so this one was dropped.
+    Superseded,
+    /// The item was returned.
+    Released,
+    /// The lease was renewed.
+    Extended {
+        /// Remaining lease, in ms.
+        expires_in_ms: u64,
+        /// Whether a newer item waits in its place. Then the consumer may stop early.
+        is_superseded: bool,
+        /// Whether others need the room that it has borrowed. Then the lease is renewed no more.
+        #[serde(rename = "+6 is_wanted_back")]
+        is_wanted_back: bool,
+    },
+    /// The work was cancelled meanwhile. The consumer has to stop, and nothing of the item comes back.
+    Cancelled,
+}
+
+/// The answer to a [`Settle`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SettleReply {
+    /// A result for each delivery, in order.
+    pub results: Vec<Result<Settled, Error>>,
+    /// The next items. There are none if others have waited for them, or if it would take long to find some.
+    pub next: Vec<Delivery>,
+}
+
+operation!(Queue: Settle -> SettleReply, Outcome::Settled(reply) => reply);
+
+impl From<Nacked> for Settled {
+    fn from(nacked: Nacked) -> Self {
+        match nacked {
+            Nacked::Retry { delay_ms } => Self::Retry { delay_ms },
+            Nacked::DeadLetter => Self::DeadLetter,
+            Nacked::Superseded => Self::Superseded,
+            Nacked::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
+impl Queues {
+    pub(in crate::queue) fn settle(&mut self, command: Settle, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        validate::batch("items", command.settlements.len())?;
+        if let Some(next) = &command.next {
+            dequeue::check(next, cx.version)?;
+            validate::range("next.wait_ms", next.wait_ms, 0, 0)?;
+            self.note_request(queue, next, cx.now_ms);
+        }
+        let settlements = command.settlements.into_iter();
+        let results = settlements.map(|settlement| self.settle_one(queue, settlement, limiter, cx)).collect();
+        self.end_holds(limiter, cx);
+        let next = command.next.map(|next| self.take_next(queue, &next, limiter, cx));
+        Ok(Outcome::Settled(SettleReply { results, next: next.unwrap_or_default() }).into())
+    }
+
+    fn settle_one(
+        &mut self,
+        queue: Slot<QueueRow>,
+        Settlement { delivered, how }: Settlement,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<Settled, Error> {
+        check(&how, cx.version)?;
+        let slot = self.delivery(queue, &delivered, cx.now_ms)?;
+        Ok(match how {
+            How::Ack { again_in_ms: None, output } => {
+                let is_cancelled = self.extra(slot).is_cancelled;
+                self.finish(slot, output, limiter, cx);
+                if is_cancelled { Settled::Cancelled } else { Settled::Done }
+            }
+            How::Ack { again_in_ms: Some(delay_ms), output } => {
+                let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
+                self.repeat_item(slot, delivery, delay_ms, limiter, cx)
+            }
+            How::Nack { delay_ms, position, reason, gives_up, output } => {
+                let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
+                self.item_mut(slot).reason = reason;
+                self.fail(slot, delivery, Wishes { delay_ms, position, gives_up }, cx, limiter).into()
+            }
+            How::Release => {
+                let delivery = self.end_delivery(slot, false, limiter, cx);
+                self.return_item(slot, delivery, cx, limiter)
+            }
+            How::Extend { lease_ms, progress } => match self.renew(slot, lease_ms, limiter, cx) {
+                Ok(Renewal { expires_in_ms, is_wanted_back }) => {
+                    self.note_progress(slot, progress);
+                    Settled::Extended { expires_in_ms, is_superseded: self.is_superseded(slot), is_wanted_back }
+                }
+                Err(Error::Cancelled { .. }) => Settled::Cancelled,
+                Err(error) => return Err(error),
+            },
+        })
+    }
+
+    /// Ends the delivery of an item that is done, and removes the item.
+    pub(in crate::queue) fn finish(
+        &mut self,
+        slot: Slot<Item>,
+        output: Option<Data>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        let result = if self.extra(slot).is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
+        let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
+        self.remember_work(slot, delivery, result, cx);
+        if let Some(item) = self.remove_ended_item(slot, cx) {
+            self.update_channel(item.channel, limiter, cx);
+        }
+    }
+
+    /// Restarts the lease, and says how long it is. If the work was cancelled, the delivery ends: its consumer knows now.
+    pub(in crate::queue) fn renew(
+        &mut self,
+        slot: Slot<Item>,
+        lease_ms: Option<u64>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<Renewal, Error> {
+        let item = self.item_row(slot).id;
+        if self.extra(slot).is_cancelled {
+            self.finish(slot, None, limiter, cx);
+            return Err(Error::Cancelled { item });
+        }
+        self.note_start(slot, cx);
+        let give_back_ms = self.needed_back(slot, limiter, cx);
+        // Not `item_mut`, because a renewed lease is no news for callers who follow the items.
+        let Some(Item { state: State::InFlight(lease), .. }) = self.items.get_mut(slot) else {
+            return Err(Error::StaleLease { item });
+        };
+        cx.timers.clear(lease.expires_ms, Timer::ItemLease(slot));
+        lease.lease_ms = lease_ms.unwrap_or(lease.lease_ms);
+        lease.expires_ms = cx.after(lease.lease_ms).min(give_back_ms.unwrap_or(u64::MAX));
+        cx.timers.set(lease.expires_ms, Timer::ItemLease(slot));
+        let expires_in_ms = lease.expires_ms.saturating_sub(cx.after(0));
+        Ok(Renewal { expires_in_ms, is_wanted_back: give_back_ms.is_some() })
+    }
+
+    /// Shows people how far the work is.
+    fn note_progress(&mut self, slot: Slot<Item>, text: Option<Box<str>>) {
+        let State::InFlight(lease) = &self.item_row(slot).state else { return };
+        if text.is_some()
+            && lease.progress != text
+            && let State::InFlight(lease) = &mut self.item_mut(slot).state
+        {
+            lease.progress = text;
+        }
+    }
+
+    /// Takes the next items, after consumers that were waiting for them.
+    fn take_next(
+        &mut self,
+        queue: Slot<QueueRow>,
+        dequeue: &Dequeue,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Vec<Delivery> {
+        self.serve_consumers(limiter, cx);
+        if self.is_searching(queue) && self.is_searched_for_equals(queue, dequeue) != Some(false) {
+            return Vec::new();
+        }
+        let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
+        self.take_items(queue, request, limiter, cx).items
+    }
+}
+
+fn check(how: &How, version: LogVersion) -> Result<(), Error> {
+    match how {
+        How::Ack { again_in_ms, output } => {
+            validate::output(output.as_ref())?;
+            validate::delay("again_in_ms", again_in_ms.unwrap_or(0))
+        }
+        How::Nack { delay_ms, reason, output, .. } => {
+            validate::output(output.as_ref())?;
+            validate::delay("delay_ms", delay_ms.unwrap_or(0))?;
+            validate::label("reason", reason.as_deref())
+        }
+        How::Extend { lease_ms, progress } => {
+            validate::label("progress", progress.as_deref())?;
+            lease_ms.map_or(Ok(()), |lease_ms| validate::lease(lease_ms, version))
+        }
+        How::Release => Ok(()),
+    }
+}

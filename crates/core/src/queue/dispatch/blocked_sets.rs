@@ -1,0 +1,128 @@
+//! Sets of channels that the same limit or pause blocks.
+//!
+//! ```text
+//!             room under the limit, or the pause ends
+//!   closed ─────────────────────────────────────────────► open ──► searched like the ready channels
+//!   (not searched; the limit is watched)                    │  └─► or emptied: its channels become ready, in steps
+//!      ▲                                                    │
+//!      └──── a channel of the set is tried and blocked ◄────┘
+//! ```
+//! So if a limit gets room, it takes one step to make all its channels available, however many there are.
+
+use super::pool::{ChannelOrder, ChannelSet};
+use crate::queue::{
+    Queues,
+    state::rows::{BlockedBy, OpenSet, QueueRow},
+};
+use crate::{Context, Feature, limiter::Limiter, table::Slot};
+
+/// Open sets that are searched beside the ready channels. If there are more, the smallest is emptied. So a dequeue
+/// looks at a bounded number of pools.
+const OPEN_SETS_MAX: usize = 64;
+/// Sets of this size or smaller are emptied when they open: this is cheaper than searching them.
+const SMALL_SET: u64 = 4;
+
+impl Queues {
+    /// Watches the limit that blocks a closed set.
+    pub(in crate::queue) fn watch(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
+        let BlockedBy::Limit { bucket, weight } = blocked_by else { return };
+        let watchers = self.watchers.entry((bucket, weight)).or_default();
+        if watchers.is_empty() {
+            limiter.watch(bucket, weight);
+        }
+        watchers.insert(queue);
+    }
+
+    fn unwatch(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
+        let BlockedBy::Limit { bucket, weight } = blocked_by else { return };
+        let Some(watchers) = self.watchers.get_mut(&(bucket, weight)) else { return };
+        watchers.remove(&queue);
+        if watchers.is_empty() {
+            self.watchers.remove(&(bucket, weight));
+            limiter.unwatch(bucket, weight);
+        }
+    }
+
+    /// Forgets a set whose last channel has left.
+    pub(in crate::queue) fn forget_empty_set(
+        &mut self,
+        queue: Slot<QueueRow>,
+        blocked_by: BlockedBy,
+        limiter: &mut Limiter,
+    ) {
+        if self.state(queue).pools.is_closed(blocked_by) {
+            self.unwatch(queue, blocked_by, limiter);
+        } else {
+            self.remove_open_set(queue, blocked_by);
+        }
+    }
+
+    fn remove_open_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy) {
+        self.state_mut(queue).pools.close(blocked_by);
+        if let Some(slot) = self.open_sets.slot(&(queue, blocked_by)) {
+            self.open_sets.remove(slot);
+        }
+    }
+
+    /// Closes an open set, because one of its channels was tried and is still blocked.
+    pub(in crate::queue) fn close_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
+        self.remove_open_set(queue, blocked_by);
+        self.watch(queue, blocked_by, limiter);
+    }
+
+    /// Opens a set, because its limit has room or its pause has ended.
+    pub(in crate::queue) fn open_set(
+        &mut self,
+        queue: Slot<QueueRow>,
+        blocked_by: BlockedBy,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        self.unwatch(queue, blocked_by, limiter);
+        let Some(len) = self.state(queue).pools.blocked_set(blocked_by).map(ChannelSet::len) else { return };
+        self.add_open_set(queue, blocked_by, len <= SMALL_SET);
+        if len > SMALL_SET {
+            self.newly_open_sets.push_back((queue, blocked_by));
+        }
+        if let Some(smallest) = self.state(queue).pools.smallest_open_beyond(OPEN_SETS_MAX) {
+            self.add_open_set(queue, smallest, true);
+        }
+        self.empty_sets(queue, limiter, cx);
+    }
+
+    fn add_open_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, is_emptying: bool) {
+        self.state_mut(queue).pools.open(blocked_by, is_emptying);
+        match self.open_sets.slot(&(queue, blocked_by)).and_then(|slot| self.open_sets.get_mut(slot)) {
+            Some(set) => set.is_emptying = is_emptying,
+            None => {
+                self.open_sets.insert(OpenSet { queue, blocked_by, is_emptying });
+            }
+        }
+    }
+
+    /// Makes the channels of small open sets ready, as long as the entry has time.
+    pub(in crate::queue) fn empty_sets(&mut self, queue: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
+        while let Some(blocked_by) = self.state(queue).pools.emptying() {
+            let set = self.state(queue).pools.blocked_set(blocked_by);
+            // They are offered one after the other, and there may be room for the first one only.
+            let order = if cx.has(Feature::UrgentWorkFirst) { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+            let channels: Vec<_> =
+                set.map_or_else(Vec::new, |set| set.in_order(order).take(SMALL_SET as usize).collect());
+            if channels.is_empty() {
+                self.remove_open_set(queue, blocked_by);
+            }
+            for channel in channels {
+                cx.work.spend(crate::queue::ROW_CHANGED);
+                let entry = self.channel_row(channel).state.pool_entry;
+                if let BlockedBy::Limit { bucket, .. } = blocked_by {
+                    self.remember_limit(channel, bucket);
+                }
+                self.move_channel(channel, entry, None, limiter);
+                self.offer_soon(channel);
+            }
+            if cx.work.is_spent() && self.state(queue).pools.emptying().is_some() {
+                return self.add_job(queue, cx);
+            }
+        }
+    }
+}

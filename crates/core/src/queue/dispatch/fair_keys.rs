@@ -1,0 +1,316 @@
+//! Keys whose values take turns, for dequeues with [`Order::Fair`](crate::queue::Order::Fair).
+//!
+//! ```text
+//!  fair by namespace     a: 7 9 12 …  │  b: 3  │  c: 5 6  │  none: 4     the channels of each value, the most urgent first
+//!                        ▲ last turn     next: 3, then 5, 4, 7, 6, 9, …
+//! ```
+//! When the first consumer asks for a key, the queue begins to sort its channels by this key, in steps. It stops when no
+//! consumer has asked for the key for an hour. So nobody has to declare keys, and a misspelled one does no lasting harm.
+//!
+//! The order is only there to be quick. Without it, a dequeue gets the same channel, but has to look at all of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use willow_model::{
+    Id, Key, ValueRef,
+    bugs::{self, Bug},
+};
+
+use super::{
+    fair_cache::FairCache,
+    pool::{ChannelOrder, PoolKey, Rank},
+};
+use crate::queue::{
+    Queues,
+    state::{
+        channel::value_of,
+        rows::{Channel, QueueRow},
+    },
+};
+use crate::{
+    Context, limits,
+    table::{Row, Slot, Table},
+    timer::Timer,
+};
+
+/// The cost of sorting a channel by a key, in rows.
+const SORTED: usize = 6;
+/// Channels that are sorted at a time.
+const SORTED_AT_ONCE: usize = 128;
+/// Rows in one step of sorting. Searches have the rest of the entry's time.
+const STEP_ROWS: usize = 2000;
+/// After every id.
+const LAST_ID: Id = Id::from_bytes([0xFF; 16]);
+/// Pools of one order for which searches are remembered.
+const CACHES_MAX: usize = 64;
+/// Places of old orders that are freed after each command. This takes some µs.
+const FREED_AT_ONCE: usize = 64;
+
+/// A key by which a queue sorts its channels.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FairKey {
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    pub(in crate::queue) key: Key,
+    /// Channels with ids up to this one are sorted.
+    pub(in crate::queue) sorted_to: Option<Id>,
+    /// Whether a consumer has asked for the key since the last check.
+    pub(in crate::queue) is_used: bool,
+    /// The time of the next check.
+    pub(in crate::queue) check_ms: u64,
+}
+
+impl Row for FairKey {
+    type Key = (Slot<QueueRow>, Key);
+    fn key(&self) -> (Slot<QueueRow>, Key) {
+        (self.queue, self.key.clone())
+    }
+}
+
+impl FairKey {
+    /// The same key after the queue has moved. All channels are sorted when the new space begins.
+    pub(in crate::queue) fn moved_to(self, queue: Slot<QueueRow>) -> Self {
+        Self { queue, sorted_to: Some(LAST_ID), ..self }
+    }
+
+    fn is_sorted(&self) -> bool {
+        self.sorted_to == Some(LAST_ID)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    Enter,
+    Leave,
+}
+
+/// Stands for a value of a key. Values take turns in the order of these numbers.
+pub(in crate::queue) type Turn = u64;
+
+/// The turn of channels that do not have the key.
+const WITHOUT_KEY: Turn = 0;
+
+/// A channel's place: by the value of its key, then by priority and age.
+pub(in crate::queue) type TurnPlace = (Turn, Rank);
+
+/// The channels of each pool, sorted by a key.
+pub(in crate::queue) type SortedPools = BTreeMap<PoolKey, BTreeSet<TurnPlace>>;
+
+/// The channels of a queue, sorted by a key. Derived.
+#[derive(Debug)]
+pub(in crate::queue) struct FairOrder {
+    pub(in crate::queue) key: Key,
+    pub(in crate::queue) pools: SortedPools,
+    /// What is remembered of searches in these pools.
+    pub(in crate::queue) caches: BTreeMap<PoolKey, Slot<FairCache>>,
+    /// Whether all channels are in it.
+    pub(in crate::queue) is_complete: bool,
+}
+
+impl FairOrder {
+    /// What is remembered of searches in this pool. `None` if enough is remembered for others.
+    pub(in crate::queue) fn cache<'a>(
+        &mut self,
+        key: Slot<FairKey>,
+        pool: PoolKey,
+        caches: &'a mut Table<FairCache>,
+    ) -> Option<&'a mut FairCache> {
+        if !self.caches.contains_key(&pool) && self.caches.len() < CACHES_MAX {
+            self.caches.insert(pool, caches.insert(FairCache::new(key, pool)));
+        }
+        caches.get_mut(*self.caches.get(&pool)?)
+    }
+}
+
+/// The turn of a value. Equal numbers have the same one, whatever their type.
+fn turn_of_value(value: ValueRef<'_>) -> Turn {
+    let hash = blake3::hash(&value.equal_range().start);
+    hash.as_bytes().first_chunk().map_or(WITHOUT_KEY, |start| Turn::from_be_bytes(*start))
+}
+
+/// The turn in which a channel has its share.
+pub(in crate::queue) fn turn_of(channel: &Channel, key: &Key) -> Turn {
+    if bugs::is_on(Bug::TurnForEachChannel) {
+        return channel.id.to_u128() as Turn;
+    }
+    value_of(&channel.key_values, Some(channel), key).map_or(WITHOUT_KEY, turn_of_value)
+}
+
+impl Queues {
+    /// A consumer asks for this key. If it is the first, the queue begins to sort its channels.
+    pub(in crate::queue) fn use_fair_key(&mut self, queue: Slot<QueueRow>, key: &Key, cx: &mut Context) {
+        let orders = &self.state(queue).fair_orders;
+        if let Some(row) = orders.iter().find(|(_, order)| order.key == *key).map(|(row, _)| *row) {
+            if self.fair_keys.get(row).is_some_and(|row| !row.is_used)
+                && let Some(row) = self.fair_keys.get_mut(row)
+            {
+                row.is_used = true;
+            }
+            return;
+        }
+        if orders.len() >= limits::FAIR_KEYS {
+            return;
+        }
+        let check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
+        let row = self.fair_keys.insert(FairKey { queue, key: key.clone(), sorted_to: None, is_used: true, check_ms });
+        self.link_fair_key(row, cx);
+        // The dequeue needs the rest.
+        let aside = cx.work.set_aside();
+        self.sort_channels(queue, cx);
+        cx.work.give_back(aside);
+    }
+
+    /// Sets up what is derived from a key. Its channels are added when they come into their pools.
+    pub(in crate::queue) fn link_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
+        let row = self.fair_keys.get(slot).expect("the caller's key is stored");
+        let order = FairOrder {
+            key: row.key.clone(),
+            pools: BTreeMap::new(),
+            caches: BTreeMap::new(),
+            is_complete: row.is_sorted(),
+        };
+        cx.timers.set(row.check_ms, Timer::FairKey(slot));
+        self.queue_states[row.queue.index()].as_mut().expect("a key's queue is stored").fair_orders.insert(slot, order);
+    }
+
+    /// Whether channels are still to be sorted.
+    pub(in crate::queue) fn is_sorting(&self, queue: Slot<QueueRow>) -> bool {
+        self.state(queue).fair_orders.values().any(|order| !order.is_complete)
+    }
+
+    /// Continues to sort channels, in the queue's job.
+    pub(in crate::queue) fn continue_sorting(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
+        if self.is_sorting(queue) {
+            let aside = cx.work.set_aside_but(STEP_ROWS);
+            self.sort_channels(queue, cx);
+            cx.work.give_back(aside);
+        }
+    }
+
+    /// Sorts channels as long as the entry has time. The queue's job does the rest.
+    fn sort_channels(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
+        while let Some(row) = self.first_unsorted(queue) {
+            if cx.work.is_spent() {
+                return self.add_job(queue, cx);
+            }
+            let most = (cx.work.left() / SORTED).clamp(1, SORTED_AT_ONCE);
+            let sorted_to = self.fair_keys.get(row).and_then(|row| row.sorted_to);
+            let channels: Vec<Slot<Channel>> =
+                self.state(queue).index.by_id(sorted_to).take(most).map(Slot::of_doc).collect();
+            cx.work.spend(1 + channels.len() * SORTED);
+            let is_complete = channels.len() < most;
+            let last = channels.last().map(|channel| self.channel_row(*channel).id);
+            for channel in channels {
+                self.change_place(channel, Some(row), Change::Enter);
+            }
+            if let Some(row) = self.fair_keys.get_mut(row) {
+                row.sorted_to = if is_complete { Some(LAST_ID) } else { last };
+            }
+            if let Some(order) = self.state_mut(queue).fair_orders.get_mut(&row) {
+                order.is_complete = is_complete;
+            }
+        }
+    }
+
+    fn first_unsorted(&self, queue: Slot<QueueRow>) -> Option<Slot<FairKey>> {
+        let mut orders = self.state(queue).fair_orders.iter();
+        orders.find(|(_, order)| !order.is_complete).map(|(row, _)| *row)
+    }
+
+    /// A channel has come into a pool.
+    pub(in crate::queue) fn enter_fair_orders(&mut self, channel: Slot<Channel>) {
+        self.change_place(channel, None, Change::Enter);
+    }
+
+    /// A channel is about to leave its pool.
+    pub(in crate::queue) fn leave_fair_orders(&mut self, channel: Slot<Channel>) {
+        self.change_place(channel, None, Change::Leave);
+    }
+
+    /// Adds or removes a channel that is in a pool. Changes only this order, or all that have come as far as the channel.
+    fn change_place(&mut self, slot: Slot<Channel>, only: Option<Slot<FairKey>>, change: Change) {
+        let channel = self.channels.get(slot).expect("the caller's channel is stored");
+        let state = self.queue_states[channel.queue.index()].as_deref_mut().expect("a channel's queue is stored");
+        let Some(entry) = channel.state.pool_entry.filter(|_| !state.fair_orders.is_empty()) else { return };
+        let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
+        for (row, order) in &mut state.fair_orders {
+            let is_sorted = || self.fair_keys.get(*row).is_some_and(|row| row.sorted_to >= Some(channel.id));
+            if !only.map_or_else(is_sorted, |only| only == *row) {
+                continue;
+            }
+            let place = (turn_of(channel, &order.key), ChannelOrder::Priority.rank(&entry, slot));
+            let cache = order.caches.get(&pool).copied();
+            match change {
+                Change::Enter => {
+                    order.pools.entry(pool).or_default().insert(place);
+                    if let Some(cache) = cache.and_then(|cache| self.fair_caches.get_mut(cache)) {
+                        cache.insert(place, channel.taints(), &state.index);
+                    }
+                }
+                Change::Leave => {
+                    let Some(places) = order.pools.get_mut(&pool) else { continue };
+                    places.remove(&place);
+                    if places.is_empty() {
+                        order.pools.remove(&pool);
+                        order.caches.remove(&pool).and_then(|cache| self.fair_caches.remove(cache));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Checks whether consumers still ask for a key. If not, the queue no longer sorts its channels by it.
+    pub(crate) fn check_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
+        let Some(row) = self.fair_keys.get_mut(slot) else { return };
+        if std::mem::take(&mut row.is_used) {
+            row.check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
+            cx.timers.set(row.check_ms, Timer::FairKey(slot));
+        } else {
+            self.forget_fair_key(slot);
+        }
+    }
+
+    /// The contents of a queue are removed.
+    pub(in crate::queue) fn forget_fair_keys(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
+        let rows: Vec<Slot<FairKey>> = self.state(queue).fair_orders.keys().copied().collect();
+        for slot in rows {
+            if let Some(row) = self.fair_keys.get(slot) {
+                cx.timers.clear(row.check_ms, Timer::FairKey(slot));
+            }
+            self.forget_fair_key(slot);
+        }
+    }
+
+    fn forget_fair_key(&mut self, slot: Slot<FairKey>) {
+        let Some(row) = self.fair_keys.remove(slot) else { return };
+        let Some(order) = self.state_mut(row.queue).fair_orders.remove(&slot) else { return };
+        order.caches.into_values().for_each(|cache| drop(self.fair_caches.remove(cache)));
+        self.old_fair_orders.push(order.pools);
+    }
+
+    /// Sets up what is derived from the caches, after all channels have come into their pools.
+    pub(in crate::queue) fn link_fair_caches(&mut self) {
+        let slots: Vec<Slot<FairCache>> = self.fair_caches.iter().map(|(slot, _)| slot).collect();
+        for slot in slots {
+            let cache = self.fair_caches.get_mut(slot).expect("its slot was just listed");
+            let queue = self.fair_keys.get(cache.key).expect("a cache's key is stored").queue;
+            let state = self.queue_states[queue.index()].as_mut().expect("a key's queue is stored");
+            cache.compile(&state.index);
+            let order = state.fair_orders.get_mut(&cache.key).expect("a stored key has an order");
+            order.caches.insert(cache.pool, slot);
+        }
+    }
+
+    /// Frees some of the memory of orders that are no longer used. To free all at once may take long. Nothing that is
+    /// replicated depends on this.
+    pub(in crate::queue) fn free_old_fair_orders(&mut self) {
+        for _ in 0..FREED_AT_ONCE {
+            let Some(pools) = self.old_fair_orders.last_mut() else { return };
+            match pools.first_entry() {
+                Some(mut pool) if pool.get().len() > 1 => drop(pool.get_mut().pop_first()),
+                Some(pool) => drop(pool.remove()),
+                None => drop(self.old_fair_orders.pop()),
+            }
+        }
+    }
+}

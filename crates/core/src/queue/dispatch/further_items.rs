@@ -1,0 +1,77 @@
+//! Items of a channel that would run at the same time, if the limits had room for them.
+//!
+//! The claim of a channel waits for its next item only. But if six consumers wait for six items, room for all of them is needed.
+//! Each item is given to a consumer that would take it, so that no room comes back for nobody.
+
+use std::collections::BTreeMap;
+
+use crate::queue::{
+    PauseKind, Queues,
+    state::rows::{Channel, Item},
+};
+use crate::{WaiterId, limiter::NextItem, table::Slot, work::Work};
+
+/// Groups of consumers that are asked whether they want a channel.
+const GROUPS_MAX: usize = 16;
+/// Items that are looked at behind those of the claims. Further ones need room later.
+const ITEMS_MAX: usize = 256;
+
+/// The items of waiting claims, one after the other.
+pub(in crate::queue) struct FurtherItems<'a> {
+    queues: &'a Queues,
+    channels: BTreeMap<Slot<Channel>, Waiting<'a>>,
+    /// How many consumers of a group have got an item, by the oldest of them.
+    served: BTreeMap<WaiterId, usize>,
+    looked_at: usize,
+}
+
+/// What waits in a channel, and for it.
+struct Waiting<'a> {
+    items: Box<dyn Iterator<Item = &'a Item> + 'a>,
+    /// The consumers of each group that wants the channel: the oldest, and how many they are.
+    consumers: Vec<(WaiterId, usize)>,
+}
+
+impl<'a> FurtherItems<'a> {
+    pub(in crate::queue) fn new(queues: &'a Queues) -> Self {
+        Self { queues, channels: BTreeMap::new(), served: BTreeMap::new(), looked_at: 0 }
+    }
+
+    /// As the Limiter asks for them.
+    pub(in crate::queue) fn by_claim(mut self) -> NextItem<'a> {
+        Box::new(move |claim, work| self.next(claim, work))
+    }
+
+    /// The weight of the next item of a claim, if a consumer is left for it.
+    fn next(&mut self, claim: WaiterId, work: &mut Work) -> Option<u64> {
+        let channel = *self.queues.waiting_claims.get(&claim)?;
+        if self.looked_at >= ITEMS_MAX || work.is_spent() {
+            return None;
+        }
+        self.looked_at += 1;
+        work.spend(1);
+        let queues = self.queues;
+        let waiting = self.channels.entry(channel).or_insert_with(|| queues.waiting_in(channel, work));
+        let served = &mut self.served;
+        let has_consumer = |(oldest, consumers): &&(WaiterId, usize)| served.get(oldest).unwrap_or(&0) < consumers;
+        let (group, _) = waiting.consumers.iter().find(has_consumer)?;
+        *served.entry(*group).or_default() += 1;
+        waiting.items.next().map(|item| item.options.weight.into())
+    }
+}
+
+impl Queues {
+    fn waiting_in(&self, slot: Slot<Channel>, work: &mut Work) -> Waiting<'_> {
+        let channel = self.channel_row(slot);
+        let state = self.state(channel.queue);
+        work.spend(state.rows_of_query_taints());
+        let taints = state.taints_of(slot, channel);
+        let groups = if self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue) { 0 } else { GROUPS_MAX };
+        let consumers = state.groups.that_wait_for(slot, (channel, &taints), &state.index, groups, work);
+        let items = channel.state.waiting.iter().map(|entry| self.item_row(entry.item));
+        // One that runs alone has none beside it.
+        let is_first_alone = self.next_item(channel).is_some_and(|item| self.item_row(item).runs_alone());
+        let items = items.enumerate().take_while(move |(at, item)| *at == 0 || !(is_first_alone || item.runs_alone()));
+        Waiting { items: Box::new(items.map(|(_, item)| item)), consumers }
+    }
+}

@@ -1,0 +1,132 @@
+//! Work of a share goes before other work, if a limit has no more room than it has guaranteed to the share.
+//!
+//! ```text
+//!  a consumer is about to get borrowed work ──► is there more room than others are guaranteed? ──► yes: it gets this work
+//!                                                           │ no
+//!                                                           └──► has one of them work for this consumer? ──► it gets that instead
+//! ```
+//! If the room is in use, the claim of this work waits in the line of the Limiter. Borrowed work hears of it when its lease is renewed.
+//!
+//! Workers are often as many as a limit allows. Then nobody waits in its line, and only this decides who gets a place that is free.
+
+use willow_model::{Key, reserved};
+use willow_query::{Filter, Op, Query};
+
+use super::{
+    further_items::FurtherItems,
+    pick_channel::{Pick, Picker},
+    waiting_claims::WAITING_CLAIMS_MAX,
+};
+use crate::queue::{
+    Dequeue, Order, PauseKind, Queues,
+    state::rows::{Channel, Item, LimitHistory, QueueRow},
+};
+use crate::{Context, limiter::Limiter, selector::Selector, table::Slot};
+
+/// What it costs to look for the work of a share, in rows.
+const COST_OF_OWNER: usize = 4;
+
+impl Queues {
+    /// The best channel for the consumer among those that go before this one.
+    pub(in crate::queue) fn owner_before(
+        &mut self,
+        queue: Slot<QueueRow>,
+        channel: Slot<Channel>,
+        dequeue: &Dequeue,
+        limiter: &Limiter,
+        cx: &mut Context,
+    ) -> Option<Slot<Channel>> {
+        if !limiter.has_shares() {
+            return None;
+        }
+        let owners = limiter.owners_before(&self.counter_of(channel), self.weight_of(channel), cx);
+        if owners.is_empty() {
+            return None;
+        }
+        cx.work.spend(owners.len() * COST_OF_OWNER);
+        let of_channel = |(key, value): (&str, willow_model::ValueRef<'_>)| {
+            (key != reserved::QUEUE_NAME).then_some(())?;
+            Some(Filter::term(Key::new(key).ok()?, Op::Eq(value.to_value())))
+        };
+        let of_owners = Filter::or(owners.iter().map(|owner| Filter::and(owner.iter().filter_map(of_channel))));
+        let filter = Filter::and([dequeue.query.filter.clone(), of_owners]);
+        // They have no turns: this is about one item.
+        let order = match &dequeue.order {
+            Order::Fair(_) | Order::RoundRobin { .. } => Order::Priority,
+            order => order.clone(),
+        };
+        let dequeue =
+            Dequeue { query: Query { filter, ..dequeue.query.clone() }, order, max_items: 1, ..dequeue.clone() };
+        let mut picker = Picker::new(queue, &dequeue, self.state(queue), &mut cx.work);
+        let Pick::Channel(owner) = self.pick(&mut picker, cx) else { return None };
+        limiter.is_guaranteed(&self.counter_of(owner), self.weight_of(owner), cx.now_ms).then_some(owner)
+    }
+
+    /// How much the next item of a channel counts.
+    pub(in crate::queue) fn weight_of(&self, channel: Slot<Channel>) -> u64 {
+        self.channel_row(channel).state.pool_entry.map_or(1, |entry| u64::from(entry.weight))
+    }
+
+    /// If others use the room that is guaranteed to the next item of a channel, its claim waits in line. So they are asked to give the
+    /// room back.
+    pub(in crate::queue) fn want_back(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
+        if !limiter.has_shares() || self.waiting_claims.len() >= WAITING_CLAIMS_MAX {
+            return;
+        }
+        let Some(channel) = self.channels.get(slot).filter(|channel| channel.state.pool_entry.is_some()) else {
+            return;
+        };
+        let (history, state) = (channel.limit_history.as_deref().copied(), self.state(channel.queue));
+        // Without a worker, or while the queue is paused, nobody would use it.
+        let has_workers = state.counts.in_flight > 0 || state.groups.waiting() > 0;
+        let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
+        if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
+            return;
+        }
+        let (counter, weight) = (self.counter_of(slot), self.weight_of(slot));
+        let Some(bucket) = limiter.is_lent_out(&counter, weight, cx.now_ms) else { return };
+        let waiter = limiter.wait_to_claim(&counter, weight, cx);
+        self.waiting_claims.insert(waiter, slot);
+        let changes = history.map_or(0, |history| history.changes);
+        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: Some(waiter) }));
+    }
+
+    /// Until when a consumer has to give an item back, because others need the room that it has borrowed.
+    pub(in crate::queue) fn needed_back(
+        &mut self,
+        slot: Slot<Item>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Option<u64> {
+        if !limiter.has_shares() {
+            return None;
+        }
+        if let Some(give_back_ms) = self.extra(slot).give_back_ms {
+            return Some(give_back_ms);
+        }
+        if cx.work.is_spent() {
+            // The next renewal asks again.
+            return None;
+        }
+        let (channel, weight) = (self.item_row(slot).channel, u64::from(self.item_row(slot).options.weight));
+        // Work that waits, and that no consumer has tried to take, is in no line yet.
+        let queue = self.channel_row(channel).queue;
+        let anything = Dequeue {
+            queue: Selector::Id(self.queue_row(queue).id),
+            query: Query::default(),
+            order: Order::Priority,
+            tolerations: Vec::new(),
+            max_items: 1,
+            lease_ms: None,
+            wait_ms: 0,
+            consumer: None,
+        };
+        if let Some(owner) = self.owner_before(queue, channel, &anything, limiter, cx) {
+            self.want_back(owner, limiter, cx);
+        }
+        let further = || FurtherItems::new(self).by_claim();
+        let give_back_ms = limiter.needed_back(&self.counter_of(channel), weight, &further, cx);
+        self.change_extra(slot, |extra| extra.give_back_ms = give_back_ms);
+        give_back_ms
+    }
+}

@@ -1,0 +1,441 @@
+//! How a dequeue finds the next channel to take from, with no more rows than the entry may look at.
+//!
+//! ```text
+//!  1 quick   search the consumer's order from the front: mostly one of the first channels matches
+//!  2 few     the filter says `job = "x"`, and there are three such channels: look at these three
+//!  3 scan    look at every channel once, in the order of their slots, and keep the best
+//! ```
+//! Each way gives the same answer, at another cost. A scan always comes to an end, however many channels there are: if
+//! the entry has no time left, the place is stored ([`ChannelScan`]), and the queue's job continues there.
+//!
+//! An example: 500,000 channels for mac come before one for linux. A dequeue for linux looks at some thousands of them
+//! and finds nothing yet. So it becomes a waiting consumer. The job scans a few thousand channels in each entry. When
+//! it is done, the consumer gets its answer. The match cache has remembered how far the search came, so the next
+//! dequeue for linux is quick.
+
+use std::collections::BTreeSet;
+
+use roaring::RoaringBitmap;
+use willow_query::{Compiled, Filter, Missing, OrderBy, Query};
+
+use super::{
+    consumer_groups::{channel_query, rows_to_tolerate, tolerates},
+    fair_keys::Turn,
+    pool::ChannelOrder,
+};
+use crate::queue::{
+    Dequeue, Order, QueueState, Queues,
+    state::{
+        items::mix,
+        query_taints::CompiledTaints,
+        rows::{Channel, ChannelScan, QueueRow},
+    },
+};
+use crate::{Context, cursor::Stop, table::Slot, work::Work};
+
+/// Channels that are looked at in the consumer's order, before another way is considered.
+const TRIED_FIRST: usize = 32;
+/// Channels looked at to find something better than the channel that is offered.
+const BETTER_THAN_OFFERED: usize = 1000;
+/// What it costs to find the n-th channel of a pool, in rows: it goes through a bitmap.
+const NTH_CHANNEL: usize = 16;
+/// Channels that a scan keeps from one entry to the next. There may be a hundred thousand scans, so these are few.
+const KEPT_MAX: usize = 64;
+/// Slots that a scan goes through at a time.
+const SCANNED_AT_ONCE: usize = 4096;
+
+/// The result of a search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queue) enum Pick {
+    /// The best channel.
+    Channel(Slot<Channel>),
+    /// No channel matches.
+    Nothing,
+    /// The entry has no time left to find out.
+    Later,
+}
+
+/// The search for one dequeue.
+#[derive(Debug)]
+pub(in crate::queue) struct Picker<'a> {
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    pub(in crate::queue) dequeue: &'a Dequeue,
+    /// What a channel must match, with the condition for taints.
+    pub(in crate::queue) query: Query,
+    /// See [`QueueState::without_query_taints`].
+    pub(in crate::queue) taint_condition: Option<Filter>,
+    pub(in crate::queue) compiled: Compiled,
+    /// What it costs to look at a channel, in rows.
+    pub(in crate::queue) row_cost: usize,
+    /// Random bits of this step.
+    pub(in crate::queue) entropy: u64,
+    /// Random bits of the consumer, the same in all steps of a scan.
+    pub(in crate::queue) seed: u64,
+    /// Where the cursor is, if the order has one.
+    pub(in crate::queue) cursor: Option<Stop>,
+    /// A channel that matches. It is taken if nothing better is found soon.
+    pub(in crate::queue) offered: Option<Slot<Channel>>,
+    pub(in crate::queue) scan: Option<ChannelScan>,
+    /// The turn in which the last channels were blocked, and how many.
+    pub(in crate::queue) blocked_in_turn: Option<(Turn, u32)>,
+    found: Found,
+    draws: u64,
+}
+
+/// The channels that a complete search has found, the best first.
+#[derive(Debug, Default)]
+struct Found {
+    channels: BTreeSet<(Place, Slot<Channel>)>,
+    /// There are more, but all of them come after this place.
+    more_after: Option<Place>,
+    /// Whether all channels were looked at. If not, `channels` is empty and says nothing.
+    is_complete: bool,
+}
+
+/// A channel's place in the order of one dequeue.
+pub(in crate::queue) type Place = (u64, u128);
+
+impl<'a> Picker<'a> {
+    pub(in crate::queue) fn new(
+        queue: Slot<QueueRow>,
+        dequeue: &'a Dequeue,
+        state: &QueueState,
+        work: &mut Work,
+    ) -> Self {
+        let mut query = channel_query(dequeue);
+        let taint_condition = state.without_query_taints(&dequeue.tolerations);
+        if let Some(condition) = &taint_condition {
+            query.filter = Filter::and([query.filter, condition.clone()]);
+        }
+        let compiled = state.index.compile(&query);
+        let row_cost = compiled.rows_per_test() + dequeue.tolerations.len() / 4;
+        let taints = state.query_taints.iter().map(CompiledTaints::len).sum();
+        work.spend(row_cost + rows_to_tolerate(taints, &dequeue.tolerations));
+        Self {
+            queue,
+            dequeue,
+            query,
+            taint_condition,
+            compiled,
+            row_cost,
+            entropy: 0,
+            seed: 0,
+            cursor: None,
+            offered: None,
+            scan: None,
+            blocked_in_turn: None,
+            found: Found::default(),
+            draws: 0,
+        }
+    }
+
+    /// Forgets the channels that were found. They are searched again.
+    pub(in crate::queue) fn forget_found(&mut self) {
+        self.found = Found::default();
+    }
+
+    fn has_tolerations(&self) -> bool {
+        !self.dequeue.tolerations.is_empty()
+    }
+
+    fn pool_order(&self) -> Option<ChannelOrder> {
+        match &self.dequeue.order {
+            Order::Oldest => Some(ChannelOrder::Oldest),
+            Order::Priority => Some(ChannelOrder::Priority),
+            Order::LongestIdle => Some(ChannelOrder::LongestIdle),
+            Order::RoundRobin { .. } | Order::Random | Order::By(_) | Order::Fair(_) => None,
+        }
+    }
+
+    /// An item was taken from this channel. The cursor is at `stop` then. `None` if the channel went before the best one, because of a
+    /// share. Then nobody has had a turn.
+    pub(in crate::queue) fn took(&mut self, channel: Slot<Channel>, row: Option<&Channel>, stop: Option<Stop>) {
+        if stop.is_none() {
+            return self.forget_found();
+        }
+        self.cursor = stop;
+        self.taken_from(channel, row);
+    }
+
+    /// An item was taken from the best channel. If the channel has more items, its place in the order is another one
+    /// now.
+    fn taken_from(&mut self, channel: Slot<Channel>, row: Option<&Channel>) {
+        let Some(((again, place), _)) = self.found.channels.pop_first() else { return };
+        if let Order::Fair(_) = &self.dequeue.order {
+            // The other channels that were found have other values, and their turns come next.
+            if self.has_turns_left() {
+                self.forget_found();
+            }
+            return;
+        }
+        let Some(row) = row else { return };
+        let place = match (self.pool_order(), &self.dequeue.order) {
+            (Some(_), _) => match self.place(channel, row) {
+                Some(place) => place,
+                None => return,
+            },
+            // All others come first.
+            (None, Order::RoundRobin { .. }) => (again + 1, place),
+            (None, Order::Random) => (mix(u128::from(again), 1), place),
+            (None, _) => (again, place),
+        };
+        self.found.channels.insert((place, channel));
+    }
+
+    /// The channel's place in the order. Not for orders by keys.
+    fn place(&self, channel: Slot<Channel>, row: &Channel) -> Option<Place> {
+        let id = row.id.to_u128();
+        if let Some(order) = self.pool_order() {
+            let (first, second, _) = order.rank(&row.state.pool_entry?, channel);
+            return Some((first, second.into()));
+        }
+        Some(match &self.dequeue.order {
+            // The distance from the cursor, all the way round.
+            Order::RoundRobin { .. } => {
+                (0, self.cursor.map_or(id, |last| id.wrapping_sub(last.id.to_u128()).wrapping_sub(1)))
+            }
+            _ => (mix(id, self.seed), id),
+        })
+    }
+}
+
+impl Queues {
+    /// The best channel for the consumer.
+    pub(in crate::queue) fn pick(&mut self, picker: &mut Picker<'_>, cx: &mut Context) -> Pick {
+        if let Some(channel) = self.next_found(picker) {
+            return Pick::Channel(channel);
+        }
+        if picker.found.is_complete {
+            return Pick::Nothing;
+        }
+        let mut most = (cx.work.left() / picker.row_cost).max(1);
+        if picker.offered.is_some() {
+            most = most.min(BETTER_THAN_OFFERED);
+        }
+        if let Some(pick) = self.look_quickly(picker, most.min(TRIED_FIRST), cx) {
+            return pick;
+        }
+        let available = self.state(picker.queue).pools.searched_len(picker.has_tolerations());
+        let few = self.state(picker.queue).index.exact_candidate_count(&picker.compiled).filter(|few| *few < available);
+        if let Some(pick) = self.look_quickly(picker, few.unwrap_or(most).min(most / 2), cx) {
+            return pick;
+        }
+        if few.is_some_and(|few| few <= most) {
+            let few: Vec<_> = self
+                .state(picker.queue)
+                .index
+                .exact_candidates(&picker.compiled)
+                .into_iter()
+                .map(Slot::of_doc)
+                .collect();
+            cx.work.spend(few.len() * picker.row_cost);
+            let best = self.best_of(picker, few);
+            self.keep_found(picker, best, picker.dequeue.max_items as usize);
+        } else if (picker.offered.is_some() && available > most) || !self.scan(picker, cx) {
+            let offered = picker.offered.take().filter(|channel| self.may_take(picker, *channel));
+            return offered.map_or(Pick::Later, Pick::Channel);
+        }
+        match self.next_found(picker) {
+            Some(channel) => Pick::Channel(channel),
+            None if picker.found.is_complete => Pick::Nothing,
+            None => Pick::Later,
+        }
+    }
+
+    /// Whether the channel is available and the consumer wants it.
+    pub(in crate::queue) fn may_take(&self, picker: &Picker<'_>, channel: Slot<Channel>) -> bool {
+        let Some(row) = self.channels.get(channel) else { return false };
+        let QueueState { pools, index, .. } = self.state(picker.queue);
+        row.queue == picker.queue
+            && row.state.pool_entry.is_some()
+            && row.blocked_by.is_none_or(|blocked_by| pools.is_open(blocked_by))
+            && tolerates(&picker.dequeue.tolerations, row.taints())
+            && index.matches(channel.doc(), &picker.compiled)
+    }
+
+    /// The next of the channels that were found already.
+    fn next_found(&self, picker: &mut Picker<'_>) -> Option<Slot<Channel>> {
+        while let Some((place, channel)) = picker.found.channels.first().copied() {
+            if picker.found.more_after.is_some_and(|last| place > last) {
+                break;
+            }
+            if self.may_take(picker, channel) {
+                return Some(channel);
+            }
+            picker.found.channels.pop_first();
+        }
+        if picker.found.more_after.is_some() {
+            picker.found = Found::default();
+        }
+        None
+    }
+
+    /// Looks at no more than `most` channels in the consumer's order; `None` if these do not decide it.
+    fn look_quickly(&mut self, picker: &mut Picker<'_>, most: usize, cx: &mut Context) -> Option<Pick> {
+        if let Some(order) = picker.pool_order() {
+            return self.first_in_order(picker, order, most, cx);
+        }
+        if let Order::Fair(fair) = &picker.dequeue.order {
+            return self.next_turn(picker, &fair.key, most, cx);
+        }
+        let available = self.state(picker.queue).pools.searched_len(picker.has_tolerations());
+        if available == 0 {
+            return Some(Pick::Nothing);
+        }
+        // Two of these orders go through all channels of the queue. If only few are available, it is faster to look at
+        // all of these.
+        let is_dense = available * available > self.state(picker.queue).index.len();
+        let (found, looked_at) = match &picker.dequeue.order {
+            Order::Random => self.draw(picker, most.min(available)),
+            Order::RoundRobin { .. } if is_dense => self.next_by_id(picker, most),
+            Order::By(keys) if is_dense => self.first_by_value(picker, keys, most),
+            _ => (None, 0),
+        };
+        cx.work.spend(looked_at * picker.row_cost);
+        found.map(Pick::Channel)
+    }
+
+    /// Draws channels at random until one matches. If most slots of the table are available channels, it draws slots:
+    /// to find the n-th available channel costs much more.
+    fn draw(&self, picker: &mut Picker<'_>, most: usize) -> (Option<Slot<Channel>>, usize) {
+        let pools = self.state(picker.queue).pools.searched(picker.has_tolerations());
+        let members: Vec<&RoaringBitmap> = pools.map(|(_, pool)| &pool.channels).collect();
+        let all: u64 = members.iter().map(|members| members.len()).sum();
+        let rows = members.iter().filter_map(|members| members.max()).max().map_or(0, |last| u64::from(last) + 1);
+        let is_dense = all * 4 >= rows;
+        let cost = if is_dense { 1 } else { NTH_CHANNEL };
+        for drawn in 1..=most / cost {
+            picker.draws += 1;
+            let random = mix(u128::from(picker.entropy), !picker.draws);
+            let channel = if is_dense {
+                u32::try_from(random % rows).ok().map(Slot::of_doc)
+            } else {
+                nth(&members, random % all)
+            };
+            if let Some(channel) = channel.filter(|channel| self.may_take(picker, *channel)) {
+                return (Some(channel), drawn * cost);
+            }
+        }
+        (None, most)
+    }
+
+    /// The first channel after the cursor, all the way round.
+    fn next_by_id(&self, picker: &Picker<'_>, most: usize) -> (Option<Slot<Channel>>, usize) {
+        let index = &self.state(picker.queue).index;
+        let mut looked_at = 0;
+        let last = picker.cursor.map(|last| last.id);
+        let all = index.by_id(last).chain(index.by_id(None)).take(most.min(index.len())).map(Slot::of_doc);
+        let found = all.inspect(|_| looked_at += 1).find(|channel| self.may_take(picker, *channel));
+        (found, looked_at)
+    }
+
+    /// The first channel by the values of keys. The other keys decide between channels with the same value for the
+    /// first key.
+    fn first_by_value(&self, picker: &Picker<'_>, keys: &[OrderBy], most: usize) -> (Option<Slot<Channel>>, usize) {
+        let index = &self.state(picker.queue).index;
+        let Some((first, others)) = keys.split_first() else { return (None, 0) };
+        let key = first.key.as_str();
+        if first.missing == Missing::First && !index.all_have(key) {
+            return (None, 0);
+        }
+        let mut ties = RoaringBitmap::new();
+        let mut looked_at = 0;
+        for (is_new_value, channel) in index.by_value(key, first.direction) {
+            if is_new_value && !ties.is_empty() {
+                break;
+            }
+            if looked_at == most {
+                return (None, looked_at);
+            }
+            looked_at += 1;
+            if self.may_take(picker, Slot::of_doc(channel)) {
+                if others.is_empty() {
+                    return (Some(Slot::of_doc(channel)), looked_at);
+                }
+                ties.insert(channel);
+            }
+        }
+        (self.by_keys(picker, &ties, 1).first().copied(), looked_at)
+    }
+
+    /// Continues to look at every channel; true when this is done.
+    fn scan(&mut self, picker: &mut Picker<'_>, cx: &mut Context) -> bool {
+        let most = if picker.scan.is_some() { KEPT_MAX } else { usize::MAX }.min(picker.dequeue.max_items as usize);
+        let mut scan = picker.scan.take().unwrap_or_default();
+        let before = scan.next;
+        loop {
+            let pools =
+                || self.state(picker.queue).pools.searched(picker.has_tolerations()).map(|(_, pool)| &pool.channels);
+            let Some(first) = pools().filter_map(|members| members.range(scan.next.doc()..).next()).min() else {
+                break;
+            };
+            let rows = (cx.work.left() / picker.row_cost).min(SCANNED_AT_ONCE);
+            if rows == 0 && scan.next > before {
+                scan.best.truncate(KEPT_MAX);
+                picker.scan = Some(scan);
+                return false;
+            }
+            let end = first.saturating_add(rows.max(1) as u32);
+            let mut channels: Vec<Slot<Channel>> =
+                pools().flat_map(|members| members.range(first..end)).map(Slot::of_doc).collect();
+            cx.work.spend(1 + channels.len() * picker.row_cost);
+            channels.append(&mut scan.best);
+            scan.best = self.best_of(picker, channels).into_iter().map(|(_, channel)| channel).collect();
+            scan.next = Slot::of_doc(end);
+        }
+        let mut best = self.best_of(picker, scan.best);
+        best.truncate(most);
+        self.keep_found(picker, best, most);
+        true
+    }
+
+    /// The best of these channels for the consumer, in its order, and no more than it wants.
+    fn best_of(&self, picker: &Picker<'_>, mut channels: Vec<Slot<Channel>>) -> Vec<(Place, Slot<Channel>)> {
+        let most = picker.dequeue.max_items as usize;
+        channels.retain(|channel| self.may_take(picker, *channel));
+        if let Order::By(_) = &picker.dequeue.order {
+            let best = self.by_keys(picker, &channels.into_iter().map(Slot::doc).collect(), most);
+            return (0..).zip(best).map(|(place, channel)| ((place, 0), channel)).collect();
+        }
+        if let Order::Fair(fair) = &picker.dequeue.order {
+            return self.best_of_values(picker, &fair.key, channels, most);
+        }
+        let place = |channel: Slot<Channel>| picker.place(channel, self.channel_row(channel));
+        let mut best: Vec<(Place, Slot<Channel>)> =
+            channels.into_iter().filter_map(|channel| Some((place(channel)?, channel))).collect();
+        if best.len() > most {
+            best.select_nth_unstable(most);
+            best.truncate(most);
+        }
+        best.sort_unstable();
+        best
+    }
+
+    /// The first of these channels by the keys that the consumer orders by.
+    fn by_keys(&self, picker: &Picker<'_>, channels: &RoaringBitmap, most: usize) -> Vec<Slot<Channel>> {
+        let query = Query { limit: u32::try_from(most).unwrap_or(u32::MAX), ..picker.query.clone() };
+        // Without a budget: there are few channels, and replicas must not depend on estimates.
+        let (found, _) = self.state(picker.queue).index.matches_after(&query, None, Some(channels), usize::MAX);
+        found.into_iter().map(Slot::of_doc).collect()
+    }
+
+    /// Keeps the result of a complete search: all channels, or the `most` best.
+    #[expect(clippy::unused_self, reason = "reads like the steps before it")]
+    fn keep_found(&self, picker: &mut Picker<'_>, best: Vec<(Place, Slot<Channel>)>, most: usize) {
+        // Each value has one channel here, and may have more.
+        let is_cut = best.len() >= most || matches!(picker.dequeue.order, Order::Fair(_));
+        let more_after = best.last().filter(|_| is_cut).map(|(place, _)| *place);
+        picker.found = Found { channels: best.into_iter().collect(), more_after, is_complete: true };
+    }
+}
+
+/// The n-th of the members of several pools.
+fn nth(pools: &[&RoaringBitmap], mut n: u64) -> Option<Slot<Channel>> {
+    for members in pools {
+        if n < members.len() {
+            return members.select(u32::try_from(n).ok()?).map(Slot::of_doc);
+        }
+        n -= members.len();
+    }
+    None
+}

@@ -1,0 +1,273 @@
+//! Pools: the channels that have something to deliver, in every order that consumers can ask for.
+//!
+//! ```text
+//! Pools (one for each queue)
+//!  ├─ ready                             nothing is known to block them
+//!  └─ blocked, by limit or pause        closed: not searched │ open: searched like `ready`
+//!       each of these sets has two pools: channels without taints │ tainted ones, for consumers with tolerations
+//! ```
+//! A pool keeps its channels sorted in each [`ChannelOrder`]. For queries that had to search far, it remembers how far
+//! they got ([`super::match_cache`]).
+//!
+//! If a limit gets room, its set is opened. This takes one step, however many channels the limit blocks. The first
+//! channel that is still blocked closes the set again. See [`super::blocked_sets`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use willow_model::Revision;
+use willow_query::Index;
+
+use super::match_cache::MatchCache;
+use crate::queue::{
+    Taint,
+    state::rows::{BlockedBy, Channel, PoolEntry},
+};
+use crate::table::{Slot, Table};
+
+/// A place in an order, and the channel. The slot is only decisive among items that were moved to the front of the queue.
+pub(in crate::queue) type Rank = (u64, u64, Slot<Channel>);
+
+/// The orders in which pools are sorted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::queue) enum ChannelOrder {
+    Oldest,
+    Priority,
+    LongestIdle,
+}
+
+/// A number that is smaller for a larger priority. Flipping the sign bit gives u32 the order of i32, and `!` reverses it.
+pub(in crate::queue) const fn inverse(priority: i32) -> u64 {
+    !(priority.cast_unsigned() ^ (1 << 31)) as u64
+}
+
+impl ChannelOrder {
+    pub(in crate::queue) const ALL: [Self; 3] = [Self::Oldest, Self::Priority, Self::LongestIdle];
+
+    pub(in crate::queue) fn rank(self, entry: &PoolEntry, channel: Slot<Channel>) -> Rank {
+        let (first, second) = entry.place;
+        match self {
+            Self::Oldest => (first, second, channel),
+            Self::Priority if entry.is_before_priorities => (0, second, channel),
+            Self::Priority => (inverse(entry.priority), first, channel),
+            Self::LongestIdle => (entry.delivered.0, first, channel),
+        }
+    }
+}
+
+/// Which pool of a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(in crate::queue) struct PoolKey {
+    /// What blocks its channels; `None` if they are ready.
+    pub(in crate::queue) blocked_by: Option<BlockedBy>,
+    pub(in crate::queue) tainted: bool,
+}
+
+/// Channels that are ready, or that the same thing blocks; either all with taints or all without.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Pool {
+    pub(in crate::queue) channels: RoaringBitmap,
+    /// Waiting items of these channels.
+    pub(in crate::queue) items: u64,
+    /// The channels in each [`ChannelOrder`].
+    sorted: [BTreeSet<Rank>; 3],
+    /// What is remembered of searches here, if there is something.
+    pub(in crate::queue) match_cache: Option<Slot<MatchCache>>,
+}
+
+impl Pool {
+    pub(in crate::queue) fn in_order(&self, order: ChannelOrder) -> &BTreeSet<Rank> {
+        &self.sorted[order as usize]
+    }
+}
+
+/// Channels that are ready, or that the same thing blocks.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct ChannelSet {
+    untainted: Pool,
+    tainted: Pool,
+}
+
+impl ChannelSet {
+    pub(in crate::queue) fn len(&self) -> u64 {
+        self.untainted.channels.len() + self.tainted.channels.len()
+    }
+
+    /// Waiting items of its channels.
+    pub(in crate::queue) fn items(&self) -> u64 {
+        self.untainted.items + self.tainted.items
+    }
+
+    /// Its channels in this order.
+    pub(in crate::queue) fn in_order(&self, order: ChannelOrder) -> impl Iterator<Item = Slot<Channel>> + '_ {
+        let pools = [&self.untainted, &self.tainted];
+        let [untainted, tainted] = pools.map(|pool| pool.in_order(order).iter());
+        let (mut untainted, mut tainted) = (untainted.peekable(), tainted.peekable());
+        std::iter::from_fn(move || {
+            let untainted_first = match (untainted.peek(), tainted.peek()) {
+                (Some(untainted), Some(tainted)) => untainted < tainted,
+                (untainted, _) => untainted.is_some(),
+            };
+            let next = if untainted_first { untainted.next() } else { tainted.next() };
+            next.map(|(.., channel)| *channel)
+        })
+    }
+}
+
+/// All pools of one queue.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Pools {
+    ready: ChannelSet,
+    blocked: BTreeMap<BlockedBy, ChannelSet>,
+    /// Waiting items of all channels here.
+    items: u64,
+    /// Blocked sets that are searched like `ready`. This and the next field follow from the rows of open sets.
+    open: BTreeSet<BlockedBy>,
+    /// Open sets that are not searched: their channels become ready, in steps.
+    emptying: BTreeSet<BlockedBy>,
+}
+
+impl Pools {
+    /// Adds a channel. It must be in the index as it is now, and must not change there while it is in the pool.
+    pub(in crate::queue) fn insert(
+        &mut self,
+        channel: Slot<Channel>,
+        entry: &PoolEntry,
+        taints: &[Taint],
+        blocked_by: Option<BlockedBy>,
+        (match_caches, index): (&mut Table<MatchCache>, &Index),
+    ) {
+        let pool = self.pool_mut(PoolKey { blocked_by, tainted: !taints.is_empty() });
+        pool.channels.insert(channel.doc());
+        for (order, sorted) in ChannelOrder::ALL.into_iter().zip(&mut pool.sorted) {
+            sorted.insert(order.rank(entry, channel));
+        }
+        if let Some(cache) = pool.match_cache.and_then(|slot| match_caches.get_mut(slot)) {
+            cache.insert(channel, entry, taints, index);
+        }
+    }
+
+    /// Removes a channel. If it was the last of its blocked set, returns what blocked the set.
+    pub(in crate::queue) fn remove(
+        &mut self,
+        channel: Slot<Channel>,
+        entry: &PoolEntry,
+        taints: &[Taint],
+        blocked_by: Option<BlockedBy>,
+        match_caches: &mut Table<MatchCache>,
+    ) -> Option<BlockedBy> {
+        let pool = self.pool_mut(PoolKey { blocked_by, tainted: !taints.is_empty() });
+        pool.channels.remove(channel.doc());
+        for (order, sorted) in ChannelOrder::ALL.into_iter().zip(&mut pool.sorted) {
+            sorted.remove(&order.rank(entry, channel));
+        }
+        if pool.channels.is_empty() {
+            pool.match_cache.take().and_then(|slot| match_caches.remove(slot));
+        } else if let Some(cache) = pool.match_cache.and_then(|slot| match_caches.get_mut(slot)) {
+            cache.remove(channel, entry);
+        }
+        let blocked_by = blocked_by?;
+        if self.blocked.get(&blocked_by).is_some_and(|set| set.len() > 0) {
+            return None;
+        }
+        self.blocked.remove(&blocked_by);
+        Some(blocked_by)
+    }
+
+    /// A channel of a pool has another number of waiting items now.
+    pub(in crate::queue) fn count_items(&mut self, key: PoolKey, before: u32, now: u32) {
+        let (before, now) = (u64::from(before), u64::from(now));
+        self.items = self.items + now - before;
+        let pool = self.pool_mut(key);
+        pool.items = pool.items + now - before;
+    }
+
+    /// Waiting items of all channels that could be delivered, if nothing blocked them.
+    pub(in crate::queue) const fn items(&self) -> u64 {
+        self.items
+    }
+
+    /// The channels that each pause blocks.
+    pub(in crate::queue) fn paused(&self) -> impl Iterator<Item = (Revision, &ChannelSet)> {
+        let sets = self.blocked.range(BlockedBy::Pause(Revision(0))..);
+        sets.filter_map(|(blocked_by, set)| match blocked_by {
+            BlockedBy::Pause(pause) => Some((*pause, set)),
+            BlockedBy::Limit { .. } => None,
+        })
+    }
+
+    pub(in crate::queue) fn pool_mut(&mut self, key: PoolKey) -> &mut Pool {
+        let set = match key.blocked_by {
+            None => &mut self.ready,
+            Some(blocked_by) => self.blocked.entry(blocked_by).or_default(),
+        };
+        if key.tainted { &mut set.tainted } else { &mut set.untainted }
+    }
+
+    /// Opens a blocked set, to be searched or to be emptied.
+    pub(in crate::queue) fn open(&mut self, blocked_by: BlockedBy, is_emptying: bool) {
+        self.close(blocked_by);
+        let opened = if is_emptying { &mut self.emptying } else { &mut self.open };
+        opened.insert(blocked_by);
+    }
+
+    pub(in crate::queue) fn close(&mut self, blocked_by: BlockedBy) {
+        self.open.remove(&blocked_by);
+        self.emptying.remove(&blocked_by);
+    }
+
+    /// Whether a blocked set is searched.
+    pub(in crate::queue) fn is_open(&self, blocked_by: BlockedBy) -> bool {
+        self.open.contains(&blocked_by)
+    }
+
+    /// Whether a blocked set is neither searched nor emptied.
+    pub(in crate::queue) fn is_closed(&self, blocked_by: BlockedBy) -> bool {
+        !self.open.contains(&blocked_by) && !self.emptying.contains(&blocked_by)
+    }
+
+    /// The open set with the fewest channels, if more than `most` are open.
+    pub(in crate::queue) fn smallest_open_beyond(&self, most: usize) -> Option<BlockedBy> {
+        let sets = self.open.iter().filter(|_| self.open.len() > most);
+        let len = |blocked_by: BlockedBy| self.blocked_set(blocked_by).map_or(0, ChannelSet::len);
+        sets.min_by_key(|blocked_by| (len(**blocked_by), **blocked_by)).copied()
+    }
+
+    /// A set that is to be emptied.
+    pub(in crate::queue) fn emptying(&self) -> Option<BlockedBy> {
+        self.emptying.first().copied()
+    }
+
+    pub(in crate::queue) fn blocked_set(&self, blocked_by: BlockedBy) -> Option<&ChannelSet> {
+        self.blocked.get(&blocked_by)
+    }
+
+    /// The pools that a consumer looks at. Without tolerations, it never looks at tainted ones.
+    pub(in crate::queue) fn searched(&self, has_tolerations: bool) -> impl Iterator<Item = (PoolKey, &Pool)> {
+        let open = self.open.iter().filter_map(|blocked_by| Some((Some(*blocked_by), self.blocked.get(blocked_by)?)));
+        let pools = std::iter::once((None, &self.ready)).chain(open).flat_map(pools_of);
+        pools.filter(move |(key, pool)| !pool.channels.is_empty() && (has_tolerations || !key.tainted))
+    }
+
+    /// All pools from this one on, in the order of their keys.
+    pub(in crate::queue) fn from(&self, first: PoolKey) -> impl Iterator<Item = (PoolKey, &Pool)> {
+        let ready = first.blocked_by.is_none().then_some((None, &self.ready));
+        let start = first.blocked_by.map_or(Bound::Unbounded, Bound::Included);
+        let blocked = self.blocked.range((start, Bound::Unbounded)).map(|(blocked_by, set)| (Some(*blocked_by), set));
+        ready.into_iter().chain(blocked).flat_map(pools_of).filter(move |(key, _)| *key >= first)
+    }
+
+    /// How many channels are in these pools.
+    pub(in crate::queue) fn searched_len(&self, has_tolerations: bool) -> usize {
+        self.searched(has_tolerations).map(|(_, pool)| pool.channels.len() as usize).sum()
+    }
+}
+
+/// The pools of a set, with their keys.
+fn pools_of((blocked_by, set): (Option<BlockedBy>, &ChannelSet)) -> [(PoolKey, &Pool); 2] {
+    [(PoolKey { blocked_by, tainted: false }, &set.untainted), (PoolKey { blocked_by, tainted: true }, &set.tainted)]
+}

@@ -1,0 +1,198 @@
+//! Takes items for a consumer.
+//!
+//! It picks the best channel in the consumer's order and claims room under its limits. If a limit or a pause blocks the
+//! channel, it picks the next one. So it ends with items, or when no available channel matches. Each blocked channel
+//! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees room to
+//! may go first (`owners.rs`).
+
+use super::{
+    fair_search,
+    pick_channel::{Pick, Picker},
+};
+use crate::queue::{
+    Delivery, Dequeue, Order, PauseKind, QueueState, Queues,
+    state::{
+        items::mix,
+        rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
+    },
+};
+use crate::{Context, cursor::CursorName, limiter::Limiter, limits, table::Slot};
+
+/// After this many bytes of data, a dequeue takes no more items. The whole answer is in memory, and 1000 items of 1 MiB
+/// would need a gigabyte.
+const DEQUEUE_BYTES: usize = 16 * 1024 * 1024;
+/// The cost of delivering an item, in rows: some 5 µs. So one call gets 400 items at most.
+const DELIVERED: usize = 40;
+/// Rows that are read to find the channel of one item, if the first channels match.
+const FOUND: usize = 8;
+/// The cost of a denied claim, in rows: the channel moves to another pool.
+const DENIED: usize = 32;
+
+/// Who wants items, and from which channels.
+#[derive(Debug)]
+pub(in crate::queue) struct TakeRequest<'a> {
+    pub(in crate::queue) dequeue: &'a Dequeue,
+    /// Random bits of the consumer.
+    pub(in crate::queue) seed: u64,
+    /// A channel that matches. It is taken if nothing better is found soon.
+    pub(in crate::queue) offered: Option<Slot<Channel>>,
+    /// Take from this channel, and from no other.
+    pub(in crate::queue) only: Option<Slot<Channel>>,
+    /// Where an earlier search stopped.
+    pub(in crate::queue) scan: Option<Box<ChannelScan>>,
+}
+
+/// The result of taking items.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Taken {
+    pub(in crate::queue) items: Vec<Delivery>,
+    /// Whether the search is complete: nothing more is available, or enough was taken.
+    pub(in crate::queue) is_done: bool,
+    /// Where to continue, if not.
+    pub(in crate::queue) scan: Option<Box<ChannelScan>>,
+}
+
+impl Dequeue {
+    /// Rows that are needed to deliver `max_items` items which are easy to find.
+    pub(crate) fn rows_for_items(&self) -> usize {
+        let rows = usize::try_from(self.max_items).unwrap_or(usize::MAX).saturating_mul(DELIVERED + FOUND);
+        rows.min(limits::COMMAND_ROWS)
+    }
+}
+
+impl Queues {
+    /// Takes up to `max_items` items. It takes fewer if nothing more is available, if the answer is large already, or
+    /// if the entry has no time left.
+    pub(in crate::queue) fn take_items(
+        &mut self,
+        queue: Slot<QueueRow>,
+        request: TakeRequest<'_>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Taken {
+        let TakeRequest { dequeue, seed, offered, only, scan } = request;
+        let mut taken = Taken { is_done: true, ..Taken::default() };
+        let row = self.queue_row(queue);
+        if row.deleting || row.paused_whole(PauseKind::Dequeue) {
+            return taken;
+        }
+        if let Order::Fair(fair) = &dequeue.order {
+            self.use_fair_key(queue, &fair.key, cx);
+        }
+        let mut picker = Picker::new(queue, dequeue, self.state(queue), &mut cx.work);
+        (picker.seed, picker.entropy) = (seed, mix(cx.entropy, seed));
+        let cursors = self.cursor_names(queue, dequeue);
+        picker.cursor = cursors.iter().find_map(|name| self.cursors.last(name));
+        picker.offered = offered;
+        picker.scan = scan.map(|scan| *scan);
+        let (mut bytes, mut tries) = (0, 0);
+        while taken.items.len() < dequeue.max_items as usize && bytes < DEQUEUE_BYTES {
+            let pick = match only {
+                Some(_) if tries > 0 => Pick::Nothing,
+                Some(channel) => Pick::Channel(channel),
+                None if tries > 0 && cx.work.is_spent() => Pick::Later,
+                None => self.pick(&mut picker, cx),
+            };
+            let channel = match pick {
+                Pick::Channel(channel) => channel,
+                Pick::Nothing => break,
+                Pick::Later => {
+                    taken.is_done = false;
+                    break;
+                }
+            };
+            tries += 1;
+            let owner = if only.is_none() { self.owner_before(queue, channel, dequeue, limiter, cx) } else { None };
+            let channel = owner.unwrap_or(channel);
+            let counter = match self.claim(channel, limiter, cx) {
+                Ok(counter) => counter,
+                Err(blocked_by) => {
+                    cx.work.spend(DENIED);
+                    if let BlockedBy::Limit { bucket, .. } = blocked_by {
+                        self.wait_if_limits_alternate(channel, bucket, limiter, cx);
+                        self.want_back(channel, limiter, cx);
+                    }
+                    self.block_channel(channel, blocked_by, limiter);
+                    picker.blocked(self.channel_row(channel));
+                    continue;
+                }
+            };
+            cx.work.spend(DELIVERED);
+            self.forget_limits(channel);
+            self.channel_mut(channel).state.counter = Some(counter);
+            let stop = owner.is_none().then(|| picker.stop_after(self.channel_row(channel)));
+            let nonce = mix(u128::from(picker.entropy), tries);
+            let Some(item) = self.deliver_next_item(channel, dequeue.lease_ms, dequeue.consumer.clone(), nonce, cx)
+            else {
+                debug_assert!(false, "a channel in a pool has an item to deliver");
+                break;
+            };
+            self.update_channel(channel, limiter, cx);
+            self.want_back(channel, limiter, cx);
+            picker.took(channel, self.channels.get(channel), stop);
+            taken.items.extend(self.delivery_view(item, cx));
+            bytes += taken.items.last().map_or(0, |delivery| delivery.data.len());
+        }
+        if let Some(last) = picker.cursor.filter(|_| !taken.items.is_empty()) {
+            cursors.into_iter().for_each(|name| self.cursors.advance(name, last, cx));
+        }
+        taken.scan = picker.scan.map(Box::new);
+        taken
+    }
+
+    /// Claims room for the next item of a channel, or returns what blocks it.
+    fn claim(
+        &self,
+        slot: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<willow_model::KeyValues, BlockedBy> {
+        let channel = self.channel_row(slot);
+        let QueueState { pauses, index, .. } = self.state(channel.queue);
+        for (id, query) in pauses {
+            cx.work.spend(query.rows_per_test());
+            if index.matches(slot.doc(), query) {
+                return Err(BlockedBy::Pause(*id));
+            }
+        }
+        let counter = channel.state.counter.clone().unwrap_or_else(|| self.counter_of(slot));
+        let weight = self.weight_of(slot);
+        let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
+        match limiter.claim(&counter, weight, waiter, cx) {
+            Ok(()) => Ok(counter),
+            Err(bucket) => Err(BlockedBy::Limit { bucket, weight }),
+        }
+    }
+
+    /// The cursors that the order moves. The first one that is known says where to begin.
+    fn cursor_names(&self, queue: Slot<QueueRow>, dequeue: &Dequeue) -> Vec<CursorName> {
+        // A new queue with the same name has its own cursors.
+        let queue = self.queue_row(queue).created.0.to_be_bytes();
+        match &dequeue.order {
+            Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
+            Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue).into(),
+            Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],
+        }
+    }
+
+    /// An item in flight, as shown to its consumer.
+    pub(in crate::queue) fn delivery_view(&self, slot: Slot<Item>, cx: &Context) -> Option<Delivery> {
+        let item @ Item { state: State::InFlight(lease), .. } = self.item_row(slot) else { return None };
+        let channel = self.channel_row(item.channel);
+        let (content_type, trace) = item.content_type_and_trace();
+        Some(Delivery {
+            item: item.id,
+            channel: channel.id,
+            key_values: channel.key_values.clone(),
+            data: item.data.clone(),
+            content_type,
+            attempt: item.attempts,
+            revision: item.revision,
+            token: lease.token,
+            expires_in_ms: lease.expires_ms.saturating_sub(cx.clock_ms),
+            priority: item.options.priority,
+            age_ms: cx.now_ms.saturating_sub(item.enqueued_ms),
+            trace,
+        })
+    }
+}

@@ -1,0 +1,101 @@
+//! Channels that need room under several limits: their claims wait in the lines of the Limiter.
+//!
+//! ```text
+//!  {a: 1, b: 1} is tried ──► blocked by a ──► a has room ──► blocked by b ──► b has room ──► blocked by a ──► …
+//!                                                                          after 10 changes │ wait_to_claim
+//!  delivered to the consumer that waits longest ◄── room under both is kept for it ◄────────┘
+//! ```
+//! Without this, the channel would only be served if both limits happen to have room at the same moment. Channels that
+//! need just one of them would take every bit of room. If no consumer wants the channel when its claim is ready, the
+//! claim is cancelled: room is never kept for nobody.
+
+use willow_model::Id;
+
+use super::consumer_groups::Taker;
+use crate::queue::{
+    Queues,
+    state::rows::{BlockedBy, Channel, LimitHistory},
+};
+use crate::{Context, WaiterId, limiter::Limiter, limits, table::Slot};
+
+/// Claims that wait at the same time. Further channels are tried as usual until there are fewer.
+pub(in crate::queue) const WAITING_CLAIMS_MAX: usize = 1000;
+/// How often the blocking limit must change before the claim of a channel waits. Most channels get through without
+/// this, and then each consumer gets the best channel in its own order. A waiting claim comes before that order.
+const LIMIT_CHANGES_MIN: u32 = 10;
+
+impl Queues {
+    /// Remembers which limit has blocked a channel, because the next one may be another.
+    pub(in crate::queue) fn remember_limit(&mut self, slot: Slot<Channel>, bucket: Id) {
+        let (changes, waiter) = self
+            .channel_row(slot)
+            .limit_history
+            .as_ref()
+            .map_or((0, None), |history| (history.changes, history.waiter));
+        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter }));
+    }
+
+    /// A consumer wants the channel, but this limit blocks it. If it was another limit before, again and again, the
+    /// claim waits in line from now on.
+    pub(in crate::queue) fn wait_if_limits_alternate(
+        &mut self,
+        slot: Slot<Channel>,
+        bucket: Id,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        let channel = self.channel_row(slot);
+        let history = channel.limit_history.as_deref().copied();
+        let before = match channel.blocked_by {
+            Some(BlockedBy::Limit { bucket, .. }) => Some(bucket),
+            _ => history.map(|history| history.bucket),
+        };
+        let is_waiting = history.is_some_and(|history| history.waiter.is_some());
+        if is_waiting || before.is_none_or(|before| before == bucket) {
+            return;
+        }
+        let changes = history.map_or(0, |history| history.changes) + 1;
+        if changes < LIMIT_CHANGES_MIN || self.waiting_claims.len() >= WAITING_CLAIMS_MAX {
+            self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: None }));
+            return;
+        }
+        let weight = self.weight_of(slot);
+        let waiter = limiter.wait_to_claim(&self.counter_of(slot), weight, cx);
+        self.waiting_claims.insert(waiter, slot);
+        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: Some(waiter) }));
+    }
+
+    /// Forgets which limits have blocked a channel, because its claim was made.
+    pub(in crate::queue) fn forget_limits(&mut self, slot: Slot<Channel>) {
+        if self.channel_row(slot).limit_history.is_some()
+            && let Some(history) = self.channel_mut(slot).limit_history.take()
+            && let Some(waiter) = history.waiter
+        {
+            self.waiting_claims.remove(&waiter);
+        }
+    }
+
+    /// Cancels the waiting claim of a channel, if it has one. The Limiter is told when the command is done.
+    pub(in crate::queue) fn cancel_waiting_claim(&mut self, slot: Slot<Channel>) {
+        if self.channel_row(slot).limit_history.is_some()
+            && let Some(history) = self.channel_mut(slot).limit_history.take()
+            && let Some(waiter) = history.waiter
+        {
+            self.waiting_claims.remove(&waiter);
+            self.cancelled_claims.push(waiter);
+        }
+    }
+
+    /// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it.
+    pub(in crate::queue) fn serve_ready_claim(&mut self, claim: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
+        let Some(slot) = self.waiting_claims.get(&claim).copied() else { return limiter.cancel_claim(claim, cx) };
+        cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
+        let is_taken = match self.find_taker(slot, true, WaiterId(0), cx) {
+            Taker::Consumer(consumer) => self.serve_only(consumer, slot, limiter, cx),
+            Taker::Nobody | Taker::AskFrom(_) => false,
+        };
+        if !is_taken {
+            self.cancel_waiting_claim(slot);
+        }
+    }
+}

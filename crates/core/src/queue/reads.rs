@@ -1,0 +1,20 @@
+//! Everything that looks at queues without changing them: lookups, counts, explanations, and the views that they return.
+
+pub(super) mod causes;
+pub(super) mod count_items;
+pub(super) mod count_items_ahead;
+pub(super) mod explain;
+pub(super) mod facets;
+pub(super) mod fields;
+pub(super) mod find_holders;
+pub(super) mod item_result;
+pub(super) mod lookup;
+pub(super) mod lookup_items;
+pub(super) mod needs;
+pub(super) mod overview;
+pub(super) mod query_consumers;
+pub(super) mod query_history;
+pub(super) mod recent_consumers;
+pub(super) mod settings;
+pub(super) mod view;
+pub(super) mod watch_deliveries;

@@ -1,0 +1,109 @@
+//! Counts the items that an action on many items would affect.
+
+use serde::{Deserialize, Serialize};
+use willow_query::{Divided, Query, Scan};
+
+use crate::queue::{
+    ItemState, Queues,
+    admin::pause::selection,
+    state::{
+        item_list::{ItemEntry, ItemList},
+        rows::Channel,
+    },
+};
+use crate::{
+    Space,
+    read::{Answer, Answered, Lookup, Step},
+    selector::Selector,
+    table::Slot,
+};
+
+/// Asks how many items that match are in these states.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountItems {
+    /// The queue.
+    pub queue: Selector,
+    /// Selects the items, as in [`crate::queue::Purge`]. `None` means all.
+    pub query: Option<Query>,
+    /// The states.
+    pub states: Vec<ItemState>,
+}
+
+/// The progress of the count.
+#[derive(Debug, Default)]
+pub struct ItemsCounted {
+    channels: Option<Scan>,
+    /// Matching channels whose items are still to be tested; the last one comes next.
+    ahead: Vec<u32>,
+    /// In the next channel: the number of the state whose items are tested, and the last one of them that was.
+    within: (usize, Option<ItemEntry>),
+    items: u64,
+}
+
+impl Answer for CountItems {
+    type Reply = u64;
+    type Progress = ItemsCounted;
+
+    fn answer(&self, counted: &mut ItemsCounted, space: &Space, lookup: Lookup<'_>) -> Answered<u64> {
+        let queues = &space.queues;
+        let index = &queues.state(queues.queue_to_read(&self.queue)?).index;
+        let Divided { keys, rest } = self.query.clone().map_or_else(Query::default, selection).divide();
+        let compiled = index.compile(&keys);
+        let ItemsCounted { channels, ahead, within: (state, after), items } = counted;
+        let channels = channels.get_or_insert_with(|| index.scan(&keys));
+        let mut rows = lookup.rows;
+        while rows > 0 {
+            let Some(&channel) = ahead.last() else {
+                if channels.is_done() {
+                    return Ok(Step::Done(*items));
+                }
+                let (found, looked_at) = index.scan_on(channels, rows);
+                rows = rows.saturating_sub(looked_at.max(1));
+                if rest.is_all() {
+                    *items += found.into_iter().map(|channel| self.count_in(queues, channel)).sum::<u64>();
+                } else {
+                    *ahead = found;
+                }
+                continue;
+            };
+            // The channel may be gone since it was found.
+            let Some(of) = self.states.get(*state).filter(|_| index.matches(channel, &compiled)) else {
+                ahead.pop();
+                (*state, *after) = (0, None);
+                continue;
+            };
+            let entries = queues.line(channel, *of).map(|line| line.after(*after));
+            for entry in entries.into_iter().flatten() {
+                if rows == 0 {
+                    return Ok(Step::Continue);
+                }
+                rows = rows.saturating_sub(1 + rest.rows_per_test());
+                *after = Some(entry);
+                let value = |key: &str| queues.value_of_item(entry.item, key, lookup.now_ms);
+                *items += u64::from(rest.matches(&value));
+            }
+            (*state, *after) = (*state + 1, None);
+        }
+        Ok(Step::Continue)
+    }
+}
+
+impl CountItems {
+    /// The number of items in a channel. No item need be read for this.
+    fn count_in(&self, queues: &Queues, channel: u32) -> u64 {
+        self.states.iter().filter_map(|of| queues.line(channel, *of)).map(|line| line.len() as u64).sum()
+    }
+}
+
+impl Queues {
+    /// The items of a channel that are in this state.
+    pub(in crate::queue) fn line(&self, channel: u32, state: ItemState) -> Option<&ItemList> {
+        let lines = &self.channel_row(Slot::<Channel>::of_doc(channel)).state;
+        match state {
+            ItemState::Waiting => Some(&lines.waiting),
+            ItemState::Delayed => Some(&lines.delayed),
+            ItemState::InFlight => Some(&lines.in_flight),
+            ItemState::Dead | ItemState::Cancelled => None,
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Explains why items of a channel are not delivered. Lists all reasons, as a dequeue would find them.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Revision};
+use willow_query::Query;
+
+use crate::queue::{
+    ChannelView, Error, ItemView, PauseKind, QueryTaints, QueueState, Queues, Taint,
+    state::rows::{Channel, Item, QueueRow, State},
+};
+use crate::{
+    Space,
+    limiter::{Blocking, Claim, Limiter, Selector},
+    limits,
+    read::{Answer, Answered, Lookup, Step},
+    table::Slot,
+};
+
+/// How many of the items that others wait for an answer names.
+const NAMED: usize = 10;
+
+/// Asks why items of a channel are not delivered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExplainChannel {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the channel.
+    pub channel: Id,
+}
+
+/// The answer to [`ExplainChannel`]: all reasons why items are not delivered.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChannelExplanation {
+    /// The revision of the state that the answer shows.
+    pub revision: Revision,
+    /// The channel.
+    pub channel: ChannelView,
+    /// Whether a consumer with a suitable query and tolerations would get an item now.
+    pub eligible: bool,
+    /// The reasons.
+    pub reasons: Vec<Reason>,
+    /// Waiting consumers whose query and tolerations match the channel.
+    pub matching_consumers: u64,
+}
+
+/// A reason why items of a channel are not delivered.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Reason {
+    /// The channel has no waiting items.
+    Empty,
+    /// No item is due yet.
+    NotDue {
+        /// Time until the next item is due, in ms.
+        due_in_ms: u64,
+    },
+    /// These pauses stop the channel. `None` is a pause of the whole queue.
+    Paused(Vec<Option<Query>>),
+    /// Only consumers that tolerate these taints can get items.
+    Tainted(Vec<Taint>),
+    /// These limits have no room.
+    Limited(Vec<Blocking>),
+    /// No waiting consumer's query and tolerations match.
+    NoConsumerMatches {
+        /// Total number of waiting consumers on the queue.
+        waiting: u64,
+    },
+    /// An item is in flight, and the next one waits for it, because they are updatable or done in order.
+    InFlight {
+        /// Number of items in flight.
+        items: u64,
+    },
+    /// Only consumers that tolerate these taints can get items. Some of them are for queries.
+    TaintedByQuery {
+        /// All taints.
+        taints: Vec<Taint>,
+        /// The queries, with the taints of each.
+        queries: Vec<QueryTaints>,
+    },
+    /// An item is not due before these have ended.
+    After {
+        /// Some of them, without their data.
+        items: Vec<ItemView>,
+    },
+}
+
+impl Answer for ExplainChannel {
+    type Reply = ChannelExplanation;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<ChannelExplanation> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
+        let mut reasons = queues.line_reasons(slot, lookup.now_ms);
+        let before = reasons.len();
+        reasons.extend(queues.pause_reason(queue, slot));
+        reasons.extend(queues.limit_reason(slot, &space.limiter, lookup.now_ms));
+        // The following reasons only exclude some consumers.
+        let eligible = before == 0 && reasons.is_empty();
+        let (row, state) = (queues.channel_row(slot), queues.state(queue));
+        let taints = state.taints_of(slot, row);
+        let queries: Vec<QueryTaints> = state.query_taints_of(slot).cloned().collect();
+        if !queries.is_empty() {
+            reasons.push(Reason::TaintedByQuery { taints: taints.to_vec(), queries });
+        } else if !taints.is_empty() {
+            reasons.push(Reason::Tainted(taints.to_vec()));
+        }
+        let fitting = state.groups.that_want(slot, (row, &taints), &state.index);
+        let matching_consumers: u64 = fitting.map(|group| group.waiters.len() as u64).sum();
+        if matching_consumers == 0 {
+            reasons.push(Reason::NoConsumerMatches { waiting: state.groups.waiting() as u64 });
+        }
+        let channel = queues.channel_view(slot, lookup.now_ms);
+        let revision = lookup.revision;
+        Ok(Step::Done(ChannelExplanation { revision, channel, eligible, reasons, matching_consumers }))
+    }
+}
+
+impl Queues {
+    /// Reasons that come from the channel's own items.
+    fn line_reasons(&self, slot: Slot<Channel>, now_ms: u64) -> Vec<Reason> {
+        let channel = self.channel_row(slot);
+        let state = &channel.state;
+        let delayed = || state.delayed.iter().take(limits::READ_ROWS).map(|entry| self.item_row(entry.item));
+        let due_ms = delayed().filter(|item| item.waits_for().is_empty()).filter_map(|item| match item.state {
+            State::Delayed { due_ms } => Some(due_ms),
+            State::Waiting | State::InFlight(_) => None,
+        });
+        let not_due = |due_ms: u64| Reason::NotDue { due_in_ms: due_ms.saturating_sub(now_ms) };
+        let others: BTreeSet<_> = delayed().flat_map(Item::waits_for).take(NAMED).collect();
+        let others = others.into_iter().filter_map(|other| self.items.slot(other));
+        let items: Vec<_> = others.map(|other| self.item_view(other, now_ms).only_with(false)).collect();
+        let after = (!items.is_empty()).then_some(Reason::After { items });
+        // In a channel that is done in order, the first item holds back the others until it is due.
+        if let Some(first) = self.holding_back(channel) {
+            let due_ms = if let State::Delayed { due_ms } = first.state { due_ms } else { now_ms };
+            return vec![after.filter(|_| !first.waits_for().is_empty()).unwrap_or_else(|| not_due(due_ms))];
+        }
+        let idle = match due_ms.min() {
+            Some(due_ms) => Some(not_due(due_ms)),
+            None => after.is_none().then_some(Reason::Empty),
+        };
+        let idle = idle.filter(|_| state.waiting.is_empty());
+        // An item that is due, in a channel that is in no pool, waits until the one in flight is done.
+        let serial = (!state.waiting.is_empty() && state.pool_entry.is_none())
+            .then(|| Reason::InFlight { items: state.in_flight.len() as u64 });
+        idle.into_iter().chain(after.filter(|_| state.waiting.is_empty())).chain(serial).collect()
+    }
+
+    fn pause_reason(&self, queue: Slot<QueueRow>, slot: Slot<Channel>) -> Option<Reason> {
+        let pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Dequeue);
+        let QueueState { pauses: queries, index, .. } = self.state(queue);
+        let holds = |id| queries.iter().any(|(of, query)| *of == id && index.matches(slot.doc(), query));
+        let standing = pauses.filter(|pause| pause.query.is_none() || holds(pause.id));
+        let queries: Vec<_> = standing.map(|pause| pause.query.clone()).collect();
+        (!queries.is_empty()).then_some(Reason::Paused(queries))
+    }
+
+    fn limit_reason(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<Reason> {
+        let Claim { counter, weight, waiter } = self.next_claim(slot)?;
+        let blocking = limiter.explain_claim(&counter, weight, waiter, now_ms);
+        (!blocking.is_empty()).then_some(Reason::Limited(blocking))
+    }
+}

@@ -1,0 +1,111 @@
+//! How the work on an item has ended, for whoever has added it.
+//!
+//! ```text
+//!  waiting, delayed, in flight ──► the read waits for a change
+//!  gone                        ──► the last entry of the item in the history
+//!  dead letter                 ──► the same; if the history has forgotten it, only why it is dead
+//! ```
+
+use std::ops::ControlFlow;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, KeyValues, Revision};
+use willow_query::{Filter, Query};
+
+use crate::queue::{Data, Error, HistoryEntry, ItemState, WorkResult, state::rows::DeadLetter};
+use crate::{
+    Space,
+    limiter::Selector,
+    read::{Answer, Answered, Lookup, Step},
+};
+
+/// Asks how the work on an item has ended, and waits for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetItemResult {
+    /// The queue.
+    pub queue: Selector,
+    /// The item.
+    pub item: Id,
+    /// How long to wait, in ms.
+    pub wait_ms: u64,
+    /// Only if the key values of its channel pass this.
+    pub within: Filter,
+}
+
+/// How the work on an item has ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ItemResult {
+    /// It has not ended yet.
+    Unfinished {
+        /// Its state.
+        state: ItemState,
+        /// How far the work is.
+        progress: Option<Box<str>>,
+    },
+    /// It has ended.
+    Ended {
+        /// How.
+        result: WorkResult,
+        /// What the work has returned.
+        output: Option<Data>,
+        /// Why it failed.
+        reason: Option<Box<str>>,
+        /// The revision of the data. It is larger than that of whoever has added the item if newer data has replaced it.
+        revision: Revision,
+    },
+}
+
+impl From<&HistoryEntry> for ItemResult {
+    fn from(entry: &HistoryEntry) -> Self {
+        let HistoryEntry { result, output, reason, revision, .. } = entry;
+        Self::Ended { result: *result, output: output.clone(), reason: reason.clone(), revision: *revision }
+    }
+}
+
+impl Answer for GetItemResult {
+    type Reply = ItemResult;
+    /// Only entries with smaller numbers are still to be read.
+    type Progress = Option<u64>;
+
+    fn answer(&self, before: &mut Option<u64>, space: &Space, lookup: Lookup<'_>) -> Answered<ItemResult> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let is_visible = |key_values: &KeyValues| self.within.matches(&|key: &str| key_values.get(key));
+        if let Some(slot) = queues.item_slot(queue, self.item) {
+            *before = None;
+            if !is_visible(&queues.channel_row(queues.item_row(slot).channel).key_values) {
+                return Err(Error::NoSuchItem.into());
+            }
+            if self.wait_ms > 0 && !lookup.waits_no_longer {
+                return Ok(Step::Wait { ms: self.wait_ms });
+            }
+            let view = queues.item_view(slot, lookup.now_ms);
+            return Ok(Step::Done(ItemResult::Unfinished { state: view.state, progress: view.progress }));
+        }
+        let mut dead = None;
+        if let Some(slot) = queues.dead_letters.slot(&self.item).filter(|slot| queues.dead_letter(*slot).queue == queue)
+        {
+            let DeadLetter { item, key_values, .. } = queues.dead_letter(slot);
+            if !is_visible(key_values) {
+                return Err(Error::NoSuchItem.into());
+            }
+            let (reason, revision) = (item.reason.clone(), item.revision);
+            dead = Some(ItemResult::Ended { result: WorkResult::Dead, output: None, reason, revision });
+        }
+        // The newest entries come first, so the last attempt is found, and soon if it has just ended.
+        let query = Query { ids: Some(vec![self.item]), ..Query::of(self.within.clone()) };
+        let mut found = None;
+        let is_complete = queues.read_history(queue, &query, before, lookup.rows, |entry, is_match| {
+            if is_match {
+                found = Some(entry.into());
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        });
+        match found {
+            Some(found) => Ok(Step::Done(found)),
+            None if is_complete => Ok(Step::Done(dead.ok_or(Error::NoSuchItem)?)),
+            None => Ok(Step::Continue),
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Reads queues, channels, items and dead letters.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key};
+use willow_query::Query;
+
+use super::fields::of_dead_letter;
+use crate::queue::{
+    ChannelView, Error, ItemView, OLDEST_LOOKED_AT, QueueView, Queues,
+    state::rows::{Channel, QueueRow},
+};
+use crate::{
+    Space,
+    all_spaces::Collection,
+    limiter::Selector,
+    paging::{
+        page::{Indexed, Listing, PageRead, scope},
+        with_fields::WithFields,
+    },
+    read::{Answer, Answered, Lookup, Step},
+    table::Slot,
+};
+
+/// Reads a queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetQueue {
+    /// The queue.
+    pub queue: Selector,
+}
+
+impl Answer for GetQueue {
+    type Reply = QueueView;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<QueueView> {
+        let queue = space.queues.queue_to_read(&self.queue)?;
+        Ok(Step::Done(space.queues.queue_view(queue)))
+    }
+}
+
+/// Reads a page of queues.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueryQueues {
+    /// The query.
+    pub query: Query,
+}
+
+impl Answer for QueryQueues {
+    type Reply = Listing<QueueView>;
+    type Progress = PageRead<QueueView>;
+
+    fn answer(&self, page: &mut PageRead<QueueView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        // A queue that has moved is listed here, too, because it can be used from here.
+        let rows = Indexed { within: None, ..Self::of(space, lookup.now_ms) };
+        let field = |doc, field: &str, _| space.queues.field_of_queue(Slot::of_doc(doc), field);
+        page.step(&self.query, &WithFields::new(rows, field, |_| 0), lookup)
+    }
+}
+
+impl Collection for QueryQueues {
+    const NAME: &'static [u8] = b"queues";
+    type View = QueueView;
+
+    fn new(query: Query) -> Self {
+        Self { query }
+    }
+
+    fn query(&self) -> &Query {
+        &self.query
+    }
+
+    fn of(space: &Space, _: u64) -> Indexed<'_, impl Fn(u32) -> QueueView> {
+        let queues = &space.queues;
+        let view = |doc| queues.queue_view(Slot::of_doc(doc));
+        Indexed { scope: Self::NAME, index: &queues.index.0, within: queues.only_here(), view }
+    }
+}
+
+/// Reads a channel.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetChannel {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the channel.
+    pub channel: Id,
+}
+
+impl Answer for GetChannel {
+    type Reply = ChannelView;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<ChannelView> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
+        Ok(Step::Done(queues.channel_view(slot, lookup.now_ms)))
+    }
+}
+
+/// Reads a page of a queue's channels.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueryChannels {
+    /// The queue.
+    pub queue: Selector,
+    /// The query.
+    pub query: Query,
+}
+
+impl Answer for QueryChannels {
+    type Reply = Listing<ChannelView>;
+    type Progress = PageRead<ChannelView>;
+
+    fn answer(&self, page: &mut PageRead<ChannelView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let channels = Indexed {
+            scope: &scope(b"channels", queues.queue_row(queue).id),
+            index: &queues.state(queue).index,
+            within: None,
+            view: |doc| queues.channel_view(Slot::of_doc(doc), lookup.now_ms),
+        };
+        let field = |doc, field: &str, at_ms| queues.field_of_channel(Slot::of_doc(doc), field, at_ms);
+        let looks_at_items = self.query.fields().any(|field| field == "oldest_waiting_ms");
+        let cost = |doc| if looks_at_items { queues.rows_of_oldest(Slot::of_doc(doc)) } else { 0 };
+        page.step(&self.query, &WithFields::new(channels, field, cost), lookup)
+    }
+}
+
+/// The keys of a query that no channel of the queue has. They may be misspelt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindUnknownKeys {
+    /// The queue.
+    pub queue: Selector,
+    /// The query.
+    pub query: Query,
+}
+
+impl Answer for FindUnknownKeys {
+    type Reply = Vec<Key>;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<Vec<Key>> {
+        let queue = space.queues.queue_to_read(&self.queue)?;
+        Ok(Step::Done(space.queues.state(queue).index.unknown_keys(&self.query, None)))
+    }
+}
+
+/// Reads an item with its data. It may be a dead letter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetItem {
+    /// The queue.
+    pub queue: Selector,
+    /// The id of the item.
+    pub item: Id,
+}
+
+impl Answer for GetItem {
+    type Reply = ItemView;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<ItemView> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        if let Some(slot) = queues.item_slot(queue, self.item) {
+            return Ok(Step::Done(queues.item_view(slot, lookup.now_ms)));
+        }
+        let slot = queues.dead_letters.slot(&self.item).filter(|slot| queues.dead_letter(*slot).queue == queue);
+        Ok(Step::Done(queues.dead_letter_view(slot.ok_or(Error::NoSuchItem)?, lookup.now_ms)))
+    }
+}
+
+/// Reads a page of a queue's dead letters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueryDeadLetters {
+    /// The queue.
+    pub queue: Selector,
+    /// The query.
+    pub query: Query,
+    /// Whether to include their data.
+    pub with_data: bool,
+}
+
+impl Answer for QueryDeadLetters {
+    type Reply = Listing<ItemView>;
+    type Progress = PageRead<ItemView>;
+
+    fn answer(&self, page: &mut PageRead<ItemView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let dead_letters = Indexed {
+            scope: &scope(b"dead letters", queues.queue_row(queue).id),
+            index: &queues.state(queue).dead_letter_index,
+            within: None,
+            view: |doc| queues.dead_letter_view(Slot::of_doc(doc), lookup.now_ms).only_with(self.with_data),
+        };
+        let field = |doc, field: &str, at_ms| of_dead_letter(queues.dead_letter(Slot::of_doc(doc)), field, at_ms);
+        page.step(&self.query, &WithFields::new(dead_letters, field, |_| 0), lookup)
+    }
+}
+
+impl Queues {
+    /// Items that are read to find the oldest waiting one. The channel may be gone.
+    pub(in crate::queue) fn rows_of_oldest(&self, channel: Slot<Channel>) -> usize {
+        self.channels.get(channel).map_or(0, |channel| channel.state.waiting.len().min(OLDEST_LOOKED_AT))
+    }
+
+    /// The channel's row, if it belongs to this queue.
+    pub(in crate::queue) fn channel_of(&self, queue: Slot<QueueRow>, channel: Id) -> Option<Slot<Channel>> {
+        self.channels.slot(&channel).filter(|slot| self.channel_row(*slot).queue == queue)
+    }
+}

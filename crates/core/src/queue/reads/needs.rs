@@ -1,0 +1,67 @@
+//! What items need, and who works on them, for [`crate::chain`].
+
+use willow_model::{Id, KeyValues};
+
+use crate::queue::{
+    Error, Queues,
+    state::rows::{Channel, Item, State},
+};
+use crate::{
+    Refusal,
+    chain::{Need, Party, PartyKind},
+    limiter::{Claim, Limiter, Selector},
+    table::Slot,
+};
+
+impl Queues {
+    /// The limits that have no room for an item. `None` if it is in flight.
+    pub(crate) fn needs_of(
+        &self,
+        queue: &Selector,
+        item: Id,
+        limiter: &Limiter,
+        now_ms: u64,
+    ) -> Result<Option<Vec<Need>>, Refusal> {
+        let queue = self.queue_to_read(queue)?;
+        let item = self.items.by_key(&item).filter(|item| self.channel_row(item.channel).queue == queue);
+        let item = item.ok_or(Error::NoSuchItem)?;
+        Ok(match item.state {
+            State::Waiting => Some(limiter.needs_of_claim(&self.claim_of(item), now_ms)),
+            State::Delayed { .. } => Some(Vec::new()),
+            State::InFlight(_) => None,
+        })
+    }
+
+    /// What the next item of a channel needs of the limits.
+    pub(in crate::queue) fn next_claim(&self, channel: Slot<Channel>) -> Option<Claim> {
+        Some(self.claim_of(self.item_row(self.next_item(self.channel_row(channel))?)))
+    }
+
+    fn claim_of(&self, item: &Item) -> Claim {
+        let waiter = self.channel_row(item.channel).limit_history.as_ref().and_then(|history| history.waiter);
+        Claim { counter: self.counter_of(item.channel), weight: item.options.weight.into(), waiter }
+    }
+
+    /// The id of the counter of an item in flight, and the weight of the item.
+    pub(crate) fn counted(&self, item: Id) -> Option<(Id, u64)> {
+        let item = self.items.by_key(&item).filter(|item| matches!(item.state, State::InFlight(_)))?;
+        Some((Limiter::counter_id(&self.counter_of(item.channel)), item.options.weight.into()))
+    }
+
+    /// The items in flight that a counter counts.
+    pub(crate) fn items_under(&self, counter: &KeyValues) -> impl Iterator<Item = Id> {
+        let in_flight = self.channel_of_counter(counter).into_iter().flat_map(|channel| channel.state.in_flight.iter());
+        in_flight.map(|entry| self.item_row(entry.item).id)
+    }
+
+    /// Who works on an item.
+    pub(crate) fn worker_of(&self, item: Id, now_ms: u64) -> Option<Party> {
+        let slot = self.items.slot(&item)?;
+        let row = self.item_row(slot);
+        let State::InFlight(lease) = &row.state else { return None };
+        let channel = self.channel_row(row.channel);
+        let (queue, key_values) = (self.queue_row(channel.queue).name.clone(), channel.key_values.clone());
+        let for_ms = self.started_ms(slot).map(|started_ms| now_ms.saturating_sub(started_ms));
+        Some(Party { kind: PartyKind::Item { queue, item, key_values }, name: lease.consumer.clone(), for_ms })
+    }
+}

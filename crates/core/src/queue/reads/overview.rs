@@ -1,0 +1,251 @@
+//! Sums up all queues and locks of a space.
+
+use std::ops::ControlFlow;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, KeyValues};
+
+use super::causes::{self, Cause, CauseSearch};
+use crate::queue::{
+    Counts, Minute, PauseKind, QueueState, Queues,
+    dispatch::pool::{ChannelOrder, PoolKey},
+    state::{
+        activity::last_hour,
+        rows::{BlockedBy, Channel, QueueRow},
+    },
+};
+use crate::{
+    Space, SpaceNumber,
+    read::{Answer, Answered, Lookup, Step},
+    table::Slot,
+};
+
+/// Channels named in one overview.
+pub const OLDEST_CHANNELS: usize = 5;
+/// Channels of a pool that are tried. If all of these are paused, older ones may be missing.
+const CHANNELS_TRIED: usize = 50;
+/// Queues in other spaces that are named in one overview. The reader asks for each of them.
+const MOVED: usize = 100;
+/// The cost of adding up the counts and the last hour of a queue, in rows.
+const QUEUE_ROWS: usize = 8;
+/// The cost of finding out how long a channel waits, in rows.
+const CHANNEL_ROWS: usize = 4;
+
+/// Reads an overview of a space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetOverview {
+    /// Only these queues. `None` for all.
+    pub queues: Option<Vec<Id>>,
+}
+
+/// An overview of a space.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Overview {
+    /// All queues together.
+    pub queues: OverviewTotals,
+    /// What all queues did in the last hour: each minute, the oldest first.
+    pub minutes: Vec<Minute>,
+    /// Channels that could be delivered and have waited longest, the oldest first. At most [`OLDEST_CHANNELS`]. Paused ones are
+    /// left out.
+    pub oldest_waiting: Vec<WaitingChannel>,
+    /// Queues that have moved to another space, and are not counted here.
+    pub moved: Vec<(SpaceNumber, Id)>,
+    /// Locks that somebody holds.
+    pub locks: u64,
+    /// Acquires that wait.
+    pub waiting_acquires: u64,
+    /// What is in the way of the work that waits, the largest causes first. At most [`crate::queue::CAUSES`].
+    #[serde(rename = "+7 causes")]
+    pub causes: Vec<Cause>,
+}
+
+/// The sums of all queues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OverviewTotals {
+    /// Number of queues.
+    pub queues: u64,
+    /// Number of items by state.
+    pub counts: Counts,
+    /// Number of dead letters.
+    pub dead_letters: u64,
+    /// Number of waiting consumers.
+    pub consumers_waiting: u64,
+}
+
+/// A channel with items that wait.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct WaitingChannel {
+    /// The name of its queue.
+    pub queue: Box<str>,
+    /// Its id.
+    pub channel: Id,
+    /// Its key values.
+    pub key_values: KeyValues,
+    /// How long its next item has been due, in ms.
+    pub waits_ms: u64,
+}
+
+/// The progress of [`GetOverview`].
+#[derive(Debug, Default)]
+pub struct SumOfQueues {
+    /// The time of the first step.
+    now_ms: Option<u64>,
+    next: usize,
+    /// Set if the next queue is counted, and its pools are still to be read from here on.
+    pool: Option<PoolKey>,
+    causes: CauseSearch,
+    overview: Overview,
+}
+
+impl Answer for GetOverview {
+    type Reply = Overview;
+    type Progress = SumOfQueues;
+
+    fn answer(&self, sum: &mut SumOfQueues, space: &Space, lookup: Lookup<'_>) -> Answered<Overview> {
+        let queues = &space.queues;
+        let now_ms = *sum.now_ms.get_or_insert_with(|| {
+            sum.overview.minutes =
+                last_hour(lookup.now_ms).map(|number| Minute { number, ..Minute::default() }).collect();
+            lookup.now_ms
+        });
+        let mut rows = lookup.rows;
+        while sum.next < queues.queues.end().index() {
+            if rows == 0 {
+                return Ok(Step::Continue);
+            }
+            rows -= 1;
+            let slot = Slot::at(sum.next);
+            let queue = queues.queues.get(slot);
+            if let Some(queue) = queue.filter(|queue| self.queues.as_ref().is_none_or(|ids| ids.contains(&queue.id))) {
+                if sum.pool.is_none() {
+                    rows = rows.saturating_sub(QUEUE_ROWS);
+                    queues.add_to(&mut sum.overview, slot);
+                    if queue.moved_to.is_none() {
+                        rows = rows.saturating_sub(sum.causes.look_at_queue(space, slot, now_ms));
+                    }
+                    sum.pool = Some(PoolKey::default());
+                }
+                let is_skipped = queue.moved_to.is_some() || queue.paused_whole(PauseKind::Dequeue);
+                if !is_skipped && queues.find_oldest(slot, sum, now_ms, &mut rows).is_break() {
+                    return Ok(Step::Continue);
+                }
+                sum.pool = None;
+            }
+            sum.next += 1;
+        }
+        let is_seen = |queue: &QueueRow| self.queues.as_ref().is_none_or(|ids| ids.contains(&queue.id));
+        let is_seen: Option<&dyn Fn(&QueueRow) -> bool> = self.queues.is_some().then_some(&is_seen);
+        if !sum.causes.look_at_limits_and_locks(space, is_seen, &mut rows) {
+            return Ok(Step::Continue);
+        }
+        sum.overview.causes = sum.causes.finish(space, now_ms);
+        let (locks, waiting_acquires) = (space.locker.len() as u64, space.locker.waiting() as u64);
+        Ok(Step::Done(Overview { locks, waiting_acquires, ..std::mem::take(&mut sum.overview) }))
+    }
+}
+
+impl Queues {
+    fn add_to(&self, overview: &mut Overview, slot: Slot<QueueRow>) {
+        let (row, state) = (self.queue_row(slot), self.state(slot));
+        if let Some(space) = row.moved_to {
+            if overview.moved.len() < MOVED {
+                overview.moved.push((space, row.id));
+            }
+            return;
+        }
+        overview.queues.add(&OverviewTotals {
+            queues: 1,
+            counts: state.counts,
+            dead_letters: state.dead_letters_by_age.len() as u64,
+            consumers_waiting: state.groups.waiting() as u64,
+        });
+        let minutes = self.history_row(slot).into_iter().flat_map(|row| &row.minutes);
+        minutes.for_each(|minute| overview.add_minute(minute));
+    }
+
+    /// Finds the channels of a queue that have waited longest. Each pool has its channels in the order of their next items. Breaks if
+    /// another step has to continue.
+    fn find_oldest(
+        &self,
+        queue: Slot<QueueRow>,
+        sum: &mut SumOfQueues,
+        now_ms: u64,
+        rows: &mut usize,
+    ) -> ControlFlow<()> {
+        let QueueState { pools, pauses, index, .. } = self.state(queue);
+        let rows_of_pauses: usize = pauses.iter().map(|(_, pause)| pause.rows_per_test()).sum();
+        for (key, pool) in pools.from(sum.pool.unwrap_or_default()) {
+            if *rows == 0 {
+                sum.pool = Some(key);
+                return ControlFlow::Break(());
+            }
+            *rows -= 1;
+            if matches!(key.blocked_by, Some(BlockedBy::Pause(_))) {
+                continue;
+            }
+            let mut found = 0;
+            for (.., channel) in pool.in_order(ChannelOrder::Oldest).iter().take(CHANNELS_TRIED) {
+                *rows = rows.saturating_sub(CHANNEL_ROWS + rows_of_pauses);
+                // A search that finds a paused channel moves it to another pool. But there may have been none since.
+                if pauses.iter().any(|(_, pause)| index.matches(channel.doc(), pause)) {
+                    continue;
+                }
+                found += 1;
+                if found > OLDEST_CHANNELS {
+                    break;
+                }
+                if let Some(since_ms) = self.waiting_since_ms(*channel) {
+                    self.note_oldest(&mut sum.overview.oldest_waiting, *channel, now_ms.saturating_sub(since_ms));
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Since when the next item of a channel could be delivered.
+    fn waiting_since_ms(&self, channel: Slot<Channel>) -> Option<u64> {
+        Some(self.due_since_ms(self.channel_row(channel).state.waiting.first()?.item))
+    }
+
+    fn note_oldest(&self, oldest: &mut Vec<WaitingChannel>, channel: Slot<Channel>, waits_ms: u64) {
+        let at = oldest.partition_point(|other| other.waits_ms >= waits_ms);
+        if at < OLDEST_CHANNELS {
+            let Channel { id, queue, key_values, .. } = self.channel_row(channel);
+            let queue = self.queue_row(*queue).name.clone();
+            oldest.insert(at, WaitingChannel { queue, channel: *id, key_values: key_values.clone(), waits_ms });
+            oldest.truncate(OLDEST_CHANNELS);
+        }
+    }
+}
+
+impl OverviewTotals {
+    fn add(&mut self, other: &Self) {
+        self.queues += other.queues;
+        self.counts.waiting += other.counts.waiting;
+        self.counts.delayed += other.counts.delayed;
+        self.counts.in_flight += other.counts.in_flight;
+        self.dead_letters += other.dead_letters;
+        self.consumers_waiting += other.consumers_waiting;
+    }
+}
+
+impl Overview {
+    /// Adds up what a queue did in a minute, if it is one of the last hour.
+    fn add_minute(&mut self, minute: &Minute) {
+        let first = self.minutes.first().map_or(0, |first| first.number);
+        let at = minute.number.checked_sub(first).and_then(|at| usize::try_from(at).ok());
+        if let Some(sum) = at.and_then(|at| self.minutes.get_mut(at)) {
+            sum.add(minute);
+        }
+    }
+
+    /// Adds queues that are in another space.
+    pub fn add_queues(&mut self, other: &Self) {
+        self.queues.add(&other.queues);
+        other.minutes.iter().for_each(|minute| self.add_minute(minute));
+        self.oldest_waiting.extend(other.oldest_waiting.iter().cloned());
+        self.oldest_waiting.sort_by_key(|channel| std::cmp::Reverse(channel.waits_ms));
+        self.oldest_waiting.truncate(OLDEST_CHANNELS);
+        causes::join(&mut self.causes, &other.causes);
+    }
+}

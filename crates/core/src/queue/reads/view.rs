@@ -1,0 +1,275 @@
+//! Queues, channels and items as readers see them, without lease tokens.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+pub use willow_model::words::Death;
+use willow_model::{Id, KeyValues, Revision};
+use willow_query::Query;
+
+use crate::queue::{
+    Data, ItemOptions, PauseKind, QueueConfig, Queues, Taint,
+    state::rows::{Channel, DeadLetter, Item, QueueRow, State},
+};
+use crate::{SpaceNumber, table::Slot};
+
+/// A queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QueueView {
+    /// Its id.
+    pub id: Id,
+    /// Its name.
+    pub name: Box<str>,
+    /// Its labels.
+    pub key_values: Option<KeyValues>,
+    /// Its settings.
+    pub config: QueueConfig,
+    /// Revision of its last change.
+    pub revision: Revision,
+    /// Whether the queue is being deleted.
+    pub deleting: bool,
+    /// The space that has the queue now. The numbers below and the settings are only known there.
+    pub moved_to: Option<SpaceNumber>,
+    /// The pauses.
+    pub pauses: Vec<(PauseKind, Option<Query>)>,
+    /// Number of items by state.
+    pub counts: Counts,
+    /// Number of channels.
+    pub channels: u64,
+    /// Number of dead letters.
+    pub dead_letters: u64,
+    /// Number of waiting consumers.
+    pub consumers_waiting: u64,
+}
+
+/// Numbers of items by state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// Items that are due.
+    pub waiting: u64,
+    /// Items that are not due yet.
+    pub delayed: u64,
+    /// Delivered items whose lease is running.
+    pub in_flight: u64,
+}
+
+/// A channel.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChannelView {
+    /// Its id.
+    pub id: Id,
+    /// The key values.
+    pub key_values: KeyValues,
+    /// Its metadata, if any.
+    pub metadata: Option<KeyValues>,
+    /// Its taints.
+    pub taints: Vec<Taint>,
+    /// The revision of the last change of its metadata.
+    pub revision: Revision,
+    /// Number of items by state.
+    pub counts: Counts,
+    /// Age of the oldest waiting item, in ms.
+    pub oldest_waiting_ms: Option<u64>,
+    /// Time since the last delivery, in ms.
+    pub idle_ms: Option<u64>,
+}
+
+/// An item, without its lease token.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ItemView {
+    /// Its id.
+    pub id: Id,
+    /// The id of its channel.
+    pub channel: Id,
+    /// The channel's key values.
+    pub key_values: KeyValues,
+    /// Its state.
+    pub state: ItemState,
+    /// Its data, if requested.
+    pub data: Option<Data>,
+    /// The length of its data.
+    pub data_bytes: u64,
+    /// The content type of its data.
+    pub content_type: Box<str>,
+    /// The revision of its data.
+    pub revision: Revision,
+    /// Number of deliveries so far.
+    pub attempts: u32,
+    /// Its options.
+    pub options: ItemOptions,
+    /// Time since it was enqueued, in ms.
+    pub age_ms: u64,
+    /// Time until it is due, in ms.
+    pub due_in_ms: Option<u64>,
+    /// Time until it expires, in ms.
+    pub expires_in_ms: Option<u64>,
+    /// Remaining lease, in ms.
+    pub lease_expires_in_ms: Option<u64>,
+    /// The name of the consumer that has it.
+    pub consumer: Option<Box<str>>,
+    /// The reason for its last failure.
+    pub reason: Option<Box<str>>,
+    /// Why it is a dead letter.
+    pub death: Option<Death>,
+    /// The trace to which it belongs.
+    #[serde(rename = "+4 trace")]
+    pub trace: Option<Arc<str>>,
+    /// How far the work is, as its consumer has said.
+    #[serde(rename = "+5 progress")]
+    pub progress: Option<Box<str>>,
+    /// The items that must end before it is due.
+    #[serde(rename = "+5 after")]
+    pub after: Vec<Id>,
+    /// Whether it is delivered even if one of them fails.
+    #[serde(rename = "+6 ignores_failures")]
+    pub ignores_failures: bool,
+    /// How long it has waited since it was due, in ms. If a consumer has it, this is how long it had waited before.
+    #[serde(rename = "+7 waited_ms")]
+    pub waited_ms: Option<u64>,
+    /// How long its consumer has had it, in ms.
+    #[serde(rename = "+7 worked_ms")]
+    pub worked_ms: Option<u64>,
+    /// Its place if the most urgent items come first, and then the oldest. The first number is 0 if it goes before all priorities.
+    #[serde(rename = "+7 turn")]
+    pub turn: (u64, u64),
+}
+
+/// The state of an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum ItemState {
+    /// Due, and not delivered yet.
+    Waiting,
+    /// Not due yet.
+    Delayed,
+    /// Delivered; its lease is running.
+    InFlight,
+    /// A dead letter.
+    Dead,
+    /// Delivered, but cancelled since. Its consumer is told with its next call. Lists find it among the items in flight.
+    Cancelled,
+}
+
+impl ItemView {
+    /// The same item, with its data only if requested.
+    pub(in crate::queue) fn only_with(self, data: bool) -> Self {
+        Self { data: self.data.filter(|_| data), ..self }
+    }
+}
+
+/// Items that are read to find the age of the oldest one. In longer channels, the first ones are nearly always the
+/// oldest.
+pub(crate) const OLDEST_LOOKED_AT: usize = 1000;
+
+impl Queues {
+    pub(in crate::queue) fn queue_view(&self, slot: Slot<QueueRow>) -> QueueView {
+        let (row, state) = (self.queue_row(slot), self.state(slot));
+        QueueView {
+            id: row.id,
+            name: row.name.clone(),
+            key_values: row.key_values.clone(),
+            config: row.config.clone(),
+            revision: row.revision,
+            deleting: row.deleting && row.moved_to.is_none(),
+            moved_to: row.moved_to,
+            pauses: row.pauses.iter().map(|pause| (pause.kind, pause.query.clone())).collect(),
+            counts: state.counts,
+            channels: state.index.len() as u64,
+            dead_letters: state.dead_letters_by_age.len() as u64,
+            consumers_waiting: state.groups.waiting() as u64,
+        }
+    }
+
+    pub(in crate::queue) fn channel_view(&self, slot: Slot<Channel>, now_ms: u64) -> ChannelView {
+        let channel = self.channel_row(slot);
+        let state = &channel.state;
+        ChannelView {
+            id: channel.id,
+            key_values: channel.key_values.clone(),
+            metadata: channel.metadata(),
+            taints: channel.taints().to_vec(),
+            revision: channel.revision,
+            counts: Counts {
+                waiting: state.waiting.len() as u64,
+                delayed: state.delayed.len() as u64,
+                in_flight: state.in_flight.len() as u64,
+            },
+            oldest_waiting_ms: self.oldest_waiting(channel).map(|at_ms| now_ms.saturating_sub(at_ms)),
+            idle_ms: channel.last_delivery().map(|at_ms| now_ms.saturating_sub(at_ms)),
+        }
+    }
+
+    /// When the oldest waiting item of a channel was enqueued.
+    pub(in crate::queue) fn oldest_waiting(&self, channel: &Channel) -> Option<u64> {
+        let waiting = channel.state.waiting.iter().take(OLDEST_LOOKED_AT);
+        waiting.map(|entry| self.item_row(entry.item).enqueued_ms).min()
+    }
+
+    pub(in crate::queue) fn item_view(&self, slot: Slot<Item>, now_ms: u64) -> ItemView {
+        let item = self.item_row(slot);
+        let Channel { id, key_values, .. } = self.channel_row(item.channel);
+        let view = show(item, now_ms);
+        let state = if self.extra(slot).is_cancelled { ItemState::Cancelled } else { view.state };
+        let started_ms = self.started_ms(slot);
+        let is_due = !matches!(item.state, State::Delayed { .. });
+        let waited_ms = is_due.then(|| started_ms.unwrap_or(now_ms).saturating_sub(self.due_since_ms(slot)));
+        let worked_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
+        ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, ..view }
+    }
+
+    pub(in crate::queue) fn dead_letter(&self, slot: Slot<DeadLetter>) -> &DeadLetter {
+        self.dead_letters.get(slot).expect("the caller's dead letter is stored")
+    }
+
+    pub(in crate::queue) fn dead_letter_view(&self, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
+        let letter = self.dead_letter(slot);
+        let view = show(&letter.item, now_ms);
+        let (channel, key_values) = (letter.channel, letter.key_values.clone());
+        // The expiry has passed or no longer matters.
+        ItemView { channel, key_values, state: ItemState::Dead, death: Some(letter.death), expires_in_ms: None, ..view }
+    }
+}
+
+pub(in crate::queue) fn state_of(item: &Item) -> ItemState {
+    match item.state {
+        State::Waiting => ItemState::Waiting,
+        State::Delayed { .. } => ItemState::Delayed,
+        State::InFlight(_) => ItemState::InFlight,
+    }
+}
+
+/// Everything except the data from its channel.
+fn show(item: &Item, now_ms: u64) -> ItemView {
+    let (due_ms, lease) = match &item.state {
+        State::Waiting => (None, None),
+        State::Delayed { due_ms } => (Some(*due_ms).filter(|_| item.waits_for().is_empty()), None),
+        State::InFlight(lease) => (None, Some(lease)),
+    };
+    let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
+    let (content_type, trace) = item.content_type_and_trace();
+    ItemView {
+        id: item.id,
+        channel: item.id,
+        key_values: KeyValues::none(),
+        state: state_of(item),
+        data: Some(item.data.clone()),
+        data_bytes: item.data.len() as u64,
+        content_type,
+        revision: item.revision,
+        attempts: item.attempts,
+        options: (*item.options).clone(),
+        age_ms: now_ms.saturating_sub(item.enqueued_ms),
+        due_in_ms: due_ms.map(left),
+        expires_in_ms: item.expires_ms.map(left),
+        lease_expires_in_ms: lease.map(|lease| left(lease.expires_ms)),
+        consumer: lease.and_then(|lease| lease.consumer.clone()),
+        progress: lease.and_then(|lease| lease.progress.clone()),
+        reason: item.reason.clone(),
+        death: None,
+        trace,
+        after: item.waits_for().to_vec(),
+        ignores_failures: item.ignores_failures(),
+        waited_ms: None,
+        worked_ms: None,
+        turn: item.turn(),
+    }
+}

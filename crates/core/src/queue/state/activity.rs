@@ -1,0 +1,126 @@
+//! What a queue did in each of the last 60 minutes.
+
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+use super::rows::QueueRow;
+use crate::queue::Queues;
+use crate::{
+    Context, Feature, Space,
+    limits::ACTIVITY_MINUTES,
+    read::{Answer, Answered, Lookup, Step},
+    selector::Selector,
+    table::Slot,
+};
+
+const MINUTE_MS: u64 = 60_000;
+
+/// What a queue did in one minute.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Minute {
+    /// Minutes since the Unix epoch.
+    pub number: u64,
+    /// Items that were added.
+    pub enqueued: u32,
+    /// Items that a consumer got.
+    pub started: u32,
+    /// Items that were acknowledged.
+    pub done: u32,
+    /// Attempts that failed. The item is tried again, or a newer one replaces it.
+    pub failed: u32,
+    /// Items that had their last attempt, or expired.
+    pub dead: u32,
+    /// Items that were removed before they were done.
+    pub cancelled: u32,
+    /// How long all `started` items had waited together, in ms.
+    pub waited_ms: u64,
+    /// How long the work on all `done` items took together, in ms.
+    pub worked_ms: u64,
+}
+
+/// Reads what a queue did lately.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetActivity {
+    /// The queue.
+    pub queue: Selector,
+}
+
+/// What a queue did lately.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Activity {
+    /// The last [`ACTIVITY_MINUTES`] minutes, oldest first. The last one is not over yet.
+    pub minutes: Vec<Minute>,
+    /// The most bytes of the queue's history. With 0, it remembers nothing.
+    pub history_bytes: u64,
+}
+
+impl Answer for GetActivity {
+    type Reply = Activity;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Activity> {
+        let queues = &space.queues;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let known = queues.history_row(queue).map(|row| &row.minutes);
+        let minute = |number| {
+            let known = known.and_then(|minutes| minutes.iter().find(|minute| minute.number == number));
+            known.copied().unwrap_or_else(|| Minute { number, ..Minute::default() })
+        };
+        let minutes = last_hour(lookup.now_ms).map(minute).collect();
+        Ok(Step::Done(Activity { minutes, history_bytes: queues.history_bytes_of(queue) }))
+    }
+}
+
+/// The numbers of the last [`ACTIVITY_MINUTES`] minutes, oldest first.
+pub(in crate::queue) fn last_hour(now_ms: u64) -> RangeInclusive<u64> {
+    let now = now_ms / MINUTE_MS;
+    now.saturating_sub(ACTIVITY_MINUTES - 1)..=now
+}
+
+impl Minute {
+    /// Adds what another queue did in the same minute.
+    pub(in crate::queue) fn add(&mut self, other: &Self) {
+        let Self { number: _, enqueued, started, done, failed, dead, cancelled, waited_ms, worked_ms } = *other;
+        for (sum, count) in [
+            (&mut self.enqueued, enqueued),
+            (&mut self.started, started),
+            (&mut self.done, done),
+            (&mut self.failed, failed),
+            (&mut self.dead, dead),
+            (&mut self.cancelled, cancelled),
+        ] {
+            *sum = sum.saturating_add(count);
+        }
+        self.waited_ms = self.waited_ms.saturating_add(waited_ms);
+        self.worked_ms = self.worked_ms.saturating_add(worked_ms);
+    }
+}
+
+impl Queues {
+    /// Counts something in the current minute.
+    pub(in crate::queue) fn count(&mut self, queue: Slot<QueueRow>, cx: &Context, count: impl FnOnce(&mut Minute)) {
+        if !cx.has(Feature::QueueHistory) || self.history_bytes_of(queue) == 0 {
+            return;
+        }
+        let minutes = &mut self.history_row_mut(queue).minutes;
+        let number = cx.now_ms / MINUTE_MS;
+        if minutes.back().is_none_or(|last| last.number != number) {
+            while minutes.front().is_some_and(|first| first.number + ACTIVITY_MINUTES <= number) {
+                minutes.pop_front();
+            }
+            minutes.push_back(Minute { number, ..Minute::default() });
+        }
+        minutes.back_mut().map(count);
+    }
+
+    /// Counts an item that was removed while it waited.
+    pub(in crate::queue) fn count_cancelled(&mut self, queue: Slot<QueueRow>, cx: &Context) {
+        self.count(queue, cx, |minute| add(&mut minute.cancelled));
+    }
+}
+
+/// Counts one more.
+pub(in crate::queue) fn add(count: &mut u32) {
+    *count = count.saturating_add(1);
+}

@@ -1,0 +1,252 @@
+//! The life of a channel, and where it stands between its first and its last item.
+//!
+//! ```text
+//!   first item │                                                                │ last item, no metadata
+//!              ▼                                                                │
+//!         ┌─ idle ◄───────── no item is due, or an updatable one is in flight ──┴─► removed
+//!         │    ▲
+//!         │    │                                   block_channel
+//!         └─► ready ── tried for a consumer ──► a limit or a pause blocks it ──► blocked (set is closed)
+//!              ▲ │                                                                    │ room, or the pause ends
+//!              │ └──► an item is delivered: update_channel                            ▼
+//!              └──────────── few channels in the set: they move ─────────────── blocked (set is open:
+//!                                                                               searched like the ready ones)
+//! ```
+//! After every change of its items, [`Queues::update_channel`] puts a channel where it belongs. Ready and blocked
+//! channels are in pools ([`crate::queue::dispatch::pool`]), and only there dequeues find them. Sets of blocked channels are closed and
+//! opened in [`crate::queue::dispatch::blocked_sets`].
+
+use willow_model::{
+    Id, KeyValues, Value, ValueRef,
+    bugs::{self, Bug},
+    reserved,
+};
+
+use super::{
+    positions::is_before_priorities,
+    rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, QueueRow},
+};
+use crate::queue::{
+    Queues, Taint,
+    dispatch::{consumer_groups::metadata_key, pool::PoolKey},
+};
+use crate::{Context, limiter::Limiter, table::Slot};
+
+impl Queues {
+    pub(in crate::queue) fn channel_row(&self, slot: Slot<Channel>) -> &Channel {
+        self.channels.get(slot).expect("an item's or an index's channel is stored")
+    }
+
+    pub(in crate::queue) fn channel_mut(&mut self, slot: Slot<Channel>) -> &mut Channel {
+        self.channels.get_mut(slot).expect("an item's or an index's channel is stored")
+    }
+
+    /// Stores a new channel, without items yet.
+    pub(in crate::queue) fn create_channel(
+        &mut self,
+        queue: Slot<QueueRow>,
+        id: Id,
+        key_values: KeyValues,
+        cx: &mut Context,
+    ) -> Slot<Channel> {
+        let slot = self.channels.insert(Channel {
+            id,
+            queue,
+            key_values: key_values.clone(),
+            meta: None,
+            revision: cx.next_revision(),
+            blocked_by: None,
+            limit_history: None,
+            delivered: willow_model::Revision(0),
+            delivered_ms: 0,
+            state: ChannelState::default(),
+        });
+        self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &[]);
+        slot
+    }
+
+    /// After a change of a channel: counts the items that wait, and puts the channel where it belongs.
+    pub(in crate::queue) fn update_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
+        self.count_waiting_items_of(slot, limiter, cx);
+        self.place_channel(slot, limiter);
+    }
+
+    /// Puts a channel where it belongs, or removes it with its last item.
+    pub(in crate::queue) fn place_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter) {
+        let channel = self.channel_row(slot);
+        if channel.items() == 0 && channel.meta.is_none() {
+            return self.remove_channel(slot, limiter);
+        }
+        let entry = self.entry_of_next_item(slot);
+        if entry.is_none() {
+            self.cancel_waiting_claim(slot);
+        }
+        let channel = self.channel_row(slot);
+        let blocked_by = match (channel.blocked_by, entry) {
+            // The next item has another weight, so there may be room for it.
+            (Some(BlockedBy::Limit { weight, .. }), Some(entry)) if weight != u64::from(entry.weight) => None,
+            (blocked_by, Some(_)) => blocked_by,
+            (_, None) => None,
+        };
+        if (channel.state.pool_entry, channel.blocked_by) != (entry, blocked_by) {
+            let is_news = channel.state.pool_entry.is_none() || blocked_by != channel.blocked_by;
+            self.move_channel(slot, entry, blocked_by, limiter);
+            if is_news {
+                self.offer_soon(slot);
+            }
+        } else {
+            self.count_pooled_items(slot);
+        }
+    }
+
+    /// Tells the pool of a channel how many items wait in it now.
+    fn count_pooled_items(&mut self, slot: Slot<Channel>) {
+        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
+        let items = if channel.state.pool_entry.is_some() { channel.state.waiting.len() as u32 } else { 0 };
+        let before = std::mem::replace(&mut channel.state.pooled_items, items);
+        if before != items {
+            let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
+            let queue = channel.queue;
+            self.state_mut(queue).pools.count_items(pool, before, items);
+        }
+    }
+
+    /// The next item of a channel. `None` if none is due, or if one that is not due yet holds back the others.
+    pub(in crate::queue) fn next_item(&self, channel: &Channel) -> Option<Slot<Item>> {
+        let next = channel.state.waiting.first()?;
+        self.holding_back(channel).is_none().then_some(next.item)
+    }
+
+    /// An item that is not due yet, and that those behind it may not overtake, because they are done in order.
+    pub(in crate::queue) fn holding_back(&self, channel: &Channel) -> Option<&Item> {
+        let (next, first) = (channel.state.waiting.first()?, channel.state.delayed.first()?);
+        let item = self.item_row(first.item);
+        let is_first = first < next && !bugs::is_on(Bug::FailedItemOvertaken);
+        (item.options.in_order && is_first).then_some(item)
+    }
+
+    /// How the channel stands in a pool; `None` if it has no item that may be delivered.
+    fn entry_of_next_item(&self, slot: Slot<Channel>) -> Option<PoolEntry> {
+        let channel = self.channel_row(slot);
+        let next = self.item_row(self.next_item(channel)?);
+        if let Some(in_flight) = channel.state.in_flight.first()
+            && (next.runs_alone() || self.item_row(in_flight.item).runs_alone())
+        {
+            return None;
+        }
+        Some(PoolEntry {
+            priority: next.priority(),
+            place: next.place(),
+            delivered: channel.delivered,
+            weight: next.options.weight,
+            is_before_priorities: is_before_priorities(next.position),
+        })
+    }
+
+    /// Moves a channel into the pool for its state, or out of all pools if it has no `entry`.
+    pub(in crate::queue) fn move_channel(
+        &mut self,
+        slot: Slot<Channel>,
+        entry: Option<PoolEntry>,
+        blocked_by: Option<BlockedBy>,
+        limiter: &mut Limiter,
+    ) {
+        self.leave_pool(slot, limiter);
+        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
+        let queue = channel.queue;
+        channel.blocked_by = blocked_by;
+        channel.state.pool_entry = entry;
+        let Some(entry) = entry else { return };
+        let taints: Vec<Taint> = channel.taints().to_vec();
+        let state = self.queue_states[queue.index()].as_deref_mut().expect("a channel's queue is stored");
+        let crate::queue::QueueState { pools, index, .. } = state;
+        pools.insert(slot, &entry, &taints, blocked_by, (&mut self.match_caches, index));
+        if let Some(blocked_by) = blocked_by
+            && pools.is_closed(blocked_by)
+        {
+            self.watch(queue, blocked_by, limiter);
+        }
+        self.count_pooled_items(slot);
+        self.enter_fair_orders(slot);
+    }
+
+    /// Takes a channel out of its pool. Its taints and `blocked_by` must not change while it is in one. They may change
+    /// now, until the channel is moved into a pool again.
+    pub(in crate::queue) fn leave_pool(&mut self, slot: Slot<Channel>, limiter: &mut Limiter) {
+        self.leave_fair_orders(slot);
+        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
+        let (queue, blocked_by) = (channel.queue, channel.blocked_by);
+        let Some(entry) = channel.state.pool_entry.take() else { return };
+        self.count_pooled_items(slot);
+        let channel = self.channels.get(slot).expect("the caller's channel is stored");
+        let pools = &mut self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored").pools;
+        if let Some(emptied) = pools.remove(slot, &entry, channel.taints(), blocked_by, &mut self.match_caches) {
+            self.forget_empty_set(queue, emptied, limiter);
+        }
+    }
+
+    /// The channel was tried for a consumer, and this blocks it.
+    pub(in crate::queue) fn block_channel(
+        &mut self,
+        slot: Slot<Channel>,
+        blocked_by: BlockedBy,
+        limiter: &mut Limiter,
+    ) {
+        let channel = self.channel_row(slot);
+        let (queue, entry) = (channel.queue, channel.state.pool_entry);
+        if !self.state(queue).pools.is_closed(blocked_by) {
+            self.close_set(queue, blocked_by, limiter);
+        }
+        if self.channel_row(slot).blocked_by == Some(blocked_by) {
+            return;
+        }
+        self.move_channel(slot, entry, Some(blocked_by), limiter);
+    }
+
+    /// Offers the channel to waiting consumers when the command is done.
+    pub(in crate::queue) fn offer_soon(&mut self, slot: Slot<Channel>) {
+        let Some(channel) = self.channels.get(slot) else { return };
+        if self.state(channel.queue).groups.waiting() > 0 {
+            self.new_offers.push_back(slot);
+        }
+    }
+
+    fn remove_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter) {
+        self.cancel_waiting_claim(slot);
+        self.leave_pool(slot, limiter);
+        if let Some(channel) = self.channels.remove(slot) {
+            self.state_mut(channel.queue).index.remove(slot.doc());
+            if !self.offers.is_empty() {
+                self.remove_offer(channel.queue, slot);
+            }
+        }
+    }
+
+    /// Indexes one changed pair of metadata.
+    pub(in crate::queue) fn index_metadata(&mut self, slot: Slot<Channel>, key: &str, value: Option<&Value>) {
+        let queue = self.channel_row(slot).queue;
+        self.state_mut(queue).index.set_extra(slot.doc(), &metadata_key(key), value.map(Value::as_ref));
+    }
+
+    /// The key values of the counter that counts the channel's items in flight.
+    pub(in crate::queue) fn counter_of(&self, slot: Slot<Channel>) -> KeyValues {
+        let channel = self.channel_row(slot);
+        let name = &*self.queue_row(channel.queue).name;
+        channel
+            .key_values
+            .with_reserved(reserved::QUEUE_NAME, name)
+            .expect("a channel's key values leave room for the queue's name")
+    }
+}
+
+/// A channel's value for a key of a query.
+pub(in crate::queue) fn value_of<'a>(
+    key_values: &'a KeyValues,
+    channel: Option<&'a Channel>,
+    key: &str,
+) -> Option<ValueRef<'a>> {
+    match key.strip_prefix(willow_model::METADATA_PREFIX) {
+        Some(key) => channel?.meta.as_ref()?.pairs.get(key).map(Value::as_ref),
+        None => key_values.get(key),
+    }
+}

@@ -1,0 +1,369 @@
+//! The history of a queue: which work has ended lately, how, and how long it took.
+//!
+//! ```text
+//!  forgotten ◄── oldest ─[ part ][ part ][ part ]─ newest ◄── ack │ failure │ end of a lease │ cancelled work
+//!                        at most `history_bytes` together
+//! ```
+//! Items that are cancelled while they wait are here, too. But if a command removes many, the history has only the first ones,
+//! because they would push out all others. [`super::activity`] counts them all.
+//!
+//! All queues of a machine share [`limits::HISTORY_BYTES`]. If that is not enough, the longest history loses its oldest part.
+
+use std::collections::VecDeque;
+
+use serde::{Deserialize, Serialize};
+pub use willow_model::words::WorkResult;
+use willow_model::{Id, KeyValues, Revision, ValueRef, fields};
+
+use super::{
+    activity::{Minute, add},
+    items::EndedDelivery,
+    rows::{Item, QueueRow, State},
+};
+use crate::queue::{Data, QueueState, Queues};
+use crate::{
+    Context, Feature, limits,
+    shared_room::Sizes,
+    table::{Row, Slot},
+};
+
+/// Memory of an entry besides its texts.
+const ENTRY_BYTES: usize = 160;
+/// A part that has so many bytes gets no more entries. A snapshot copies a part before it changes, so parts are small.
+const PART_BYTES: usize = 8 * 1024;
+
+/// The end of the work on an item. If the item is tried again, it gets another entry.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct HistoryEntry {
+    /// Counts the entries of the queue, from 0.
+    pub number: u64,
+    /// The item.
+    pub item: Id,
+    /// The key values of its channel.
+    pub key_values: KeyValues,
+    /// How it ended.
+    pub result: WorkResult,
+    /// Why it failed.
+    pub reason: Option<Box<str>>,
+    /// The name of the consumer.
+    pub consumer: Option<Box<str>>,
+    /// Which attempt it was.
+    pub attempt: u32,
+    /// How long the item had waited since it was due, in ms.
+    pub waited_ms: u64,
+    /// How long the consumer had it, in ms.
+    pub worked_ms: u64,
+    /// When it ended, in ms since the Unix epoch.
+    pub ended_ms: u64,
+    /// What the work has returned: JSON.
+    #[serde(rename = "+5 output")]
+    pub output: Option<Data>,
+    /// The revision of the item's data.
+    #[serde(rename = "+5 revision")]
+    pub revision: Revision,
+    /// What the consumer has said last about how far the work is, such as a link to its log.
+    #[serde(rename = "+7 progress")]
+    pub progress: Option<Box<str>>,
+    /// The priority of the item.
+    #[serde(rename = "+7 priority")]
+    pub priority: i32,
+    /// The weight of the item. 0 if the entry is too old to say this and the priority.
+    #[serde(rename = "+7 weight")]
+    pub weight: u32,
+    /// Whether nothing else of its channel could be in flight beside it.
+    #[serde(rename = "+7 runs_alone")]
+    pub runs_alone: bool,
+}
+
+impl HistoryEntry {
+    /// Approximate memory. It must be the same on all replicas.
+    fn bytes(&self) -> usize {
+        let texts = [&self.reason, &self.consumer, &self.progress].into_iter().flatten().map(|text| text.len());
+        let output = self.output.as_ref().map_or(0, |output| output.len());
+        ENTRY_BYTES + self.key_values.as_bytes().len() + texts.sum::<usize>() + output
+    }
+
+    /// Its value for a key of a query.
+    pub(in crate::queue) fn value(&self, key: &str) -> Option<ValueRef<'_>> {
+        match fields::field(key) {
+            None => self.key_values.get(key),
+            Some("result") => Some(ValueRef::String(self.result.as_str())),
+            Some("reason") => self.reason.as_deref().map(ValueRef::String),
+            Some("consumer") => self.consumer.as_deref().map(ValueRef::String),
+            Some("attempt") => Some(ValueRef::U32(self.attempt)),
+            Some("waited_ms") => Some(ValueRef::U64(self.waited_ms)),
+            Some("worked_ms") => Some(ValueRef::U64(self.worked_ms)),
+            Some(_) => None,
+        }
+    }
+}
+
+/// What a queue remembers besides the entries of its history. Queues that were never used have no such row.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct QueueHistory {
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    /// The most bytes of all entries. `None` is the default.
+    pub(in crate::queue) max_bytes: Option<u64>,
+    /// The number of the next entry.
+    pub(in crate::queue) next: u64,
+    /// The minutes in which something happened, oldest first.
+    pub(in crate::queue) minutes: VecDeque<Minute>,
+}
+
+impl Row for QueueHistory {
+    type Key = Slot<QueueRow>;
+    fn key(&self) -> Slot<QueueRow> {
+        self.queue
+    }
+}
+
+/// Some entries of a history that follow each other.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct HistoryPart {
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    /// The number of its first entry, also after this one was forgotten.
+    pub(in crate::queue) begin: u64,
+    /// Bytes of all entries that it ever had.
+    pub(in crate::queue) bytes: usize,
+    pub(in crate::queue) entries: VecDeque<HistoryEntry>,
+}
+
+impl Row for HistoryPart {
+    type Key = (Slot<QueueRow>, u64);
+    fn key(&self) -> (Slot<QueueRow>, u64) {
+        (self.queue, self.begin)
+    }
+}
+
+/// Where the history of a queue is. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct HistoryPlace {
+    row: Option<Slot<QueueHistory>>,
+    /// Oldest first.
+    pub(in crate::queue) parts: VecDeque<Slot<HistoryPart>>,
+    /// Bytes of all entries.
+    bytes: usize,
+}
+
+/// How much memory the histories of a space take. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct HistorySizes {
+    queues: Sizes<Slot<QueueRow>, 1024>,
+    bytes: usize,
+}
+
+impl Queues {
+    pub(in crate::queue) fn history_row(&self, queue: Slot<QueueRow>) -> Option<&QueueHistory> {
+        self.histories.get(self.state(queue).history.row?)
+    }
+
+    pub(in crate::queue) fn history_row_mut(&mut self, queue: Slot<QueueRow>) -> &mut QueueHistory {
+        let place = place(&mut self.queue_states, queue);
+        let row = *place.row.get_or_insert_with(|| {
+            self.histories.insert(QueueHistory { queue, max_bytes: None, next: 0, minutes: VecDeque::new() })
+        });
+        self.histories.get_mut(row).expect("a queue knows the row of its history")
+    }
+
+    /// The most bytes of a queue's history.
+    pub(in crate::queue) fn history_bytes_of(&self, queue: Slot<QueueRow>) -> u64 {
+        self.history_row(queue).and_then(|row| row.max_bytes).unwrap_or(limits::HISTORY_BYTES_DEFAULT)
+    }
+
+    /// Changes the most bytes of a queue's history.
+    pub(in crate::queue) fn set_history_bytes(&mut self, queue: Slot<QueueRow>, max_bytes: u64, cx: &mut Context) {
+        let row = self.history_row_mut(queue);
+        row.max_bytes = Some(max_bytes);
+        if max_bytes == 0 {
+            row.minutes = VecDeque::new();
+        }
+        if !self.trim_history(queue, cx) {
+            self.add_job(queue, cx);
+        }
+    }
+
+    /// The work on an item has ended in this way. The item is still stored.
+    pub(in crate::queue) fn remember_work(
+        &mut self,
+        slot: Slot<Item>,
+        delivery: EndedDelivery,
+        result: WorkResult,
+        cx: &mut Context,
+    ) {
+        if !cx.has(Feature::QueueHistory) {
+            return;
+        }
+        self.end_for_others(self.item_row(slot).id, result, cx);
+        let item = self.item_row(slot);
+        let channel = self.channel_row(item.channel);
+        let queue = channel.queue;
+        let EndedDelivery { consumer, due_ms, started_ms, output, progress } = delivery;
+        let has_failed = matches!(result, WorkResult::Failed | WorkResult::Dead);
+        let has_options = cx.has(Feature::HistoryDetails);
+        let mut entry = HistoryEntry {
+            number: 0,
+            item: item.id,
+            key_values: channel.key_values.clone(),
+            result,
+            reason: item.reason.clone().filter(|_| has_failed),
+            consumer,
+            attempt: item.attempts,
+            waited_ms: started_ms.saturating_sub(due_ms),
+            worked_ms: cx.now_ms.saturating_sub(started_ms),
+            ended_ms: cx.now_ms,
+            output,
+            revision: if cx.has(Feature::ItemResults) { item.revision } else { Revision(0) },
+            progress: progress.filter(|_| cx.has(Feature::HistoryDetails)),
+            priority: if has_options { item.priority() } else { 0 },
+            weight: if has_options { item.options.weight } else { 0 },
+            runs_alone: has_options && item.runs_alone(),
+        };
+        let worked_ms = entry.worked_ms;
+        self.count(queue, cx, |minute| match result {
+            WorkResult::Done => {
+                add(&mut minute.done);
+                minute.worked_ms = minute.worked_ms.saturating_add(worked_ms);
+            }
+            WorkResult::Failed => add(&mut minute.failed),
+            WorkResult::Dead => add(&mut minute.dead),
+            WorkResult::Cancelled => add(&mut minute.cancelled),
+        });
+        if entry.bytes() as u64 > self.history_bytes_of(queue) {
+            entry.output = None;
+        }
+        let bytes = entry.bytes();
+        let Some(max_bytes) = self.history_bytes_of(queue).checked_sub(bytes as u64) else { return };
+        self.forget_entries(queue, max_bytes, bytes, cx);
+        let row = self.history_row_mut(queue);
+        entry.number = row.next;
+        row.next += 1;
+        self.add_entry(queue, entry);
+    }
+
+    /// An item is cancelled while nobody works on it. It is still stored.
+    pub(in crate::queue) fn remember_cancelled(&mut self, slot: Slot<Item>, cx: &mut Context) {
+        self.remember_unworked(slot, WorkResult::Cancelled, cx);
+    }
+
+    /// An item has ended while nobody works on it. It is still stored.
+    pub(in crate::queue) fn remember_unworked(&mut self, slot: Slot<Item>, result: WorkResult, cx: &mut Context) {
+        let is_due = matches!(self.item_row(slot).state, State::Waiting);
+        let due_ms = if is_due { self.due_since_ms(slot) } else { cx.now_ms };
+        let delivery = EndedDelivery { consumer: None, due_ms, started_ms: cx.now_ms, output: None, progress: None };
+        self.remember_work(slot, delivery, result, cx);
+    }
+
+    fn add_entry(&mut self, queue: Slot<QueueRow>, entry: HistoryEntry) {
+        let bytes = entry.bytes();
+        self.resize_history(queue, |size| size + bytes);
+        let parts = &mut place(&mut self.queue_states, queue).parts;
+        let last = parts.back().and_then(|last| self.history_parts.get_mut(*last));
+        if let Some(part) = last.filter(|part| part.bytes < PART_BYTES) {
+            part.bytes += bytes;
+            part.entries.push_back(entry);
+            return;
+        }
+        let part = HistoryPart { queue, begin: entry.number, bytes, entries: VecDeque::from([entry]) };
+        parts.push_back(self.history_parts.insert(part));
+    }
+
+    /// Forgets the oldest entries while there are too many bytes. Returns false if the log entry has no time left for this.
+    pub(in crate::queue) fn trim_history(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
+        let max_bytes = self.history_bytes_of(queue);
+        self.forget_entries(queue, max_bytes, 0, cx)
+    }
+
+    /// Forgets the history of a queue that is being deleted. Returns whether this is done.
+    pub(in crate::queue) fn delete_history(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
+        if !self.forget_entries(queue, 0, 0, cx) {
+            return false;
+        }
+        if let Some(row) = self.state_mut(queue).history.row.take() {
+            self.histories.remove(row);
+        }
+        true
+    }
+
+    /// Forgets the oldest entries while there are more than `max_bytes`. After `at_least` bytes, it stops if the log entry has
+    /// no time left, and returns false.
+    fn forget_entries(&mut self, queue: Slot<QueueRow>, max_bytes: u64, at_least: usize, cx: &mut Context) -> bool {
+        let mut freed = 0;
+        while self.state(queue).history.bytes as u64 > max_bytes {
+            if freed >= at_least && cx.work.is_spent() {
+                return false;
+            }
+            freed += self.forget_oldest(queue);
+            cx.work.spend(1);
+        }
+        true
+    }
+
+    /// Returns the bytes of the oldest entry.
+    fn forget_oldest(&mut self, queue: Slot<QueueRow>) -> usize {
+        let parts = &mut place(&mut self.queue_states, queue).parts;
+        let Some(&slot) = parts.front() else { return 0 };
+        let part = self.history_parts.get_mut(slot).expect("a queue knows the parts of its history");
+        let bytes = part.entries.pop_front().map_or(0, |entry| entry.bytes());
+        if part.entries.is_empty() {
+            parts.pop_front();
+            self.history_parts.remove(slot);
+        }
+        self.resize_history(queue, |size| size - bytes);
+        bytes
+    }
+
+    fn resize_history(&mut self, queue: Slot<QueueRow>, change: impl FnOnce(usize) -> usize) {
+        let history = place(&mut self.queue_states, queue);
+        let before = history.bytes;
+        history.bytes = change(before);
+        self.history_sizes.change(queue, before, history.bytes);
+    }
+
+    /// Bytes of the histories of all queues.
+    pub(crate) const fn history_bytes(&self) -> usize {
+        self.history_sizes.bytes
+    }
+
+    /// Makes room for other spaces. The queue with the longest history loses its oldest entries.
+    pub(crate) fn free_history(&mut self, bytes: usize) {
+        let mut freed = 0;
+        while freed < bytes
+            && let Some(queue) = self.history_sizes.queues.largest_or_any()
+        {
+            let before = freed;
+            while freed < before + PART_BYTES && self.state(queue).history.bytes > 0 {
+                freed += self.forget_oldest(queue);
+            }
+        }
+    }
+
+    pub(in crate::queue) fn link_histories(&mut self) {
+        for (slot, row) in self.histories.iter() {
+            place(&mut self.queue_states, row.queue).row = Some(slot);
+        }
+        let mut parts: Vec<_> = self.history_parts.iter().map(|(slot, part)| (part.key(), slot)).collect();
+        parts.sort_unstable();
+        for ((queue, _), slot) in parts {
+            let part = self.history_parts.get(slot).expect("its slot was just found");
+            let bytes = part.entries.iter().map(HistoryEntry::bytes).sum::<usize>();
+            self.state_mut(queue).history.parts.push_back(slot);
+            self.resize_history(queue, |size| size + bytes);
+        }
+    }
+}
+
+/// Like [`Queues::state_mut`], while other tables are in use.
+fn place(states: &mut [Option<Box<QueueState>>], queue: Slot<QueueRow>) -> &mut HistoryPlace {
+    &mut states[queue.index()].as_mut().expect("a stored queue has derived state").history
+}
+
+impl HistorySizes {
+    fn change(&mut self, queue: Slot<QueueRow>, before: usize, after: usize) {
+        self.bytes = self.bytes + after - before;
+        if after > before {
+            self.queues.add(queue, after - before);
+        } else {
+            self.queues.subtract(queue, before - after);
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Idempotency keys: if an item is enqueued again with the same key, the answer is the same, and no second item is
+//! created.
+//!
+//! Keys are forgotten after some time, or if there are too many. Each queue may have a number of keys and bytes. If it has too
+//! many, the identity with the most in it loses its oldest. If all queues together have too many, the identity with the most
+//! loses the oldest of its busiest queue. So neither a busy queue nor a busy identity pushes out the keys of others.
+//!
+//! The keys of a [`Period`] stay until it has ended. So they have room of their own, and are refused if there is none.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+
+use willow_model::Revision;
+
+use super::rows::{IdempotencyKey, QueueRow};
+use crate::queue::{Enqueued, Error, Period, Queues, validate::out_of_bounds};
+use crate::{
+    Context, Feature, LogVersion,
+    access::IdentityNumber,
+    limits,
+    shared_room::{SharedRoom, Sizes},
+    table::Slot,
+};
+
+/// The memory of a key beside its text, which is stored twice.
+const ROW_BYTES: usize = 240;
+
+/// When a key may be forgotten, and its row.
+type Age = (u64, Slot<IdempotencyKey>);
+
+/// All keys by age, with their bytes. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct KeyAges {
+    all: BTreeSet<Age>,
+    bytes: usize,
+    /// The keys of each queue, given by the revision at which it was created. Its identities share the room.
+    by_queue: Rooms<Revision, Option<IdentityNumber>>,
+    /// The keys of each identity. Its queues share the room.
+    by_identity: Rooms<Option<IdentityNumber>, Revision>,
+    /// How many keys of periods there are, and how many of them each queue has. They are in no room.
+    of_periods: usize,
+    of_periods_by_queue: BTreeMap<Revision, usize>,
+}
+
+#[derive(Debug)]
+struct Rooms<K, O> {
+    rooms: BTreeMap<K, SharedRoom<O, Age>>,
+    sizes: Sizes<K>,
+}
+
+impl<K, O> Default for Rooms<K, O> {
+    fn default() -> Self {
+        Self { rooms: BTreeMap::new(), sizes: Sizes::default() }
+    }
+}
+
+impl<K: Copy + Ord, O: Copy + Ord> Rooms<K, O> {
+    fn insert(&mut self, room: K, owner: O, age: Age, bytes: usize) {
+        self.rooms.entry(room).or_default().insert(owner, age, bytes);
+        self.sizes.add(room, bytes);
+    }
+
+    fn remove(&mut self, room: K, owner: O, age: Age, bytes: usize) {
+        let Some(keys) = self.rooms.get_mut(&room) else { return };
+        keys.remove(owner, age, bytes);
+        if keys.len() == 0 {
+            self.rooms.remove(&room);
+        }
+        self.sizes.subtract(room, bytes);
+    }
+
+    fn largest(&self) -> Option<&SharedRoom<O, Age>> {
+        self.rooms.get(&self.sizes.largest()?)
+    }
+}
+
+impl KeyAges {
+    pub(in crate::queue) fn insert(&mut self, slot: Slot<IdempotencyKey>, row: &IdempotencyKey) {
+        let (age, bytes, identity) = ((row.expires_ms, slot), bytes(row), IdentityNumber::of_name(&row.name));
+        self.all.insert(age);
+        if Period::of_stored_key(&row.name).is_some() {
+            self.of_periods += 1;
+            *self.of_periods_by_queue.entry(row.queue).or_default() += 1;
+            return;
+        }
+        self.bytes += bytes;
+        self.by_queue.insert(row.queue, identity, age, bytes);
+        self.by_identity.insert(identity, row.queue, age, bytes);
+    }
+
+    fn remove(&mut self, slot: Slot<IdempotencyKey>, row: &IdempotencyKey) {
+        let (age, bytes, identity) = ((row.expires_ms, slot), bytes(row), IdentityNumber::of_name(&row.name));
+        self.all.remove(&age);
+        if Period::of_stored_key(&row.name).is_some() {
+            self.of_periods -= 1;
+            if let Entry::Occupied(mut keys) = self.of_periods_by_queue.entry(row.queue) {
+                *keys.get_mut() -= 1;
+                if *keys.get() == 0 {
+                    keys.remove();
+                }
+            }
+            return;
+        }
+        self.bytes -= bytes;
+        self.by_queue.remove(row.queue, identity, age, bytes);
+        self.by_identity.remove(identity, row.queue, age, bytes);
+    }
+
+    /// Refuses another key of a period if there is no room. If one were forgotten too early, its item would be added twice.
+    pub(in crate::queue) fn check_room_for_period(&self, queue: Revision) -> Result<(), Error> {
+        let of_queue = self.of_periods_by_queue.get(&queue).copied().unwrap_or(0);
+        if of_queue < limits::ONCE_PER_KEYS_OF_QUEUE && self.of_periods < limits::ONCE_PER_KEYS {
+            return Ok(());
+        }
+        let bounds = format!(
+            "at most {} channels of a queue, and {} of all queues, in periods that have not ended; use shorter periods",
+            limits::ONCE_PER_KEYS_OF_QUEUE,
+            limits::ONCE_PER_KEYS
+        );
+        Err(out_of_bounds("once_per", bounds))
+    }
+
+    /// The key that must be forgotten before this queue may have another one.
+    fn to_forget(&self, queue: Revision, version: LogVersion) -> Option<Slot<IdempotencyKey>> {
+        let is_full = |keys: &&SharedRoom<_, _>| {
+            keys.len() >= limits::IDEMPOTENCY_KEYS_OF_QUEUE || keys.size() >= limits::IDEMPOTENCY_BYTES_OF_QUEUE
+        };
+        let next = match self.by_queue.rooms.get(&queue).filter(is_full) {
+            Some(keys) => keys.next_to_go(version),
+            None if self.all.len() - self.of_periods < limits::IDEMPOTENCY_KEYS
+                && self.bytes < limits::IDEMPOTENCY_BYTES =>
+            {
+                None
+            }
+            None if !version.has(Feature::FairEviction) => self.by_queue.largest()?.next_to_go(version),
+            None => self.by_identity.largest()?.next_to_go(version),
+        };
+        next.map(|(_, slot)| slot)
+    }
+}
+
+fn bytes(row: &IdempotencyKey) -> usize {
+    ROW_BYTES + 2 * row.name.len()
+}
+
+impl Queues {
+    /// Remembers the answer to the first use of a key.
+    pub(in crate::queue) fn remember_idempotency_key(
+        &mut self,
+        queue: Slot<QueueRow>,
+        name: Box<str>,
+        enqueued: Enqueued,
+        cx: &Context,
+    ) {
+        let queue = self.queue_row(queue).created;
+        if let Some(slot) = self.idempotency_keys.slot(&(queue, name.clone())) {
+            // It is too old. Otherwise the item would not have been enqueued.
+            self.forget_idempotency_key(slot);
+        }
+        let period = Period::of_stored_key(&name);
+        while period.is_none()
+            && let Some(slot) = self.key_ages.to_forget(queue, cx.version)
+        {
+            self.forget_idempotency_key(slot);
+        }
+        let expires_ms = period
+            .map_or_else(|| cx.after(limits::REQUEST_ID_RETENTION_MS), |period| period.remembered_until_ms(cx.now_ms));
+        let row = IdempotencyKey { queue, name, enqueued, expires_ms };
+        self.key_ages.insert(self.idempotency_keys.vacant(), &row);
+        self.idempotency_keys.insert(row);
+    }
+
+    /// Forgets up to two old keys. This is done at least once for each new key, so old ones do not pile up.
+    pub(in crate::queue) fn forget_old_idempotency_keys(&mut self, now_ms: u64) {
+        for _ in 0..2 {
+            match self.key_ages.all.first() {
+                Some(&(at_ms, slot)) if at_ms <= now_ms => self.forget_idempotency_key(slot),
+                _ => return,
+            }
+        }
+    }
+
+    fn forget_idempotency_key(&mut self, slot: Slot<IdempotencyKey>) {
+        if let Some(row) = self.idempotency_keys.remove(slot) {
+            self.key_ages.remove(slot, &row);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! What not all items have: somebody who added them, failures of earlier data, a cancelled or renewed delivery, or a time at
+//! which they became due.
+//!
+//! This is not in the row of the item, because the rows are the same in every version of the log.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+
+use super::rows::{Item, State};
+use crate::queue::Queues;
+use crate::{
+    Context, Feature,
+    access::IdentityNumber,
+    table::{Row, Slot},
+};
+
+/// What an item or a dead letter has besides its row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ItemExtra {
+    item: Id,
+    /// How often earlier data failed since the last success. The backoff continues from there.
+    pub(in crate::queue) earlier_failures: u32,
+    /// Whether the work was cancelled while a consumer had it. Nothing of it comes back.
+    pub(in crate::queue) is_cancelled: bool,
+    /// The identity that has added its data. `None` without access control.
+    pub(in crate::queue) added_by: Option<IdentityNumber>,
+    /// Since when it can be delivered. `None` if this is so since it was enqueued.
+    pub(in crate::queue) due_ms: Option<u64>,
+    /// When it was delivered. `None` if the lease has not been renewed since, because then it says this, too.
+    pub(in crate::queue) started_ms: Option<u64>,
+    /// Until when its consumer has to give it back, because others need the room that it has borrowed.
+    #[serde(rename = "+6 give_back_ms")]
+    pub(in crate::queue) give_back_ms: Option<u64>,
+}
+
+impl ItemExtra {
+    const fn none(item: Id) -> Self {
+        Self {
+            item,
+            earlier_failures: 0,
+            is_cancelled: false,
+            added_by: None,
+            due_ms: None,
+            started_ms: None,
+            give_back_ms: None,
+        }
+    }
+}
+
+impl Row for ItemExtra {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.item
+    }
+}
+
+impl Queues {
+    /// What this item has besides its row.
+    pub(in crate::queue) fn extra(&self, slot: Slot<Item>) -> ItemExtra {
+        let item = self.item_row(slot).id;
+        self.extra_of(item)
+    }
+
+    /// What the item or the dead letter with this id has besides its row.
+    pub(in crate::queue) fn extra_of(&self, item: Id) -> ItemExtra {
+        self.item_extras.by_key(&item).copied().unwrap_or_else(|| ItemExtra::none(item))
+    }
+
+    /// Changes what this item has besides its row.
+    pub(in crate::queue) fn change_extra(&mut self, slot: Slot<Item>, change: impl FnOnce(&mut ItemExtra)) {
+        self.change_extra_of(self.item_row(slot).id, change);
+    }
+
+    /// Changes what the item or the dead letter with this id has besides its row.
+    pub(in crate::queue) fn change_extra_of(&mut self, item: Id, change: impl FnOnce(&mut ItemExtra)) {
+        let mut extra = self.extra_of(item);
+        let before = extra;
+        change(&mut extra);
+        if extra == before {
+            return;
+        }
+        self.forget_extra(extra.item);
+        if extra != ItemExtra::none(item) {
+            self.item_extras.insert(extra);
+        }
+    }
+
+    /// Since when this item could be delivered.
+    pub(in crate::queue) fn due_since_ms(&self, slot: Slot<Item>) -> u64 {
+        self.extra(slot).due_ms.unwrap_or_else(|| self.item_row(slot).enqueued_ms)
+    }
+
+    /// When its consumer got this item. `None` if nobody has it.
+    pub(in crate::queue) fn started_ms(&self, slot: Slot<Item>) -> Option<u64> {
+        let State::InFlight(lease) = &self.item_row(slot).state else { return None };
+        Some(self.extra(slot).started_ms.unwrap_or_else(|| lease.started_ms()))
+    }
+
+    /// The item can be delivered from now on.
+    pub(in crate::queue) fn note_due(&mut self, slot: Slot<Item>, cx: &Context) {
+        if cx.has(Feature::QueueHistory) {
+            let due_ms = Some(cx.now_ms).filter(|now_ms| *now_ms != self.item_row(slot).enqueued_ms);
+            self.change_extra(slot, |extra| extra.due_ms = due_ms);
+        }
+    }
+
+    /// The lease of a delivery is about to be renewed, and then no longer says when it began.
+    pub(in crate::queue) fn note_start(&mut self, slot: Slot<Item>, cx: &Context) {
+        if cx.has(Feature::QueueHistory)
+            && let State::InFlight(lease) = &self.item_row(slot).state
+        {
+            let started_ms = lease.started_ms();
+            self.change_extra(slot, |extra| extra.started_ms = extra.started_ms.or(Some(started_ms)));
+        }
+    }
+
+    /// The item is gone.
+    pub(in crate::queue) fn forget_extra(&mut self, item: Id) {
+        if let Some(slot) = self.item_extras.slot(&item) {
+            self.item_extras.remove(slot);
+        }
+    }
+}

@@ -1,0 +1,582 @@
+//! The life of an item: it is enqueued, delivered to a consumer, and done; or it is tried again, or becomes a dead
+//! letter.
+//!
+//! ```text
+//!          ┌────────────── delayed ◄──────────┐ backoff
+//!   enqueue┤                 │ due           │
+//!          └──► waiting ◄────┴── release ─────┤
+//!                  │ deliver (claim)          │
+//!                  └────────► in flight ──────┴──► acknowledged │ superseded │ dead letter
+//! ```
+//! Every way out of `in flight` goes through [`Queues::end_delivery`], which releases the claim.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+pub use willow_model::words::Position;
+use willow_model::{
+    Id, Revision,
+    bugs::{self, Bug},
+};
+
+use super::{
+    activity::add,
+    after::held_state,
+    changed_items::note_change,
+    item_extras::ItemExtra,
+    positions::position_at,
+    rows::{Channel, Item, Lease, QueueRow, State},
+};
+use crate::queue::{Data, Death, Error, Nacked, Queues, Settled, WorkResult};
+use crate::{Context, Feature, limiter::Limiter, table::Slot, timer::Timer};
+
+/// Options of an item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ItemOptions {
+    /// Whether a later enqueue to its channel updates the item while it waits.
+    pub updatable: bool,
+    /// Number of deliveries before the item becomes a dead letter. `None` means no limit.
+    pub max_attempts: Option<u32>,
+    /// The delay between attempts.
+    pub backoff: Backoff,
+    /// The place of a failed item in its channel.
+    pub retry_position: Position,
+    /// Length of a lease (visibility timeout), in ms.
+    pub lease_ms: u64,
+    /// Items with a larger priority come first in their channel, and in the order `priority`.
+    pub priority: i32,
+    /// How much a delivery counts under the limits, at least 1. For example, the GPUs of a job.
+    pub weight: u32,
+    /// Whether it is done strictly in order: nothing else of its channel is in flight beside it, and if it fails, the others
+    /// wait until it is tried again.
+    #[serde(rename = "+5 in_order")]
+    pub in_order: bool,
+}
+
+/// Exponential backoff. The delay before attempt n+1 is `min(max, initial · factor^(n-1))`. It then changes randomly by
+/// up to ± `jitter` of itself.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Backoff {
+    /// First delay in ms. With 0, the item is retried at once.
+    pub initial_ms: u64,
+    /// Growth in thousandths: 2000 doubles the delay.
+    pub factor_milli: u32,
+    /// Longest delay, ms.
+    pub max_ms: u64,
+    /// Jitter as a part of the delay, in thousandths (0–1000).
+    pub jitter_milli: u32,
+}
+
+/// What is known of a delivery that has ended.
+#[derive(Debug)]
+pub(in crate::queue) struct EndedDelivery {
+    pub(in crate::queue) consumer: Option<Box<str>>,
+    /// Since when the item had waited.
+    pub(in crate::queue) due_ms: u64,
+    /// When it was delivered.
+    pub(in crate::queue) started_ms: u64,
+    /// What the work has returned.
+    pub(in crate::queue) output: Option<Data>,
+    /// What the consumer has said last about how far the work is.
+    pub(in crate::queue) progress: Option<Box<str>>,
+}
+
+/// What a consumer wants for an item that has failed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::queue) struct Wishes {
+    /// Delay in ms, instead of the backoff.
+    pub(in crate::queue) delay_ms: Option<u64>,
+    /// The place in the channel, instead of the item's `retry_position`.
+    pub(in crate::queue) position: Option<Position>,
+    /// It is never tried again.
+    pub(in crate::queue) gives_up: bool,
+}
+
+/// Identifies a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivered {
+    /// The item.
+    pub item: Id,
+    /// Its lease token.
+    pub token: LeaseToken,
+}
+
+/// The token for acknowledging a delivered item. It is valid for one delivery only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LeaseToken {
+    /// The revision of the delivery, which is its fencing token.
+    pub revision: Revision,
+    /// A random part that makes the token hard to guess.
+    pub nonce: u32,
+}
+
+impl Queues {
+    pub(in crate::queue) fn item_row(&self, slot: Slot<Item>) -> &Item {
+        self.items.get(slot).expect("an item in a list is stored")
+    }
+
+    pub(in crate::queue) fn item_mut(&mut self, slot: Slot<Item>) -> &mut Item {
+        let item = self.items.get_mut(slot).expect("an item in a list is stored");
+        note_change(&mut self.changes, &self.channels, item);
+        item
+    }
+
+    /// Stores an item and puts it into the list of its state.
+    pub(in crate::queue) fn insert_item(&mut self, item: Item, cx: &mut Context) -> Slot<Item> {
+        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+            cx.timers.set(at_ms, Timer::ItemExpiry(self.items.vacant()));
+        }
+        note_change(&mut self.changes, &self.channels, &item);
+        let slot = self.items.insert(item);
+        self.link_item(slot, cx);
+        slot
+    }
+
+    /// Removes an item that is in the list of its state. Its claim must be released already.
+    pub(in crate::queue) fn remove_item(&mut self, slot: Slot<Item>, cx: &mut Context) -> Option<Item> {
+        self.unlink_item(slot, cx);
+        let item = self.items.remove(slot)?;
+        note_change(&mut self.changes, &self.channels, &item);
+        self.forget_extra(item.id);
+        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+            cx.timers.clear(at_ms, Timer::ItemExpiry(slot));
+        }
+        Some(item)
+    }
+
+    /// Puts an item into the list of its state, and sets the timer of the state.
+    pub(in crate::queue) fn link_item(&mut self, slot: Slot<Item>, cx: &mut Context) {
+        let item = self.items.get(slot).expect("the caller's item is stored");
+        let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
+        let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
+        let entry = item.entry(slot);
+        let waits = match &item.state {
+            State::Waiting => {
+                channel.state.waiting.insert(entry, item.revision);
+                state.counts.waiting += 1;
+                true
+            }
+            State::Delayed { due_ms } => {
+                channel.state.delayed.insert(entry, item.revision);
+                state.counts.delayed += 1;
+                if item.waits_for().is_empty() {
+                    cx.timers.set(*due_ms, Timer::ItemDue(slot));
+                }
+                self.held.extend(item.waits_for().iter().map(|other| (*other, slot)));
+                true
+            }
+            State::InFlight(lease) => {
+                channel.state.in_flight.insert(entry, item.revision);
+                state.counts.in_flight += 1;
+                cx.timers.set(lease.expires_ms, Timer::ItemLease(slot));
+                false
+            }
+        };
+        if waits && item.options.updatable {
+            debug_assert!(channel.state.updatable.is_none(), "a channel has one waiting updatable item at most");
+            channel.state.updatable = Some(slot);
+        }
+    }
+
+    /// Takes an item out of the list of its state, so that the state can be changed.
+    pub(in crate::queue) fn unlink_item(&mut self, slot: Slot<Item>, cx: &mut Context) {
+        self.unlink_fired_item(slot, cx, false);
+    }
+
+    /// As [`Queues::unlink_item`]. If `fired`, the timer of the state was just handled, so it need not be cleared.
+    pub(in crate::queue) fn unlink_fired_item(&mut self, slot: Slot<Item>, cx: &mut Context, fired: bool) {
+        let item = self.items.get(slot).expect("the caller's item is stored");
+        let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
+        let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
+        let entry = item.entry(slot);
+        let timer = match &item.state {
+            State::Waiting => {
+                channel.state.waiting.remove(entry, item.revision);
+                state.counts.waiting -= 1;
+                None
+            }
+            State::Delayed { due_ms } => {
+                channel.state.delayed.remove(entry, item.revision);
+                state.counts.delayed -= 1;
+                for other in item.waits_for() {
+                    self.held.remove(&(*other, slot));
+                }
+                item.waits_for().is_empty().then_some((*due_ms, Timer::ItemDue(slot)))
+            }
+            State::InFlight(lease) => {
+                channel.state.in_flight.remove(entry, item.revision);
+                state.counts.in_flight -= 1;
+                Some((lease.expires_ms, Timer::ItemLease(slot)))
+            }
+        };
+        if let Some((at_ms, timer)) = timer.filter(|_| !fired) {
+            cx.timers.clear(at_ms, timer);
+        }
+        if channel.state.updatable == Some(slot) {
+            channel.state.updatable = None;
+        }
+    }
+
+    /// Ends the lease of a delivery and releases its claim. The item is in no list then: the caller decides what
+    /// happens to it.
+    pub(in crate::queue) fn end_delivery(
+        &mut self,
+        slot: Slot<Item>,
+        fired: bool,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> EndedDelivery {
+        self.cancel_early(slot, cx);
+        let item = self.item_row(slot);
+        let (channel, weight) = (item.channel, u64::from(item.options.weight));
+        self.unlink_fired_item(slot, cx, fired);
+        let state = &mut self.channel_mut(channel).state;
+        let counter = if state.in_flight.is_empty() { state.counter.take() } else { state.counter.clone() };
+        let counter = counter.unwrap_or_else(|| self.counter_of(channel));
+        if self.extra(slot).give_back_ms.is_some() {
+            limiter.gave_back(&counter, weight, cx.now_ms);
+            self.change_extra(slot, |extra| extra.give_back_ms = None);
+        }
+        if !(fired && bugs::is_on(Bug::SlotLeakedOnExpiry)) {
+            limiter.release_claim(&counter, weight, cx);
+        }
+        let ItemExtra { due_ms, started_ms, .. } = self.extra(slot);
+        if started_ms.is_some() {
+            self.change_extra(slot, |extra| extra.started_ms = None);
+        }
+        let item = self.item_mut(slot);
+        let due_ms = due_ms.unwrap_or(item.enqueued_ms);
+        let State::InFlight(lease) = std::mem::replace(&mut item.state, State::Waiting) else {
+            unreachable!("only what is in flight has a claim")
+        };
+        let started_ms = started_ms.unwrap_or_else(|| lease.started_ms());
+        EndedDelivery { due_ms, started_ms, consumer: lease.consumer, output: None, progress: lease.progress }
+    }
+
+    /// Removes an item whose delivery has been ended by [`Queues::end_delivery`].
+    pub(in crate::queue) fn remove_ended_item(&mut self, slot: Slot<Item>, cx: &mut Context) -> Option<Item> {
+        let item = self.items.remove(slot)?;
+        note_change(&mut self.changes, &self.channels, &item);
+        self.forget_extra(item.id);
+        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+            cx.timers.clear(at_ms, Timer::ItemExpiry(slot));
+        }
+        Some(item)
+    }
+
+    /// Finds the running delivery with this lease token. A lease that ends at this very moment counts as ended: its
+    /// deadline will be handled next, and must not be moved.
+    pub(in crate::queue) fn delivery(
+        &self,
+        queue: Slot<QueueRow>,
+        delivered: &Delivered,
+        now_ms: u64,
+    ) -> Result<Slot<Item>, Error> {
+        let slot = self.items.slot(&delivered.item).ok_or(Error::NoSuchItem)?;
+        let item = self.item_row(slot);
+        if self.channel_row(item.channel).queue != queue {
+            return Err(Error::NoSuchItem);
+        }
+        match &item.state {
+            State::InFlight(_) if bugs::is_on(Bug::StaleLeaseAccepted) => Ok(slot),
+            State::InFlight(lease) if lease.token == delivered.token && lease.expires_ms > now_ms => Ok(slot),
+            _ => Err(Error::StaleLease { item: delivered.item }),
+        }
+    }
+
+    /// Handles a failed item, whose delivery has been ended: it is tried again, becomes a dead letter, or is dropped.
+    pub(in crate::queue) fn fail(
+        &mut self,
+        slot: Slot<Item>,
+        delivery: EndedDelivery,
+        Wishes { delay_ms, position, gives_up }: Wishes,
+        cx: &mut Context,
+        limiter: &mut Limiter,
+    ) -> Nacked {
+        let (item, extra) = (self.item_row(slot), self.extra(slot));
+        let (id, channel) = (item.id, item.channel);
+        let exhausted = item.options.max_attempts.is_some_and(|max| item.attempts >= max);
+        let failures = item.attempts.saturating_add(extra.earlier_failures);
+        let delay_ms = delay_ms
+            .unwrap_or_else(|| backoff_ms(&item.options.backoff, failures, mix(cx.entropy, id.to_u128() as u64)));
+        let (is_cancelled, is_superseded) =
+            (extra.is_cancelled && !bugs::is_on(Bug::CancelledWorkRetried), self.is_superseded(slot));
+        let (is_expired, is_last) = (item.expired, item.expired || exhausted || gives_up);
+        let result = match () {
+            () if is_cancelled => WorkResult::Cancelled,
+            () if is_last && !is_superseded => WorkResult::Dead,
+            () => WorkResult::Failed,
+        };
+        self.remember_work(slot, delivery, result, cx);
+        let nacked = if is_cancelled {
+            self.remove_ended_item(slot, cx);
+            Nacked::Cancelled
+        } else if is_superseded {
+            if bugs::is_on(Bug::StalePayloadOnNack) {
+                self.put_data_back(slot);
+            }
+            self.hand_over(slot, delay_ms, failures, cx);
+            self.remove_ended_item(slot, cx);
+            Nacked::Superseded
+        } else if is_last {
+            let death = match () {
+                () if gives_up => Death::GivenUp,
+                () if is_expired => Death::Expired,
+                () => Death::AttemptsExhausted,
+            };
+            if let Some(item) = self.remove_ended_item(slot, cx) {
+                self.add_dead_letter(item, extra.added_by, death, cx);
+            }
+            Nacked::DeadLetter
+        } else {
+            let options = &self.item_row(slot).options;
+            let position = (!options.in_order).then(|| position.unwrap_or(options.retry_position));
+            self.put_into_list(slot, position, delay_ms, cx);
+            Nacked::Retry { delay_ms }
+        };
+        self.update_channel(channel, limiter, cx);
+        nacked
+    }
+
+    /// Puts an item back to its old place, without counting the attempt. Its delivery has been ended.
+    pub(in crate::queue) fn return_item(
+        &mut self,
+        slot: Slot<Item>,
+        delivery: EndedDelivery,
+        cx: &mut Context,
+        limiter: &mut Limiter,
+    ) -> Settled {
+        let (is_superseded, extra) = (self.is_superseded(slot), self.extra(slot));
+        if extra.is_cancelled {
+            self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
+        } else if self.item_row(slot).expired && !is_superseded {
+            self.remember_work(slot, delivery, WorkResult::Dead, cx);
+        }
+        let item = self.item_mut(slot);
+        item.attempts = item.attempts.saturating_sub(1);
+        let (channel, expired, attempts) = (item.channel, item.expired, item.attempts);
+        let settled = if extra.is_cancelled {
+            self.remove_ended_item(slot, cx);
+            Settled::Cancelled
+        } else if is_superseded {
+            self.hand_over(slot, 0, attempts.saturating_add(extra.earlier_failures), cx);
+            self.remove_ended_item(slot, cx);
+            Settled::Superseded
+        } else if expired {
+            if let Some(item) = self.remove_ended_item(slot, cx) {
+                self.add_dead_letter(item, extra.added_by, Death::Expired, cx);
+            }
+            Settled::DeadLetter
+        } else {
+            self.put_into_list(slot, None, 0, cx);
+            Settled::Released
+        };
+        self.update_channel(channel, limiter, cx);
+        settled
+    }
+
+    /// Ends the work on an item that was acknowledged, but that has to be done again. Its delivery has been ended.
+    pub(in crate::queue) fn repeat_item(
+        &mut self,
+        slot: Slot<Item>,
+        delivery: EndedDelivery,
+        delay_ms: u64,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Settled {
+        let (channel, expired) = (self.item_row(slot).channel, self.item_row(slot).expired);
+        let is_cancelled = self.extra(slot).is_cancelled;
+        let result = if is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
+        self.remember_work(slot, delivery, result, cx);
+        let settled = if is_cancelled {
+            self.remove_ended_item(slot, cx);
+            Settled::Cancelled
+        } else if self.is_superseded(slot) {
+            self.hand_over(slot, delay_ms, 0, cx);
+            self.remove_ended_item(slot, cx);
+            Settled::Superseded
+        } else if expired {
+            self.remove_ended_item(slot, cx);
+            Settled::Done
+        } else {
+            self.change_extra(slot, |extra| extra.earlier_failures = 0);
+            let sequence = cx.next_revision();
+            let now_ms = cx.now_ms;
+            let item = self.item_mut(slot);
+            (item.attempts, item.reason) = (0, None);
+            // It stands behind the others, as if it had just been enqueued.
+            (item.sequence, item.enqueued_ms) = (sequence, now_ms);
+            self.put_into_list(slot, Some(Position::Back), delay_ms, cx);
+            self.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.enqueued));
+            Settled::Again
+        };
+        self.update_channel(channel, limiter, cx);
+        settled
+    }
+
+    /// The newer item that waits in the place of this one is due at least as early as this one would be, and has at least
+    /// its priority. Its backoff continues after so many failures.
+    fn hand_over(&mut self, slot: Slot<Item>, delay_ms: u64, failures: u32, cx: &mut Context) {
+        if !cx.has(Feature::UpdateKeepsUrgency) {
+            return;
+        }
+        let old = self.item_row(slot);
+        let (revision, priority) = (old.revision, old.options.priority);
+        let newer = self.channel_row(old.channel).state.updatable;
+        let Some(newer) = newer.filter(|newer| self.item_row(*newer).revision > revision) else { return };
+        self.unlink_item(newer, cx);
+        let due = due(delay_ms, cx);
+        let item = self.item_mut(newer);
+        let state = held_state(earlier(&item.state, due), item.after.is_some(), cx);
+        let is_due_now = is_due(&state) && !is_due(&item.state);
+        item.state = state;
+        raise_priority(&mut item.options, priority);
+        self.link_item(newer, cx);
+        if is_due_now {
+            self.note_due(newer, cx);
+        }
+        self.change_extra(newer, |extra| extra.earlier_failures = extra.earlier_failures.saturating_add(failures));
+        self.wait_for_newer(self.item_row(slot).id, newer, cx);
+    }
+
+    fn put_into_list(&mut self, slot: Slot<Item>, position: Option<Position>, delay_ms: u64, cx: &mut Context) {
+        let place = position.map(|position| position_at(position, cx.next_revision()));
+        let state = due(delay_ms, cx);
+        let item = self.item_mut(slot);
+        item.position = place.unwrap_or(item.position);
+        item.state = state;
+        self.link_item(slot, cx);
+        if delay_ms == 0 {
+            self.note_due(slot, cx);
+        }
+    }
+
+    /// The bug [`Bug::StalePayloadOnNack`].
+    fn put_data_back(&mut self, slot: Slot<Item>) {
+        let item = self.item_row(slot);
+        let (channel, data) = (item.channel, item.data.clone());
+        if let Some(newer) = self.channel_row(channel).state.updatable {
+            self.item_mut(newer).data = data;
+        }
+    }
+
+    /// Whether a newer item waits in the channel. Then an updatable item must not come back, because its data is out of
+    /// date.
+    pub(in crate::queue) fn is_superseded(&self, slot: Slot<Item>) -> bool {
+        let item = self.item_row(slot);
+        let state = &self.channel_row(item.channel).state;
+        item.options.updatable && state.waiting.newest().max(state.delayed.newest()) > Some(item.revision)
+    }
+
+    /// Delivers the next item of a channel, for which room was claimed. The caller then calls
+    /// [`Queues::update_channel`].
+    pub(in crate::queue) fn deliver_next_item(
+        &mut self,
+        channel: Slot<Channel>,
+        lease_ms: Option<u64>,
+        consumer: Option<Box<str>>,
+        nonce: u64,
+        cx: &mut Context,
+    ) -> Option<Slot<Item>> {
+        let slot = self.next_item(self.channel_row(channel))?;
+        self.unlink_item(slot, cx);
+        let waited_ms = cx.now_ms.saturating_sub(self.due_since_ms(slot));
+        self.count(self.channel_row(channel).queue, cx, |minute| {
+            add(&mut minute.started);
+            minute.waited_ms = minute.waited_ms.saturating_add(waited_ms);
+        });
+        let revision = cx.next_revision();
+        let item = self.item_mut(slot);
+        let lease_ms = lease_ms.unwrap_or(item.options.lease_ms);
+        item.attempts = item.attempts.saturating_add(1);
+        item.state = State::InFlight(Box::new(Lease {
+            token: LeaseToken { revision, nonce: mix(u128::from(nonce), revision.0) as u32 },
+            expires_ms: cx.after(lease_ms),
+            lease_ms,
+            consumer,
+            progress: None,
+        }));
+        self.link_item(slot, cx);
+        let row = self.channel_mut(channel);
+        (row.delivered, row.delivered_ms) = (revision, cx.now_ms);
+        Some(slot)
+    }
+
+    /// The item with this id, if it belongs to this queue.
+    pub(in crate::queue) fn item_slot(&self, queue: Slot<QueueRow>, id: Id) -> Option<Slot<Item>> {
+        let slot = self.items.slot(&id)?;
+        (self.channel_row(self.item_row(slot).channel).queue == queue).then_some(slot)
+    }
+}
+
+/// The state of an item that can be delivered after `delay_ms`.
+pub(in crate::queue) fn due(delay_ms: u64, cx: &Context) -> State {
+    if delay_ms == 0 { State::Waiting } else { State::Delayed { due_ms: cx.after(delay_ms) } }
+}
+
+/// Whether an item in this state can be delivered.
+pub(in crate::queue) const fn is_due(state: &State) -> bool {
+    matches!(state, State::Waiting)
+}
+
+/// Of two states of an item that is not in flight, the one in which it can be delivered earlier.
+pub(in crate::queue) fn earlier(one: &State, other: State) -> State {
+    match (one, other) {
+        (State::Delayed { due_ms: one }, State::Delayed { due_ms: other }) => {
+            State::Delayed { due_ms: *one.min(&other) }
+        }
+        _ => State::Waiting,
+    }
+}
+
+pub(in crate::queue) fn raise_priority(options: &mut Arc<ItemOptions>, to: i32) {
+    if options.priority < to {
+        *options = Arc::new(ItemOptions { priority: to, ..ItemOptions::clone(options) });
+    }
+}
+
+/// Scrambles randomness with a salt (the finalizer of `SplitMix64`, Steele, Lea and Flood 2014).
+pub(crate) fn mix(entropy: u128, salt: u64) -> u64 {
+    let mut bits =
+        (entropy as u64) ^ ((entropy >> 64) as u64).rotate_left(32) ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    bits ^ (bits >> 31)
+}
+
+/// The delay after this many attempts. Uses only integers, so that all replicas get exactly the same value.
+pub(in crate::queue) fn backoff_ms(backoff: &Backoff, attempts: u32, random: u64) -> u64 {
+    let max = u128::from(backoff.max_ms);
+    let mut delay = u128::from(backoff.initial_ms).min(max);
+    // With a factor below 2, this could take many steps, but the loop ends when the delay no longer grows.
+    for _ in 1..attempts {
+        let grown = (delay * u128::from(backoff.factor_milli) / 1000).min(max);
+        if grown == delay {
+            break;
+        }
+        delay = grown;
+    }
+    let spread = delay * u128::from(backoff.jitter_milli.min(1000)) / 1000;
+    let moved = delay - spread + u128::from(random) % (2 * spread + 1);
+    u64::try_from(moved.min(u128::from(crate::limits::ITEM_DELAY_MAX_MS))).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_grows_to_its_maximum_and_jitters_within_bounds() {
+        let backoff = Backoff { initial_ms: 100, factor_milli: 2000, max_ms: 1000, jitter_milli: 0 };
+        let delays: Vec<u64> = (1..8).map(|attempts| backoff_ms(&backoff, attempts, 9)).collect();
+        assert_eq!(delays, [100, 200, 400, 800, 1000, 1000, 1000]);
+        let jittered = Backoff { jitter_milli: 500, ..backoff };
+        for random in 0..1000 {
+            assert!((50..=150).contains(&backoff_ms(&jittered, 1, random * 7919)));
+        }
+        let never = Backoff { initial_ms: 0, factor_milli: u32::MAX, max_ms: u64::MAX, jitter_milli: 1000 };
+        assert_eq!(backoff_ms(&never, u32::MAX, 1), 0);
+        let huge = Backoff { initial_ms: u64::MAX, factor_milli: u32::MAX, max_ms: u64::MAX, jitter_milli: 1000 };
+        assert!(backoff_ms(&huge, u32::MAX, u64::MAX) <= crate::limits::ITEM_DELAY_MAX_MS);
+    }
+}

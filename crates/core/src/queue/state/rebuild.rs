@@ -1,0 +1,106 @@
+//! Rebuilds everything that is derived, after the rows of a snapshot were restored.
+
+use std::sync::Arc;
+
+use willow_model::Value;
+
+use super::rows::{Channel, Item};
+use crate::queue::Queues;
+use crate::{Context, jobs::Job, limiter::Limiter, table::Slot, timer::Timer};
+
+impl Queues {
+    pub(crate) fn rebuild(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        for slot in slots(self.queues.iter()) {
+            self.link_queue(slot, cx);
+        }
+        for slot in slots(self.fair_keys.iter()) {
+            self.link_fair_key(slot, cx);
+        }
+        for slot in slots(self.schedules.iter()) {
+            self.link_schedule(slot);
+        }
+        for slot in slots(self.channels.iter()) {
+            self.index_channel(slot);
+        }
+        for slot in slots(self.items.iter()) {
+            self.share_options(slot);
+            let item = self.item_row(slot);
+            if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+                cx.timers.set(at_ms, Timer::ItemExpiry(slot));
+            }
+            self.link_item(slot, cx);
+        }
+        for slot in slots(self.dead_letters.iter()) {
+            self.link_dead_letter(slot);
+        }
+        for slot in slots(self.consumers.iter()) {
+            self.link_consumer(slot, cx);
+            cx.callers.add(self.consumers.get(slot).expect("its slot was just found").waiter);
+        }
+        for (_, set) in self.open_sets.iter() {
+            let state = self.queue_states[set.queue.index()].as_mut().expect("an open set's queue is stored");
+            state.pools.open(set.blocked_by, set.is_emptying);
+        }
+        for slot in slots(self.channels.iter()) {
+            self.place_channel(slot, limiter);
+        }
+        self.new_offers.clear();
+        let claims =
+            self.channels.iter().filter_map(|(slot, channel)| Some((channel.limit_history.as_ref()?.waiter?, slot)));
+        self.waiting_claims = claims.collect();
+        for (_, offer) in self.offers.iter() {
+            let queue = self.channels.get(offer.channel).expect("an offer's channel is stored").queue;
+            let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");
+            state.offers.insert(offer.channel);
+        }
+        self.lost_deliveries.iter().for_each(|(slot, _)| cx.jobs.add(Job::LostDeliveries(slot)));
+        for (_, search) in self.background_searches.iter() {
+            let state = self.queue_states[search.queue.index()].as_mut().expect("a search's queue is stored");
+            state.searches.insert(search);
+        }
+        for slot in slots(self.match_caches.iter()) {
+            let cache = self.match_caches.get_mut(slot).expect("its slot was just listed");
+            let state = self.queue_states[cache.queue.index()].as_mut().expect("a pool's queue is stored");
+            cache.compile(&state.index);
+            state.pools.pool_mut(cache.pool).match_cache = Some(slot);
+        }
+        self.link_fair_caches();
+        self.link_histories();
+        self.idempotency_keys.iter().for_each(|(slot, row)| self.key_ages.insert(slot, row));
+        self.cursors.rebuild();
+    }
+
+    fn index_channel(&mut self, slot: Slot<Channel>) {
+        let channel = self.channel_row(slot);
+        let (queue, id, key_values) = (channel.queue, channel.id, channel.key_values.clone());
+        let pairs: Vec<(String, Value)> = channel
+            .meta
+            .iter()
+            .flat_map(|meta| &meta.pairs)
+            .map(|(key, value)| (crate::queue::dispatch::consumer_groups::metadata_key(key), value.clone()))
+            .collect();
+        let extra: Vec<_> = pairs.iter().map(|(key, value)| (key.as_str(), value.as_ref())).collect();
+        self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &extra);
+    }
+
+    /// Lets an item share its options and content type with the previous one, as when it was enqueued.
+    fn share_options(&mut self, slot: Slot<Item>) {
+        let item = self.items.get_mut(slot).expect("the caller's item is stored");
+        let queue = self.channels.get(item.channel).expect("an item's channel is stored").queue;
+        let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");
+        if state.last_options == item.options {
+            item.options = Arc::clone(&state.last_options);
+        } else {
+            state.last_options = Arc::clone(&item.options);
+        }
+        if state.last_content_type == item.content_type {
+            item.content_type = Arc::clone(&state.last_content_type);
+        } else {
+            state.last_content_type = Arc::clone(&item.content_type);
+        }
+    }
+}
+
+fn slots<'a, T: 'a>(rows: impl Iterator<Item = (Slot<T>, &'a T)>) -> Vec<Slot<T>> {
+    rows.map(|(slot, _)| slot).collect()
+}

@@ -1,0 +1,479 @@
+//! The rows that the Queue stores. Fields marked `skip` are derived, and rebuilt after a restore.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
+use willow_query::Query;
+
+use super::{
+    after::Held,
+    item_list::{ItemEntry, ItemList},
+    positions::{FRONT_OF_QUEUE_END, is_before_priorities},
+    receipts::Receipts,
+};
+use crate::queue::{
+    Data, Death, Delivered, Dequeue, Enqueued, ItemChange, ItemOptions, LeaseToken, PauseKind, QueueConfig,
+    RescheduleTo, Taint, dispatch::pool::inverse,
+};
+use crate::{
+    SpaceNumber, WaiterId,
+    table::{Row, Slot},
+};
+
+/// A queue.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct QueueRow {
+    pub(in crate::queue) id: Id,
+    pub(in crate::queue) name: Box<str>,
+    pub(in crate::queue) key_values: Option<KeyValues>,
+    pub(in crate::queue) config: QueueConfig,
+    pub(in crate::queue) revision: Revision,
+    /// Revision of its creation. It identifies the queue for rows that may outlive it; a new queue with the same name
+    /// has another one.
+    pub(in crate::queue) created: Revision,
+    /// Its contents are being removed.
+    pub(in crate::queue) deleting: bool,
+    /// The space that has the queue now. Then only its name and its labels stay here.
+    pub(in crate::queue) moved_to: Option<SpaceNumber>,
+    pub(in crate::queue) pauses: Vec<PauseRow>,
+    pub(in crate::queue) purges: Vec<PurgeRow>,
+    /// Buckets that have room for items of a weight. The sets that they block are still to be opened, in this queue and
+    /// in those after it.
+    pub(in crate::queue) buckets_with_room: Vec<(Id, u64)>,
+    /// Set while the queue is searched for all waiting consumers, one after the other.
+    pub(in crate::queue) sweep: Option<ConsumerSweep>,
+    /// Whether it has work that continues in steps.
+    pub(in crate::queue) has_job: bool,
+    /// The last position of each source: see [`super::sources`].
+    #[serde(rename = "+6 sources")]
+    pub(in crate::queue) sources: BTreeMap<Box<str>, u64>,
+    /// The latest items of each source.
+    #[serde(rename = "+8 receipts")]
+    pub(in crate::queue) receipts: BTreeMap<Box<str>, Receipts>,
+}
+
+/// A search for all waiting consumers, by age. See [`crate::queue::dispatch::background_search`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct ConsumerSweep {
+    /// The next consumer.
+    pub(in crate::queue) next: WaiterId,
+    /// The last consumer.
+    pub(in crate::queue) until: WaiterId,
+    /// More channels became available meanwhile: afterwards, the sweep starts again.
+    pub(in crate::queue) repeat: bool,
+    /// Set if the sweep is only because of this open set. It ends when the set is closed again.
+    pub(in crate::queue) open_set: Option<BlockedBy>,
+}
+
+/// A search for one waiting consumer that takes more time than a log entry has.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct BackgroundSearch {
+    /// The consumer: the oldest of those that want the same.
+    pub(in crate::queue) waiter: WaiterId,
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    /// Rows looked at so far.
+    pub(in crate::queue) rows: u64,
+    /// The progress of the search.
+    pub(in crate::queue) scan: Option<Box<ChannelScan>>,
+    /// More channels became available meanwhile: afterwards, the search starts again.
+    pub(in crate::queue) repeat: bool,
+    /// Set if the search is only because of this open set. It ends when the set is closed again.
+    pub(in crate::queue) open_set: Option<BlockedBy>,
+}
+
+impl Row for BackgroundSearch {
+    type Key = WaiterId;
+    fn key(&self) -> WaiterId {
+        self.waiter
+    }
+}
+
+/// A pause.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct PauseRow {
+    /// The revision at which it started.
+    pub(in crate::queue) id: Revision,
+    pub(in crate::queue) kind: PauseKind,
+    pub(in crate::queue) query: Option<Query>,
+}
+
+/// An unfinished purge, redrive or reschedule. It affects only items that were there when it started.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct PurgeRow {
+    pub(in crate::queue) query: Query,
+    /// Items that were created or became dead letters later are not affected.
+    pub(in crate::queue) until: Revision,
+    pub(in crate::queue) at: PurgePosition,
+}
+
+/// The progress of a purge.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::queue) enum PurgePosition {
+    /// Channels up to `after` are done, and of the next one the items up to `within`.
+    Items { after: Option<Id>, within: (PurgedList, Option<ItemEntry>) },
+    /// Dead letters that died up to `after` are done; `left` more may be purged or redriven.
+    DeadLetters { after: Revision, left: u32, redrive: bool },
+    /// Like `Items`, but the work on items in flight is cancelled, too.
+    AllItems { after: Option<Id>, within: (PurgedList, Option<ItemEntry>) },
+    /// Like `Items`, but they are brought forward, or changed.
+    Rescheduled {
+        after: Option<Id>,
+        within: (PurgedList, Option<ItemEntry>),
+        to: RescheduleTo,
+        #[serde(rename = "+5 change")]
+        change: Option<ItemChange>,
+    },
+}
+
+/// A list of a channel that a purge goes through, in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::queue) enum PurgedList {
+    /// This comes first: an item that becomes due meanwhile is found among the waiting ones.
+    Delayed,
+    Waiting,
+    InFlight,
+}
+
+impl Row for QueueRow {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+impl QueueRow {
+    pub(in crate::queue) fn paused_whole(&self, kind: PauseKind) -> bool {
+        self.pauses.iter().any(|pause| pause.kind == kind && pause.query.is_none())
+    }
+}
+
+/// A channel.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Channel {
+    pub(in crate::queue) id: Id,
+    /// The row of its queue.
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    pub(in crate::queue) key_values: KeyValues,
+    pub(in crate::queue) meta: Option<Box<Meta>>,
+    /// The revision of the last change of its metadata, or of its creation.
+    pub(in crate::queue) revision: Revision,
+    /// What blocked it when it was last tried. It is stored, so that all replicas try the same channels.
+    pub(in crate::queue) blocked_by: Option<BlockedBy>,
+    /// Set while limits block it, first one and then another.
+    pub(in crate::queue) limit_history: Option<Box<LimitHistory>>,
+    /// Revision and time of its last delivery; 0 before the first.
+    pub(in crate::queue) delivered: Revision,
+    pub(in crate::queue) delivered_ms: u64,
+    #[serde(skip)]
+    pub(in crate::queue) state: ChannelState,
+}
+
+/// Which limits have blocked a channel. See [`crate::queue::dispatch::waiting_claims`].
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct LimitHistory {
+    /// The bucket that blocked it last.
+    pub(in crate::queue) bucket: Id,
+    /// How often this was another bucket than before.
+    pub(in crate::queue) changes: u32,
+    /// The channel's claim, if it waits in the lines of the Limiter.
+    pub(in crate::queue) waiter: Option<WaiterId>,
+}
+
+/// The metadata and taints of a channel.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(in crate::queue) struct Meta {
+    pub(in crate::queue) pairs: BTreeMap<Key, Value>,
+    /// Sorted, without duplicates.
+    pub(in crate::queue) taints: Vec<Taint>,
+}
+
+/// Why a channel that has items to deliver is not tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(in crate::queue) enum BlockedBy {
+    /// The bucket has no room for the weight of its next item.
+    Limit { bucket: Id, weight: u64 },
+    /// The pause with this id.
+    Pause(Revision),
+}
+
+/// Derived state of a channel.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct ChannelState {
+    pub(in crate::queue) waiting: ItemList,
+    pub(in crate::queue) delayed: ItemList,
+    pub(in crate::queue) in_flight: ItemList,
+    /// Its waiting or delayed updatable item: there is at most one.
+    pub(in crate::queue) updatable: Option<Slot<Item>>,
+    /// How it stands in its pool; `None` if it is in none.
+    pub(in crate::queue) pool_entry: Option<PoolEntry>,
+    /// Its waiting items, as its pool counts them.
+    pub(in crate::queue) pooled_items: u32,
+    /// The key values of the counter for its items in flight; kept while there are some.
+    pub(in crate::queue) counter: Option<KeyValues>,
+}
+
+/// A place in the queue, the oldest first. Two numbers, because items that were moved to the front come before all others.
+pub(in crate::queue) type Place = (u64, u64);
+
+/// A place in the order of priorities, the most urgent first.
+pub(in crate::queue) type Turn = (u64, u64);
+
+/// What the orders of a pool depend on. It is a copy from the next item and the channel, so that the channel can be
+/// found in the orders after these have changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queue) struct PoolEntry {
+    pub(in crate::queue) priority: i32,
+    /// Place of the next item in the queue.
+    pub(in crate::queue) place: Place,
+    /// The channel's last delivery.
+    pub(in crate::queue) delivered: Revision,
+    pub(in crate::queue) weight: u32,
+    /// Whether the next item goes before all priorities.
+    pub(in crate::queue) is_before_priorities: bool,
+}
+
+impl Row for Channel {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+impl Channel {
+    pub(in crate::queue) fn taints(&self) -> &[Taint] {
+        self.meta.as_ref().map_or(&[], |meta| &meta.taints)
+    }
+
+    pub(in crate::queue) fn items(&self) -> usize {
+        self.state.waiting.len() + self.state.delayed.len() + self.state.in_flight.len()
+    }
+
+    /// The time of its last delivery.
+    pub(in crate::queue) fn last_delivery(&self) -> Option<u64> {
+        (self.delivered.0 > 0).then_some(self.delivered_ms)
+    }
+
+    /// The metadata as key values. `None` if there is none.
+    pub(in crate::queue) fn metadata(&self) -> Option<KeyValues> {
+        let meta = self.meta.as_ref().filter(|meta| !meta.pairs.is_empty())?;
+        let pairs = meta.pairs.iter().map(|(key, value)| (key.as_str(), value.clone()));
+        KeyValues::collect(Origin::Metadata, pairs).ok()
+    }
+}
+
+/// An item.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Item {
+    pub(in crate::queue) id: Id,
+    /// The row of its channel.
+    pub(in crate::queue) channel: Slot<Channel>,
+    pub(in crate::queue) attempts: u32,
+    /// Its place in the order of enqueuing: revision of its creation, or of its redrive.
+    pub(in crate::queue) sequence: Revision,
+    /// See [`ItemEntry`].
+    pub(in crate::queue) position: i64,
+    /// The revision of its data.
+    pub(in crate::queue) revision: Revision,
+    pub(in crate::queue) enqueued_ms: u64,
+    /// Its timer is set unless it has fired, which `expired` says.
+    pub(in crate::queue) expires_ms: Option<u64>,
+    /// Whether the item expired while it was in flight.
+    pub(in crate::queue) expired: bool,
+    pub(in crate::queue) state: State,
+    pub(in crate::queue) data: Data,
+    pub(in crate::queue) content_type: Arc<str>,
+    pub(in crate::queue) options: Arc<ItemOptions>,
+    pub(in crate::queue) reason: Option<Box<str>>,
+    /// See [`super::trace`].
+    #[serde(rename = "+4 trace")]
+    pub(in crate::queue) trace: Option<Arc<str>>,
+    /// What holds it back while it is delayed.
+    #[serde(rename = "+5 after")]
+    pub(in crate::queue) after: Option<Box<Held>>,
+}
+
+/// The state of an item.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::queue) enum State {
+    Waiting,
+    Delayed { due_ms: u64 },
+    InFlight(Box<Lease>),
+}
+
+/// A delivery.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::queue) struct Lease {
+    pub(in crate::queue) token: LeaseToken,
+    pub(in crate::queue) expires_ms: u64,
+    pub(in crate::queue) lease_ms: u64,
+    pub(in crate::queue) consumer: Option<Box<str>>,
+    /// How far the work is, as a text for people.
+    #[serde(rename = "+5 progress")]
+    pub(in crate::queue) progress: Option<Box<str>>,
+}
+
+impl Lease {
+    /// When it began. Only true until it is renewed: see [`super::item_extras`].
+    pub(in crate::queue) const fn started_ms(&self) -> u64 {
+        self.expires_ms.saturating_sub(self.lease_ms)
+    }
+}
+
+impl Row for Item {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+impl Item {
+    pub(in crate::queue) fn entry(&self, item: Slot<Self>) -> ItemEntry {
+        // In a channel that is done in order, a priority is only for the whole channel.
+        let priority = if self.options.in_order { 0 } else { self.priority() };
+        ItemEntry { inverse_priority: !priority, position: self.position, item }
+    }
+
+    /// Whether no other item of its channel is in flight beside it.
+    pub(in crate::queue) fn runs_alone(&self) -> bool {
+        self.options.updatable || self.options.in_order
+    }
+
+    /// Its priority among others. An item that was moved to the front goes before all of them.
+    pub(in crate::queue) fn priority(&self) -> i32 {
+        if is_before_priorities(self.position) { i32::MAX } else { self.options.priority }
+    }
+
+    /// Its place among all waiting items of the queue.
+    pub(in crate::queue) fn place(&self) -> Place {
+        if self.is_in_front() { (0, self.sequence.0) } else { (self.sequence.0, 0) }
+    }
+
+    /// Its place if the most urgent items come first, and then the oldest.
+    pub(in crate::queue) fn turn(&self) -> Turn {
+        let (first, second) = self.place();
+        if is_before_priorities(self.position) { (0, second) } else { (inverse(self.options.priority), first) }
+    }
+
+    /// Whether it was moved to the front of its queue.
+    pub(in crate::queue) fn is_in_front(&self) -> bool {
+        self.position < FRONT_OF_QUEUE_END
+    }
+}
+
+/// A waiting dequeue. A smaller waiter id has waited longer.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Consumer {
+    pub(in crate::queue) waiter: WaiterId,
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    pub(in crate::queue) dequeue: Arc<Dequeue>,
+    pub(in crate::queue) deadline_ms: u64,
+    /// Random bits from its envelope, for random choices when it gets something later.
+    pub(in crate::queue) entropy: u64,
+}
+
+/// A search that reads every channel once, in the order of their rows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::queue) struct ChannelScan {
+    /// All rows before this one were read.
+    pub(in crate::queue) next: Slot<Channel>,
+    /// The best channels so far, as many as the consumer wants.
+    pub(in crate::queue) best: Vec<Slot<Channel>>,
+}
+
+impl ChannelScan {
+    /// A scan that has read every channel and found none.
+    pub(in crate::queue) fn complete() -> Box<Self> {
+        Box::new(Self { next: Slot::MAX, best: vec![] })
+    }
+}
+
+impl Row for Consumer {
+    type Key = WaiterId;
+    fn key(&self) -> WaiterId {
+        self.waiter
+    }
+}
+
+/// Deliveries whose answer did not reach the consumer, and that are still to be returned to their channels.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LostDeliveries {
+    /// When this was noticed.
+    pub(in crate::queue) since: Revision,
+    /// Returned from the last to the first, so that the items of a channel get their old order.
+    pub(in crate::queue) deliveries: Vec<Delivered>,
+}
+
+impl Row for LostDeliveries {
+    type Key = Revision;
+    fn key(&self) -> Revision {
+        self.since
+    }
+}
+
+/// A dead letter. It stores its channel's key values, because it can outlive the channel.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct DeadLetter {
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    pub(in crate::queue) channel: Id,
+    pub(in crate::queue) key_values: KeyValues,
+    pub(in crate::queue) item: Item,
+    pub(in crate::queue) death: Death,
+    /// The revision at which it became a dead letter. The oldest are removed first.
+    pub(in crate::queue) died: Revision,
+}
+
+impl Row for DeadLetter {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.item.id
+    }
+}
+
+/// An idempotency key, and the answer to its first use.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct IdempotencyKey {
+    /// Identifies the queue. A new queue with the same name has another revision.
+    pub(in crate::queue) queue: Revision,
+    pub(in crate::queue) name: Box<str>,
+    pub(in crate::queue) enqueued: Enqueued,
+    pub(in crate::queue) expires_ms: u64,
+}
+
+impl Row for IdempotencyKey {
+    type Key = (Revision, Box<str>);
+    fn key(&self) -> (Revision, Box<str>) {
+        (self.queue, self.name.clone())
+    }
+}
+
+/// A channel that became available, and that has not been offered to all waiting consumers yet.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct Offer {
+    pub(in crate::queue) channel: Slot<Channel>,
+    /// The next consumer to ask.
+    pub(in crate::queue) next: WaiterId,
+}
+
+impl Row for Offer {
+    type Key = Slot<Channel>;
+    fn key(&self) -> Slot<Channel> {
+        self.channel
+    }
+}
+
+/// A set of blocked channels that is open. See [`crate::queue::dispatch::blocked_sets`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct OpenSet {
+    pub(in crate::queue) queue: Slot<QueueRow>,
+    pub(in crate::queue) blocked_by: BlockedBy,
+    /// It is not searched; instead, its channels become ready, in steps.
+    pub(in crate::queue) is_emptying: bool,
+}
+
+impl Row for OpenSet {
+    type Key = (Slot<QueueRow>, BlockedBy);
+    fn key(&self) -> (Slot<QueueRow>, BlockedBy) {
+        (self.queue, self.blocked_by)
+    }
+}

@@ -1,0 +1,23 @@
+//! The trace to which an item belongs, so that a tracing system shows the work on it below the request that added it.
+//!
+//! In versions 2 and 3 of the log, it stood behind the content type, after a zero byte. Such items can still be stored.
+
+use std::sync::Arc;
+
+use super::rows::Item;
+
+/// A content type, and the trace that an older version of the log has put behind it.
+pub(in crate::queue) fn split_old_trace(content_type: &str) -> (&str, Option<&str>) {
+    match content_type.split_once('\0') {
+        Some((content_type, trace)) => (content_type, Some(trace)),
+        None => (content_type, None),
+    }
+}
+
+impl Item {
+    /// The content type of its data, and its trace.
+    pub(in crate::queue) fn content_type_and_trace(&self) -> (Box<str>, Option<Arc<str>>) {
+        let (content_type, old_trace) = split_old_trace(&self.content_type);
+        (content_type.into(), self.trace.clone().or_else(|| old_trace.map(Into::into)))
+    }
+}
