@@ -11,11 +11,10 @@
 //! The restored cluster has a new id and one node. Its revisions begin far above those of the backup, so its fencing tokens are
 //! greater than all that the old cluster gave out after the backup.
 
+pub(crate) mod accept_loss;
 mod file;
 mod offline;
-pub(crate) mod part;
 mod read_only;
-pub(crate) mod remote;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -27,12 +26,12 @@ use willow_core::snapshot::backup::space_start;
 use willow_core::space_list::{QueueOfSpace, SpaceList, SpaceRecord, SpaceState};
 use willow_core::{LogVersion, SpaceNumber};
 
-use crate::wire::{PartChunks, PartHead};
+use crate::net::wire::{PartChunks, PartHead};
 use crate::{BackupError, SnapshotError};
 
+use crate::group::backup_part::Part;
 pub use offline::{OfflineBackupError, offline_backup};
 pub(crate) use offline::{check_snapshots, salvaged_backup, stored_nodes};
-use part::Part;
 pub(crate) use restore::{ChosenSpace, first_revision, restore_in_place};
 pub use restore::{RestoreError, RestoreSpaceError, restore};
 

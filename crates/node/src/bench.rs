@@ -10,14 +10,14 @@ use futures_util::future::BoxFuture;
 use willow_core::{Command, Outcome};
 use willow_storage::log::Log;
 
-use crate::caller::Caller;
 use crate::group::Group;
-use crate::leader::Leader;
-use crate::peers::Peers;
+use crate::group::leader::Leader;
+use crate::net::peers::Peers;
+use crate::net::transport::Service;
+use crate::net::wire::{self, Answer, Refused, Request};
 use crate::raft::MemberChange;
-use crate::tasks::blocking;
-use crate::transport::Service;
-use crate::wire::{self, Answer, Refused, Request};
+use crate::runtime::tasks::blocking;
+use crate::write::caller::Caller;
 use crate::{Config, GroupId, NodeId, Peering, ProposeError, StartError, Stats};
 
 /// The groups of one node.

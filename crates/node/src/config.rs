@@ -8,9 +8,9 @@ use willow_storage::snapshot::SnapshotOptions;
 use willow_storage::vfs::{StdVfs, Vfs};
 
 use crate::StartError;
-use crate::clock::{Clock, Entropy, SystemClock, SystemEntropy};
-use crate::tasks::RuntimeKind;
-use crate::transport::{ServiceHandle, Transport};
+use crate::net::transport::{ServiceHandle, Transport};
+use crate::runtime::clock::{Clock, Entropy, SystemClock, SystemEntropy};
+use crate::runtime::tasks::RuntimeKind;
 
 /// The largest encoded command, in bytes. A call may contain 1000 items. A larger entry would delay all other callers
 /// for too long.

@@ -2,7 +2,13 @@
 
 mod answers;
 pub(crate) mod background;
+pub(crate) mod backup_part;
+pub(crate) mod destination;
 mod disk;
+pub(crate) mod forward;
+pub(crate) mod leader;
+pub(crate) mod read_index;
+pub(crate) mod remote_backup;
 mod repair;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,24 +21,24 @@ use willow_core::command::Initialize;
 use willow_core::{Command, Machine, Refusal};
 use willow_storage::log::{Log, Room};
 
-use crate::backup::remote::OpenParts;
-use crate::caller::Caller;
-use crate::clock::{Entropy, LogClock, secret};
 use crate::cluster::{GroupReport, Role};
-use crate::destination::{GroupFinder, RemoteGroup};
-use crate::group_log::{GroupLog, LogEvents};
-use crate::health::{Health, HealthCell};
-use crate::leader::{Leader, LeaderCell, LeaderEvents};
-use crate::peers::Peers;
-use crate::proposed::Proposed;
-use crate::proposer::Proposer;
+use crate::disk::group_log::{GroupLog, LogEvents};
+use crate::group::destination::{GroupFinder, RemoteGroup};
+use crate::group::leader::{Leader, LeaderCell, LeaderEvents};
+use crate::group::read_index::ReadIndexRequests;
+use crate::group::remote_backup::OpenParts;
+use crate::net::peers::Peers;
 use crate::raft::{self, Consensus, MemberChange, MemberParts};
-use crate::read_index::ReadIndexRequests;
 use crate::replica::{Replica, SnapshotPolicy};
+use crate::runtime::clock::{Entropy, LogClock, secret};
+use crate::runtime::tasks::{OwnedTasks, Tasks, blocking, timeout};
 use crate::snapshots::Snapshots;
-use crate::stats::{Counters, Stats, load};
-use crate::tasks::{OwnedTasks, Tasks, blocking, timeout};
-use crate::waiting_callers::WaitingCallers;
+use crate::status::health::{Health, HealthCell};
+use crate::status::stats::{Counters, Stats, load};
+use crate::write::caller::Caller;
+use crate::write::pending_outcome::Proposed;
+use crate::write::proposer::Proposer;
+use crate::write::waiting_callers::WaitingCallers;
 use crate::{Config, GroupId, NodeId, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
 
 pub(crate) use self::repair::check_no_gap;
@@ -258,7 +264,7 @@ impl Group {
     }
 
     /// Runs a task until the group ends.
-    pub(crate) fn add_task(&self, task: crate::tasks::Task) {
+    pub(crate) fn add_task(&self, task: crate::runtime::tasks::Task) {
         self.running_tasks.push(task);
     }
 

@@ -10,10 +10,13 @@ use tokio::sync::oneshot;
 use willow_model::bugs::{self, Bug};
 use willow_storage::log::{Log, Record};
 
-use crate::group_log::key;
+use crate::disk::group_log::key;
 use crate::record::{self, EntryId};
-use crate::tasks::{Tasks, blocking};
-use crate::{Config, GroupId, StartError, first_snapshot, snapshots};
+use crate::runtime::tasks::{Tasks, blocking};
+use crate::{
+    Config, GroupId, StartError,
+    snapshots::{self, first_snapshot},
+};
 
 /// Deletes the data of a group that was stopped.
 pub(crate) async fn leave(config: &Config, log: &Log, group: GroupId, tasks: &dyn Tasks) -> Result<(), StartError> {

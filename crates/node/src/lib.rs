@@ -30,85 +30,56 @@
 //! process.
 #![warn(missing_docs)]
 
-mod addresses;
 mod backup;
-mod balance;
-mod batcher;
 #[cfg(feature = "bench")]
 pub mod bench;
-mod caller;
-mod clock;
 mod cluster;
-mod command_answer;
 mod config;
-mod destination;
-mod disks;
-mod encoded_command;
+mod disk;
 mod error;
-mod fair_queue;
-mod first_snapshot;
 mod group;
-mod group_log;
-mod health;
-mod identity;
-mod join;
-mod leader;
 mod left_group;
+mod membership;
+mod net;
 mod node;
-mod outage;
-mod peers;
-mod proposal;
-mod propose;
-mod proposed;
-mod proposer;
 mod raft;
-mod read_index;
-mod receipt;
-mod reconcile;
 mod record;
 mod repair;
 mod replica;
-mod shared_state;
-#[cfg(feature = "sim")]
-mod sim;
+mod runtime;
 mod small_file;
 mod snapshots;
-mod stats;
-mod tasks;
+mod status;
 #[cfg(all(test, feature = "sim"))]
 mod testing;
-mod timer;
 mod timetable;
-mod transport;
-mod waiting_callers;
-mod watched_items;
-mod wire;
+mod write;
 
+pub use backup::accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
 pub use backup::{
     Backup, BackupContents, BackupSpace, MadeOffline, OfflineBackupError, RestoreError, RestoreSpaceError,
     offline_backup, restore,
 };
-pub use caller::Caller;
-pub use clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, SystemEntropy};
 pub use cluster::{ClusterError, ClusterStatus, GroupReport, NodeReport, NodeStatus, Role};
 pub use config::{COMMAND_BYTES, Config, Peering, Start};
+pub use disk::identity::is_member;
 pub use error::{BackupError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
-pub use health::Health;
-pub use identity::is_member;
-pub use join::finds_cluster;
+pub use membership::join::finds_cluster;
+pub use net::transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
+pub use net::wire::SpaceRead;
 pub use node::{AccessChanged, Node};
-pub use proposed::{PendingOutcome, Proposed};
-pub use receipt::Receipt;
 pub use record::RecordError;
-pub use repair::accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
+pub use runtime::clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, SystemEntropy};
 #[cfg(feature = "sim")]
-pub use sim::{Gate, GatedWork};
-pub use stats::{BATCH_BOUNDS, Histogram, LATENCY_BOUNDS_US, Stats};
-pub use tasks::RuntimeKind;
+pub use runtime::sim::{Gate, GatedWork};
+pub use runtime::tasks::RuntimeKind;
+pub use status::health::Health;
+pub use status::stats::{BATCH_BOUNDS, Histogram, LATENCY_BOUNDS_US, Stats};
 pub use timetable::{TimetableError, next_due, on_the_clock, period, read_time, zone};
-pub use transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 pub use willow_core::catalogue::NodeState;
-pub use wire::SpaceRead;
+pub use write::caller::Caller;
+pub use write::pending_outcome::{PendingOutcome, Proposed};
+pub use write::receipt::Receipt;
 
 /// The id of a node in the cluster. It is never zero, and never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]

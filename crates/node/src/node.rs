@@ -38,19 +38,19 @@ use willow_core::{Command, Machine, Operation as _, Outcome, ReadReply, Refusal,
 use willow_model::Id;
 use willow_storage::log::Log;
 
-use crate::caller::Caller;
-use crate::clock::offsets::Offsets;
 use crate::cluster::{ClusterError, ClusterStatus, NodeReport, NodeStatus};
-use crate::destination::Destination;
+use crate::disk::identity::Identity;
 use crate::group::Group;
-use crate::health::Health;
-use crate::identity::Identity;
-use crate::peers::Peers;
-use crate::proposed::Proposed;
-use crate::stats::Stats;
-use crate::tasks::{OwnedTasks, Tasks, blocking};
-use crate::transport::Lane;
-use crate::wire::{Answer, Call, SpaceRead};
+use crate::group::destination::Destination;
+use crate::net::peers::Peers;
+use crate::net::transport::Lane;
+use crate::net::wire::{Answer, Call, SpaceRead};
+use crate::runtime::clock::offsets::Offsets;
+use crate::runtime::tasks::{OwnedTasks, Tasks, blocking};
+use crate::status::health::Health;
+use crate::status::stats::Stats;
+use crate::write::caller::Caller;
+use crate::write::pending_outcome::Proposed;
 use crate::{Config, GroupId, NodeId, ProposeError, ReadError, Receipt, StartError, Unavailable};
 
 pub use self::access::AccessChanged;
@@ -234,7 +234,9 @@ impl Node {
             Command::CancelRequest(_) => return false,
             _ => space,
         };
-        if !crate::fair_queue::is_small(command.weight() + crate::encoded_command::work_of_bytes(ORDERED_BYTES - 1)) {
+        if !crate::write::fair_queue::is_small(
+            command.weight() + crate::write::encoded_command::work_of_bytes(ORDERED_BYTES - 1),
+        ) {
             return false;
         }
         let leads_alone = data.peers.is_single_node() && data.leader.is_this_node();

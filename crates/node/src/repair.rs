@@ -12,7 +12,6 @@
 //!
 //! A node without peers has nobody to ask. It refuses to start until the operator accepts the loss.
 
-pub(crate) mod accept_loss;
 mod rebuild;
 #[cfg(all(test, feature = "sim"))]
 mod tests;
@@ -23,7 +22,7 @@ use willow_model::bugs::{self, Bug};
 use willow_storage::OpenError;
 use willow_storage::log::{Log, Options, Record, Recovered};
 
-use crate::group_log::key;
+use crate::disk::group_log::key;
 use crate::record::{self, EntryId, RecordError};
 use crate::{Config, GroupId, NodeId, StartError, left_group, small_file};
 

@@ -3,6 +3,8 @@
 //! An apply waits only for the lock of the machine. Reads and snapshots hold it for a short time. Callers get their
 //! answers directly from here.
 
+pub(crate) mod watched_items;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -16,15 +18,15 @@ use willow_core::machine::OtherSpace;
 use willow_core::{Applied, Batch, Command, Effect, Envelope, LogVersion, Machine, Outcome, Refusal, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 
-use crate::clock::LogClock;
-use crate::command_answer::AnswerSender;
-use crate::proposal::Proposal;
 use crate::record::{EntryId, Members, RecordError};
-use crate::shared_state::SharedState;
-use crate::stats::{self, Counters};
-use crate::timer::Timer;
-use crate::waiting_callers::WaitingCallers;
-use crate::watched_items::WatchedItems;
+use crate::replica::watched_items::WatchedItems;
+use crate::runtime::clock::LogClock;
+use crate::runtime::shared_state::SharedState;
+use crate::status::stats::{self, Counters};
+use crate::write::command_answer::AnswerSender;
+use crate::write::pending_batch::Proposal;
+use crate::write::timer::Timer;
+use crate::write::waiting_callers::WaitingCallers;
 use crate::{GroupId, ProposeError};
 
 /// The state after one entry of the log. A snapshot contains exactly this.

@@ -4,6 +4,7 @@
 //! apply waits for at most one chunk.
 
 mod digest;
+pub(crate) mod first_snapshot;
 mod incoming;
 
 use std::collections::BTreeSet;
@@ -24,11 +25,11 @@ use bytes::Bytes;
 
 use self::digest::LastDigest;
 use self::incoming::Incoming;
-use crate::first_snapshot::FIRST_ENTRY;
 use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::{Replica, State};
-use crate::stats::{Counters, load, micros};
-use crate::tasks::{Tasks, blocking, stepping};
+use crate::runtime::tasks::{Tasks, blocking, stepping};
+use crate::snapshots::first_snapshot::FIRST_ENTRY;
+use crate::status::stats::{Counters, load, micros};
 use crate::{Config, GroupId, SnapshotError, StartError};
 
 pub(crate) use self::incoming::ReceivedSnapshot;

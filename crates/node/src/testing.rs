@@ -21,8 +21,8 @@ use willow_storage::log;
 use willow_storage::snapshot::SnapshotOptions;
 use willow_storage::vfs::{CrashMode, FaultVfs};
 
-use crate::clock::Sleep;
-use crate::transport::{Lane, Peer, Service, Transport, TransportError};
+use crate::net::transport::{Lane, Peer, Service, Transport, TransportError};
+use crate::runtime::clock::Sleep;
 use crate::{Clock, Config, Entropy, GroupId, Node, Peering, Role, RuntimeKind, ServiceHandle, Start};
 
 /// The time of the wall clocks at the start, in ms since the Unix epoch.

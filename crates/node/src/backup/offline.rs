@@ -21,15 +21,15 @@ use willow_model::Revision;
 use willow_storage::OpenError;
 use willow_storage::log::Log;
 
-use super::part::SnapshotPart;
 use super::read_only::ReadOnly;
 use super::{Backup, BackupError, ChosenSpaces, MadeOffline, Part};
 use crate::cluster::all_spaces;
+use crate::disk::identity::Identity;
+use crate::group::backup_part::SnapshotPart;
 use crate::group::check_no_gap;
-use crate::identity::Identity;
 use crate::record::{self, EntryBody, SnapshotHead};
+use crate::runtime::tasks::blocking;
 use crate::snapshots::newest_snapshot;
-use crate::tasks::blocking;
 use crate::{Config, GroupId, StartError, repair};
 
 /// This many bytes of the log are read at once.

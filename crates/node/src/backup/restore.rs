@@ -18,11 +18,11 @@ use willow_storage::vfs::{OpenMode, Vfs};
 
 use super::file::{Next, Reader};
 use super::{BackupContents, BackupSpace};
-use crate::clock::secret;
-use crate::group_log::key;
-use crate::identity::{Identity, RESTORING, is_half_restored};
+use crate::disk::group_log::key;
+use crate::disk::identity::{Identity, RESTORING, is_half_restored};
 use crate::record::{self, EntryId, Members, SnapshotHead};
-use crate::tasks::let_others_run;
+use crate::runtime::clock::secret;
+use crate::runtime::tasks::let_others_run;
 use crate::{Config, GroupId, ProposeError, ReadError, small_file, snapshots};
 
 /// How much greater than the last known revision new ones must be, if there may have been others since. Nobody has made four

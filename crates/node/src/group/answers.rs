@@ -7,8 +7,8 @@ use willow_core::read::Step;
 use willow_core::{Outcome, ReadReply, Reading, Refusal};
 
 use super::Group;
-use crate::caller::Caller;
-use crate::wire::{Answer, Appended, Call, Refused, SpaceRead};
+use crate::net::wire::{Answer, Appended, Call, Refused, SpaceRead};
+use crate::write::caller::Caller;
 use crate::{NodeId, ProposeError, ReadError};
 
 /// If much changes, a read that waits for a change looks for it only so often. So many of them cost little.

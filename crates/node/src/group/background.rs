@@ -6,19 +6,19 @@ use std::time::Duration;
 use willow_core::Command;
 
 use super::{Group, LogEventHandler};
-use crate::batcher::BatchId;
-use crate::caller::Caller;
-use crate::clock::LogClock;
-use crate::group_log::{GroupLog, LogEvents};
-use crate::health::Health;
-use crate::proposal::Proposal;
-use crate::proposer::Proposer;
+use crate::disk::group_log::{GroupLog, LogEvents};
 use crate::raft::{Consensus, ConsensusStopped, ProposalResult};
-use crate::receipt::GoneCaller;
 use crate::replica::Replica;
+use crate::runtime::clock::LogClock;
+use crate::runtime::tasks::Tasks;
 use crate::snapshots::{Snapshots, Written};
-use crate::tasks::Tasks;
-use crate::timer::QuietTicks;
+use crate::status::health::Health;
+use crate::write::batcher::BatchId;
+use crate::write::caller::Caller;
+use crate::write::pending_batch::Proposal;
+use crate::write::proposer::Proposer;
+use crate::write::receipt::GoneCaller;
+use crate::write::timer::QuietTicks;
 use crate::{ProposeError, SnapshotError, Unavailable};
 
 /// How often failed writes to the log are repeated, in ms.

@@ -7,12 +7,12 @@ use willow_core::{ReadReply, Refusal};
 use willow_storage::log::Room;
 
 use super::Group;
+use super::forward::LEADER_TIMEOUT_MS;
+use super::leader::Leader;
 use crate::ReadError;
-use crate::disks::DiskState;
-use crate::leader::Leader;
-use crate::propose::LEADER_TIMEOUT_MS;
-use crate::transport::Lane;
-use crate::wire::{Answer, Call, SpaceRead};
+use crate::net::transport::Lane;
+use crate::net::wire::{Answer, Call, SpaceRead};
+use crate::status::disks::DiskState;
 
 /// How long the leader may take to answer a read.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,15 +9,15 @@ use willow_model::bugs::{self, Bug};
 use willow_storage::log::Log;
 
 use super::Group;
-use crate::caller::Caller;
-use crate::group_log::key;
-use crate::peers::Peers;
+use crate::disk::group_log::key;
+use crate::net::peers::Peers;
+use crate::net::transport::Lane;
+use crate::net::wire::Call;
 use crate::raft::Repair;
 use crate::record::{self, EntryId, Members, SnapshotHead};
+use crate::runtime::tasks::{Tasks, blocking};
 use crate::snapshots::Snapshots;
-use crate::tasks::{Tasks, blocking};
-use crate::transport::Lane;
-use crate::wire::Call;
+use crate::write::caller::Caller;
 use crate::{GroupId, NodeId, StartError, repair};
 
 /// How long a member may take to write down the state of its repair.

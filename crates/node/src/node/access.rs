@@ -11,11 +11,11 @@ use willow_core::catalogue::GroupState;
 use willow_core::{Command, LogVersion, Outcome, RequestId, SpaceNumber, machine};
 
 use super::{Inner, Node};
-use crate::caller::Caller;
-use crate::destination::Destination;
 use crate::group::Group;
-use crate::propose::LEADER_TIMEOUT_MS;
-use crate::tasks::timeout;
+use crate::group::destination::Destination;
+use crate::group::forward::LEADER_TIMEOUT_MS;
+use crate::runtime::tasks::timeout;
+use crate::write::caller::Caller;
 use crate::{GroupId, ProposeError, ReadError};
 
 /// The pause between two looks at the version of a new log, in ms.

@@ -1,4 +1,4 @@
-//! Tells the other nodes where this node is, and learns where they are: see [`crate::addresses`].
+//! Tells the other nodes where this node is, and learns where they are: see [`crate::net::addresses`].
 //!
 //! A node asks everybody when it starts, and as long as it has no leader. Once it has one, it only goes on to tell those who
 //! have not heard of its address yet.
@@ -12,12 +12,12 @@ use willow_core::catalogue::NodeState;
 use willow_model::bugs::{self, Bug};
 
 use super::Inner;
-use crate::addresses::{AddressClaim, OwnAddress};
 use crate::group::Group;
-use crate::leader::Leader;
-use crate::peers::CallError;
-use crate::tasks::blocking;
-use crate::wire::{Answer, Call, Refused};
+use crate::group::leader::Leader;
+use crate::net::addresses::{AddressClaim, OwnAddress};
+use crate::net::peers::CallError;
+use crate::net::wire::{Answer, Call, Refused};
+use crate::runtime::tasks::blocking;
 use crate::{Health, NodeId, Unavailable};
 
 /// The pause between two rounds, in ms.

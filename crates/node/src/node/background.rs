@@ -19,10 +19,10 @@ use super::schedules::LOOK_MS;
 use super::sleeping::WATCH_MS;
 use super::{FIRST_NODE, Inner, TRANSFER_MS};
 use crate::group::Group;
-use crate::leader::Leader;
+use crate::group::leader::Leader;
+use crate::membership::reconcile::{LeaderView, Step};
 use crate::raft::MemberChange;
-use crate::reconcile::{LeaderView, Step};
-use crate::tasks::{blocking, timeout};
+use crate::runtime::tasks::{blocking, timeout};
 use crate::{GroupId, NodeId, ProposeError};
 
 /// How often a node checks the contact to its leader or its majority, in ms.
@@ -154,7 +154,7 @@ impl Inner {
         }
     }
 
-    /// If this node leads the group, makes its members match the catalogue: see [`crate::reconcile`].
+    /// If this node leads the group, makes its members match the catalogue: see [`crate::membership::reconcile`].
     pub(super) async fn reconcile(&self, group: &Arc<Group>) {
         if !group.leader.is_this_node() {
             return;

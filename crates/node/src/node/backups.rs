@@ -10,11 +10,11 @@ use willow_core::space_list::{SpaceRecord, SpaceState};
 
 use super::{Inner, Node};
 use crate::BackupError;
-use crate::backup::part::Part;
-use crate::backup::remote::{Member, RemotePart};
 use crate::backup::{Backup, ChosenSpaces};
-use crate::propose::LEADER_TIMEOUT_MS;
-use crate::wire::PartHead;
+use crate::group::backup_part::Part;
+use crate::group::forward::LEADER_TIMEOUT_MS;
+use crate::group::remote_backup::{Member, RemotePart};
+use crate::net::wire::PartHead;
 use crate::{GroupId, NodeId, SnapshotError};
 
 /// How often a backup begins again because a space has moved to another group.

@@ -1,4 +1,4 @@
-//! Measures the load of all groups, and moves leaders and replicas: see [`crate::balance`]. The node that leads the
+//! Measures the load of all groups, and moves leaders and replicas: see [`crate::membership::balance`]. The node that leads the
 //! catalogue does this.
 
 use std::collections::BTreeMap;
@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use willow_core::catalogue::{GroupCommand, GroupRecord, GroupState, NodeState};
 
 use super::Inner;
-use crate::balance::{GroupLoad, Move, next_moves};
 use crate::cluster::{GroupReport, Role};
-use crate::disks::DiskState;
+use crate::membership::balance::{GroupLoad, Move, next_moves};
+use crate::status::disks::DiskState;
 use crate::{GroupId, NodeId};
 
 /// How often the load is measured, in ms. At most a few leaders or replicas move each time.

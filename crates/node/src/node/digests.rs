@@ -15,11 +15,11 @@ use willow_core::{Command, machine};
 use willow_model::bugs::{self, Bug};
 
 use super::{Inner, REPORT_TIMEOUT};
-use crate::caller::Caller;
 use crate::group::Group;
-use crate::stats::load;
-use crate::transport::Lane;
-use crate::wire::{Answer, Call, DigestResult};
+use crate::net::transport::Lane;
+use crate::net::wire::{Answer, Call, DigestResult};
+use crate::status::stats::load;
+use crate::write::caller::Caller;
 use crate::{GroupId, NodeId};
 
 /// How often a node looks for groups whose check is due, in ms.

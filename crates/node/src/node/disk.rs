@@ -19,13 +19,13 @@ use willow_model::bugs::{self, Bug};
 use willow_storage::log::Room;
 
 use super::Inner;
-use crate::disks::DiskState;
+use crate::disk::group_log::SMALL_ENTRY;
 use crate::group::Group;
-use crate::group_log::SMALL_ENTRY;
-use crate::leader::Leader;
-use crate::tasks::timeout;
-use crate::transport::Lane;
-use crate::wire::Call;
+use crate::group::leader::Leader;
+use crate::net::transport::Lane;
+use crate::net::wire::Call;
+use crate::runtime::tasks::timeout;
+use crate::status::disks::DiskState;
 use crate::{GroupId, NodeId};
 
 /// How often a node looks at its disk, in ms.

@@ -27,15 +27,15 @@ use willow_storage::log::Log;
 use super::background::RECONCILE_MS;
 use super::isolate::FoundingGroup;
 use super::{Inner, Node, Proposed};
-use crate::caller::Caller;
-use crate::destination::{Destination, FindGroup, RemoteGroup, RemoteReporter};
 use crate::group::Group;
+use crate::group::destination::{Destination, FindGroup, RemoteGroup, RemoteReporter};
+use crate::net::wire::SpaceRead;
 use crate::record::Members;
-use crate::tasks::blocking;
-use crate::wire::SpaceRead;
+use crate::runtime::tasks::blocking;
+use crate::write::caller::Caller;
 use crate::{
-    Config, GroupId, NodeId, ProposeError, ReadError, SnapshotError, StartError, Unavailable, first_snapshot,
-    left_group,
+    Config, GroupId, NodeId, ProposeError, ReadError, SnapshotError, StartError, Unavailable, left_group,
+    snapshots::first_snapshot,
 };
 
 /// How long a node may take to open a group that the catalogue gives it, in ms.

@@ -25,13 +25,13 @@ use willow_core::space_list::{self, IsolateQueue, QueueOfSpace, SpaceRecord};
 use willow_core::{Machine, RequestId};
 
 use super::{Inner, Node};
-use crate::caller::Caller;
 use crate::group::Group;
-use crate::leader::Leader;
+use crate::group::leader::Leader;
 use crate::record::Members;
 use crate::replica::NewGroup;
-use crate::tasks::{blocking, stepping, timeout};
-use crate::{GroupId, NodeId, ProposeError, SnapshotError, StartError, first_snapshot};
+use crate::runtime::tasks::{blocking, stepping, timeout};
+use crate::write::caller::Caller;
+use crate::{GroupId, NodeId, ProposeError, SnapshotError, StartError, snapshots::first_snapshot};
 
 /// How often a node asks for votes in a new group, in ms. The others may not have opened it yet.
 const ELECT_MS: u64 = 20;

@@ -7,8 +7,8 @@ use willow_core::{LogVersion, machine};
 use willow_model::bugs::{self, Bug};
 
 use super::Inner;
-use crate::caller::Caller;
 use crate::group::Group;
+use crate::write::caller::Caller;
 use crate::{GroupId, ProposeError};
 
 impl Inner {

@@ -9,10 +9,10 @@ use willow_core::catalogue::{self, AddNode, NodeFacts, NodeState};
 use willow_model::bugs::{self, Bug};
 
 use super::Inner;
-use crate::tasks::blocking;
-use crate::transport::Service;
-use crate::wire::{self, Answer, Call, Hello, Joined, Refused, Request};
-use crate::{GroupId, NodeId, identity};
+use crate::net::transport::Service;
+use crate::net::wire::{self, Answer, Call, Hello, Joined, Refused, Request};
+use crate::runtime::tasks::blocking;
+use crate::{GroupId, NodeId, disk::identity};
 
 impl Inner {
     pub(super) async fn respond(&self, request: &[u8]) -> Result<Answer, Refused> {

@@ -9,8 +9,8 @@ use willow_core::catalogue::NodeState;
 
 use super::{Inner, REPORT_TIMEOUT};
 use crate::cluster::Problem;
-use crate::transport::Lane;
-use crate::wire::{Answer, Call};
+use crate::net::transport::Lane;
+use crate::net::wire::{Answer, Call};
 use crate::{GroupId, NodeId, Unavailable};
 
 /// How long something counts that was seen, in ms. A node without a leader calls the others more often than this.

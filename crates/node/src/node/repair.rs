@@ -12,11 +12,11 @@ use willow_storage::log::Log;
 
 use super::Inner;
 use crate::group::Group;
+use crate::net::transport::Lane;
+use crate::net::wire::{Call, Refused};
 use crate::raft::Repair;
-use crate::stats::{count, load};
-use crate::tasks::blocking;
-use crate::transport::Lane;
-use crate::wire::{Call, Refused};
+use crate::runtime::tasks::blocking;
+use crate::status::stats::{count, load};
 use crate::{GroupId, Health, NodeId, ReadError, StartError, Unavailable, left_group, repair};
 
 /// How often a node looks at repairs, in ms.

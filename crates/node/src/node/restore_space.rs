@@ -24,10 +24,10 @@ use willow_storage::log::Room;
 use super::isolate::FoundingGroup;
 use super::{Inner, Node};
 use crate::backup::{ChosenSpace, first_revision};
-use crate::caller::Caller;
 use crate::record::Members;
-use crate::tasks::blocking;
-use crate::{GroupId, NodeId, ProposeError, RestoreError, RestoreSpaceError};
+use crate::runtime::tasks::blocking;
+use crate::write::caller::Caller;
+use crate::{GroupId, NodeId, ProposeError, RestoreSpaceError};
 
 /// The group of the space gets this many nodes, if so many answer.
 const NODES: usize = 3;

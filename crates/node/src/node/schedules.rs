@@ -8,9 +8,9 @@ use willow_core::queue::{AddDueItem, DueSchedule, IfMissed};
 
 use super::{Inner, Node};
 use crate::ProposeError;
-use crate::caller::Caller;
 use crate::group::Group;
 use crate::timetable::Calendar;
+use crate::write::caller::Caller;
 
 /// How often a leader looks for due items, in ms.
 pub(super) const LOOK_MS: u64 = 500;

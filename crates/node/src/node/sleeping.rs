@@ -20,9 +20,9 @@ use parking_lot::Mutex;
 use super::Inner;
 use crate::cluster::Role;
 use crate::group::Group;
-use crate::leader::Leader;
-use crate::transport::Lane;
-use crate::wire::{Answer, Call, LedGroup};
+use crate::group::leader::Leader;
+use crate::net::transport::Lane;
+use crate::net::wire::{Answer, Call, LedGroup};
 use crate::{GroupId, NodeId};
 
 /// How often leaders are watched and idle groups are looked for, in ms.

@@ -20,11 +20,11 @@ use willow_model::Revision;
 
 use super::{Inner, Node};
 use crate::backup::first_revision;
-use crate::caller::Caller;
 use crate::cluster::all_spaces;
 use crate::group::Group;
-use crate::propose::LEADER_TIMEOUT_MS;
-use crate::tasks::timeout;
+use crate::group::forward::LEADER_TIMEOUT_MS;
+use crate::runtime::tasks::timeout;
+use crate::write::caller::Caller;
 use crate::{GroupId, ProposeError, ReadError};
 
 impl Node {

@@ -18,18 +18,21 @@ use super::problems::Seen;
 use super::repair::RepairWatch;
 use super::sleeping::IdleGroups;
 use super::{FIRST_NODE, Inner, Node, peer_calls};
-use crate::addresses::OwnAddress;
 use crate::backup::stored_nodes;
-use crate::clock::offsets::Offsets;
 use crate::config::Start;
-use crate::destination::GroupFinder;
+use crate::disk::identity::{self, Identity};
 use crate::group::Group;
-use crate::identity::{self, Identity};
-use crate::join::{ClusterSearch, JoinResult};
-use crate::peers::Peers;
-use crate::tasks::{OwnedTasks, Tasks, blocking};
-use crate::wire::Joined;
-use crate::{Config, GroupId, NodeId, StartError, first_snapshot, repair, snapshots};
+use crate::group::destination::GroupFinder;
+use crate::membership::join::{ClusterSearch, JoinResult};
+use crate::net::addresses::OwnAddress;
+use crate::net::peers::Peers;
+use crate::net::wire::Joined;
+use crate::runtime::clock::offsets::Offsets;
+use crate::runtime::tasks::{OwnedTasks, Tasks, blocking};
+use crate::{
+    Config, GroupId, NodeId, StartError, repair,
+    snapshots::{self, first_snapshot},
+};
 
 /// See [`Node::open`].
 pub(super) async fn open(config: Config) -> Result<Node, StartError> {

@@ -7,10 +7,10 @@ use willow_core::catalogue::NodeState;
 
 use super::{Inner, Node, REPORT_TIMEOUT, TRANSFER_MS};
 use crate::cluster::{ClusterError, NodeReport};
-use crate::leader::Leader;
-use crate::tasks::timeout;
-use crate::transport::Lane;
-use crate::wire::Call;
+use crate::group::leader::Leader;
+use crate::net::transport::Lane;
+use crate::net::wire::Call;
+use crate::runtime::tasks::timeout;
 use crate::{GroupId, NodeId};
 
 /// How often a node that does not have the group looks whether the leadership has moved, in ms.

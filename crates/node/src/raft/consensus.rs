@@ -12,16 +12,16 @@ use willow_model::bugs::{self, Bug};
 use super::log_store::LogStore;
 use super::lone_member::LoneMember;
 use super::member::Member;
-use crate::clock::{Clock, Entropy};
 use crate::cluster::Role;
-use crate::group_log::GroupLog;
-use crate::peers::Peers;
-use crate::proposal::Proposal;
+use crate::disk::group_log::GroupLog;
+use crate::net::peers::Peers;
+use crate::net::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
 use crate::record::EntryId;
 use crate::replica::Replica;
+use crate::runtime::clock::{Clock, Entropy};
+use crate::runtime::tasks::{RuntimeKind, Tasks};
 use crate::snapshots::Snapshots;
-use crate::tasks::{RuntimeKind, Tasks};
-use crate::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
+use crate::write::pending_batch::Proposal;
 use crate::{GroupId, NodeId, ReadError, StartError};
 
 /// The result of a proposal.
@@ -283,8 +283,8 @@ pub(crate) async fn open(kind: RuntimeKind, parts: MemberParts) -> Result<Arc<dy
         return Ok(Arc::new(LoneMember::open(parts, log)));
     }
     match kind {
-        RuntimeKind::Tokio => on::<super::Runtime>(parts, log).await,
+        RuntimeKind::Tokio => on::<crate::runtime::raft_runtime::Runtime>(parts, log).await,
         #[cfg(feature = "sim")]
-        RuntimeKind::Simulated => on::<crate::sim::Simulated>(parts, log).await,
+        RuntimeKind::Simulated => on::<crate::runtime::sim::Simulated>(parts, log).await,
     }
 }

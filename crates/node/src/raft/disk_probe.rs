@@ -11,9 +11,9 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use willow_storage::log::Record;
 
-use crate::clock::Clock;
-use crate::group_log::{GroupLog, key};
-use crate::tasks::{Tasks, timeout};
+use crate::disk::group_log::{GroupLog, key};
+use crate::runtime::clock::Clock;
+use crate::runtime::tasks::{Tasks, timeout};
 
 /// How long a node waits for its disk. The others elect somebody else meanwhile.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);

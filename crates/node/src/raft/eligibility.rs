@@ -6,10 +6,10 @@ use parking_lot::Mutex;
 use super::consensus::Repair;
 use super::log_store::LogStore;
 use crate::StartError;
-use crate::group_log::key;
+use crate::disk::group_log::key;
+use crate::net::wire::Refused;
 use crate::record::{EntryId, VoteRecord};
 use crate::repair::RepairRecord;
-use crate::wire::Refused;
 
 /// See the module.
 #[derive(Debug)]

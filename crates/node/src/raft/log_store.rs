@@ -23,10 +23,10 @@ use willow_storage::log::{Entry, Record};
 use super::types::{
     RaftEntry, RaftLogId, RaftVote, TypeConfig, entry_id, log_id, members, membership, vote, vote_record,
 };
-use crate::group_log::{GroupLog, key};
-use crate::proposal::Proposal;
+use crate::disk::group_log::{GroupLog, key};
 use crate::record::{self, EntryBody, EntryId, Members, RecordError, VoteRecord};
 use crate::snapshots::Snapshots;
+use crate::write::pending_batch::Proposal;
 use crate::{GroupId, NodeId};
 
 /// While old entries are applied again, this many bytes are read from storage at once.

@@ -24,11 +24,11 @@ use super::log_store::{LogStore, SMALL_BYTES};
 use super::state_machine::StateMachine;
 use super::types::{RaftEntry, RaftPayload, entry_id, log_id, membership};
 use crate::cluster::Role;
-use crate::group_log::key;
-use crate::proposal::Proposal;
+use crate::disk::group_log::key;
+use crate::net::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
 use crate::record::{EntryId, Members, VoteRecord};
-use crate::tasks::timeout;
-use crate::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
+use crate::runtime::tasks::timeout;
+use crate::write::pending_batch::Proposal;
 use crate::{NodeId, ReadError, StartError};
 
 /// See the module.

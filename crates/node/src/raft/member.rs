@@ -25,13 +25,13 @@ use super::network::Network;
 use super::sleep::Sleep;
 use super::state_machine::StateMachine;
 use super::types::{Completion, RaftLogId, TypeConfig};
-use crate::clock::{Entropy, unique_number};
 use crate::cluster::Role;
-use crate::proposal::Proposal;
+use crate::net::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
 use crate::record::EntryId;
 use crate::repair::RepairRecord;
-use crate::tasks::{Tasks, timeout};
-use crate::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
+use crate::runtime::clock::{Entropy, unique_number};
+use crate::runtime::tasks::{Tasks, timeout};
+use crate::write::pending_batch::Proposal;
 use crate::{GroupId, NodeId, ReadError, StartError};
 
 /// The time between two heartbeats of a leader, in ms. The tick of the library is about a fifth of it.

@@ -8,7 +8,6 @@ mod log_store;
 mod lone_member;
 mod member;
 mod network;
-pub(crate) mod runtime;
 mod sleep;
 mod state_machine;
 mod types;

@@ -20,12 +20,12 @@ use super::disk_probe::DiskProbe;
 use super::log_store::encode_entry;
 use super::state_machine::SnapshotData;
 use super::types::{RaftLeaderId, RaftVote, TypeConfig, entry_id, log_id, vote, vote_record};
-use crate::peers::{CallError, Peers};
-use crate::snapshots::OutgoingSnapshot;
-use crate::transport::{Lane, TransportError};
-use crate::wire::{
+use crate::net::peers::{CallError, Peers};
+use crate::net::transport::{Lane, TransportError};
+use crate::net::wire::{
     Answer, Append, Appended, Call, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted,
 };
+use crate::snapshots::OutgoingSnapshot;
 use crate::{GroupId, NodeId};
 
 /// How long a follower may take to write entries. The transport notices a failed node much earlier. This is for a node

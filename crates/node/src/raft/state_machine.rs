@@ -15,11 +15,11 @@ use super::types::{
     stored_membership,
 };
 use crate::SnapshotError;
-use crate::clock::Clock;
 use crate::record::{EntryId, RecordError, SnapshotHead};
 use crate::replica::Replica;
+use crate::runtime::clock::Clock;
+use crate::runtime::tasks::{Tasks, blocking};
 use crate::snapshots::{OutgoingSnapshot, ReceivedSnapshot, SnapshotInfo, Snapshots};
-use crate::tasks::{Tasks, blocking};
 
 /// What the library calls the data of a snapshot.
 #[derive(Debug)]

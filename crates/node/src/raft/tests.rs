@@ -19,17 +19,17 @@ use super::consensus::Membership;
 use super::log_store::LogStore;
 use super::state_machine::{SnapshotData, StateMachine, raft_snapshot};
 use super::types::{RaftEntry, TypeConfig as Generic, entry_id, log_id};
-use crate::clock::LogClock;
-use crate::group_log::{GroupLog, LogEvents};
-use crate::proposal::Proposal;
+use crate::disk::group_log::{GroupLog, LogEvents};
 use crate::record::{self, EntryId};
 use crate::replica::{Replica, SnapshotPolicy};
+use crate::runtime::clock::LogClock;
 use crate::snapshots::Snapshots;
-use crate::stats::Counters;
-use crate::waiting_callers::WaitingCallers;
+use crate::status::stats::Counters;
+use crate::write::pending_batch::Proposal;
+use crate::write::waiting_callers::WaitingCallers;
 use crate::{Config, GroupId, NodeId, Unavailable};
 
-type TypeConfig = Generic<super::Runtime>;
+type TypeConfig = Generic<crate::runtime::raft_runtime::Runtime>;
 
 struct NoEvents;
 

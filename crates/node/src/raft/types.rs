@@ -13,9 +13,9 @@ use openraft::{
     Vote,
 };
 
-use super::runtime::Runtime;
-use crate::proposal::Proposal;
 use crate::record::{EntryId, Members, RecordError, VoteRecord};
+use crate::runtime::raft_runtime::Runtime;
+use crate::write::pending_batch::Proposal;
 
 /// Defines the types of a group on runtime `R`: tokio, or the simulator.
 pub(crate) struct TypeConfig<R = Runtime>(PhantomData<fn() -> R>);

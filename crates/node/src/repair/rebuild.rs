@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 use willow_storage::log::{Log, Options, Record, Salvaged, StateKey};
 
 use super::{ALL_GROUPS, failed, suspect_groups_up_to};
-use crate::group_log::key;
-use crate::identity::{self, Identity};
+use crate::disk::group_log::key;
+use crate::disk::identity::{self, Identity};
 use crate::record::{self, EntryId, Members, SnapshotHead, VoteRecord};
 use crate::{Config, GroupId, StartError, small_file, snapshots};
 

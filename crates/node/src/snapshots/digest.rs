@@ -6,10 +6,10 @@ use std::sync::Arc;
 use willow_core::snapshot::digest::Digest;
 
 use super::Snapshots;
+use crate::net::wire::DigestResult;
 use crate::replica::Replica;
-use crate::stats::load;
-use crate::tasks::{Tasks, let_others_run, stepping};
-use crate::wire::DigestResult;
+use crate::runtime::tasks::{Tasks, let_others_run, stepping};
+use crate::status::stats::load;
 
 /// The last entry that has asked for a digest.
 #[derive(Clone, Copy, Debug)]

@@ -20,9 +20,9 @@ use willow_storage::snapshot::{CompleteSnapshot, SnapshotWriter};
 
 use super::{SnapshotInfo, Snapshots, failed};
 use crate::SnapshotError;
-use crate::clock::{Entropy, unique_number};
 use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::Replica;
+use crate::runtime::clock::{Entropy, unique_number};
 
 /// A transfer is given up if it has been idle for this long, in ms.
 const IDLE_MS: u64 = 60_000;

@@ -527,7 +527,8 @@ impl Run {
                 state::rows::LimitRef::Override(slot) => Some(limiter.rule_set.override_(slot).name.to_string()),
             };
             let keys = limiter.rule_set.pattern(bucket.limit).iter().map(|(key, _)| key);
-            let values = state::bucket::split_values(&bucket.values).map(|value| Value::try_from(value.unwrap()).unwrap());
+            let values =
+                state::bucket::split_values(&bucket.values).map(|value| Value::try_from(value.unwrap()).unwrap());
             let pairs = KeyValues::collect(willow_model::Origin::Willow, keys.zip(values)).unwrap();
             if bucket.used > 0 {
                 found.insert((rule.name.to_string(), override_, pairs), bucket.used);

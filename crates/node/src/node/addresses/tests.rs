@@ -8,9 +8,9 @@ use willow_core::catalogue::NodeState;
 use willow_encoding::Layout;
 use willow_storage::vfs::Vfs as _;
 
-use crate::addresses::AddressClaim;
+use crate::net::addresses::AddressClaim;
+use crate::net::wire::{self, Answer, Call, Refused, Request};
 use crate::testing::{Cluster, until};
-use crate::wire::{self, Answer, Call, Refused, Request};
 use crate::{Node, NodeId, Start};
 
 /// Stops these nodes, and starts them with the addresses `NAME1:1`, `NAME2:1` and so on. They know that of the first one.

@@ -10,10 +10,10 @@ use willow_storage::log;
 use willow_storage::vfs::Op;
 
 use super::*;
-use crate::caller::Caller;
 use crate::testing::commands::{grant, take_lock};
 use crate::testing::queue::{builds, create, enqueue, propose, waiting_items};
 use crate::testing::{Cluster, Computer, sleep_ms, until};
+use crate::write::caller::Caller;
 use crate::{Config, MadeOffline, OfflineBackupError, RuntimeKind, SnapshotError, Start, offline_backup, restore};
 
 /// Three nodes. The space `near` is in the first group, which all nodes have, and `far` in a group of nodes 2 and 3.
@@ -383,7 +383,7 @@ fn a_space_is_restored_completely_or_not_at_all() {
             let name = format!("after-{after_ms}");
             let node = cluster.node(1).clone();
             let restoring = node.restore_space(file.clone(), "near".to_owned(), name.clone());
-            let restored = crate::tasks::timeout(
+            let restored = crate::runtime::tasks::timeout(
                 RuntimeKind::Simulated.tasks().as_ref(),
                 Duration::from_millis(after_ms),
                 restoring,

@@ -7,6 +7,9 @@ use willow_model::bugs::{self, Bug};
 
 use super::{Member, failed};
 use crate::cluster::Role;
+use crate::net::wire::{
+    Answer, Append, Appended, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted,
+};
 use crate::raft::Consensus;
 use crate::raft::contradiction::contradicts;
 use crate::raft::log_store::decode_entry;
@@ -14,10 +17,7 @@ use crate::raft::network::cannot_write;
 use crate::raft::state_machine::{SnapshotData, StateMachine, raft_snapshot};
 use crate::raft::types::{entry_id, log_id, vote, vote_record};
 use crate::record::{self, EntryId, SnapshotHead, VoteRecord};
-use crate::tasks::blocking;
-use crate::wire::{
-    Answer, Append, Appended, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted,
-};
+use crate::runtime::tasks::blocking;
 
 impl<R: AsyncRuntime> Member<R> {
     pub(super) async fn answer_append(&self, append: Append) -> Result<Answer, Refused> {

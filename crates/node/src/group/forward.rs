@@ -1,0 +1,512 @@
+//! Brings a command to the leader, from whichever node received it.
+//!
+//! ```text
+//!  propose ─► this node leads? ──yes──► batcher ► log ► apply ► answer
+//!     ▲         │ no                       leadership lost: the outcome is unknown
+//!     │         └──► one call to the leader, until the answer ── connection lost ─┐
+//!     └── it had no effect, or can be repeated: again, at the next leader ◄───────┘
+//! ```
+//! If the leader fails, the node that has the client's connection tries again. So clients notice only a pause. If a
+//! command may have had an effect, it is repeated only if it has a request id or is idempotent.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+use willow_core::command::CallerGone;
+use willow_core::{CallId, Command, Envelope, LogVersion, Outcome, Refusal, Request, RequestId, SpaceNumber};
+use willow_model::bugs::{self, Bug};
+
+use super::destination::{Destination, RemoteReporter};
+use super::leader::Leader;
+use crate::group::Group;
+use crate::group::background::propose_batch;
+use crate::net::peers::CallError;
+use crate::net::transport::Lane;
+use crate::net::wire::{self, Call, Refused};
+use crate::runtime::tasks::{Tasks, timeout};
+use crate::write::caller::Caller;
+use crate::write::command_answer::{AnswerSender, CommandAnswer};
+use crate::write::encoded_command::EncodedCommand;
+use crate::write::pending_outcome::{PendingOutcome, Proposed};
+use crate::write::proposer::ClaimedBatch;
+use crate::write::receipt::{CallerGoneReporter, GoneCaller};
+use crate::write::waiting_callers::WaitHandle;
+use crate::{GroupId, Health, ProposeError, Receipt, Unavailable};
+
+/// How long a call waits for a leader that can serve it, in ms. An election takes about a second.
+pub(crate) const LEADER_TIMEOUT_MS: u64 = 8_000;
+/// The pause after a failed attempt if a leader was known, in ms.
+const RETRY_PAUSE_MS: u64 = 50;
+
+/// The result of one attempt to execute a command.
+enum Attempt {
+    /// The caller gets this.
+    Final(Result<Outcome, ProposeError>),
+    /// The command can be tried again: it had no effect, or it can safely be repeated.
+    Retry(ProposeError),
+}
+
+/// The command of a caller, before it is sent.
+struct NewCommand {
+    encoded: EncodedCommand,
+    /// Whether the command may be executed twice: it has a request id or is idempotent.
+    is_repeatable: bool,
+    may_wait: bool,
+}
+
+impl NewCommand {
+    fn new(
+        entropy: u128,
+        version: LogVersion,
+        space: SpaceNumber,
+        command: Command,
+        request_id: Option<RequestId>,
+    ) -> Result<Self, ProposeError> {
+        let may_wait = command.may_wait();
+        let call = CallId::first(entropy);
+        // A command that may grant something always gets a request. Nodes need it to repeat the command, and to report
+        // that the caller is gone.
+        let unnamed = command.may_grant().then(|| Request::unnamed(entropy, call, command.identity()));
+        let request = request_id.map(|id| Request::new(id, &command, call)).or(unnamed);
+        let is_repeatable = request.is_some() || command.is_idempotent();
+        let encoded = EncodedCommand::new(Envelope { space, request_id: request, entropy, command }, version)?;
+        Ok(Self { encoded, is_repeatable, may_wait })
+    }
+
+    /// Stands for the caller. For a command that cannot grant anything, it does nothing.
+    fn receipt(
+        command: &EncodedCommand,
+        gone_call: impl FnOnce(CallId) -> CallId,
+        is_gone_for_good: bool,
+        reporter: impl FnOnce() -> Arc<dyn CallerGoneReporter>,
+    ) -> Receipt {
+        let Some(Request { id, call, .. }) = command.granting_request() else { return Receipt::default() };
+        let gone = CallerGone { request: id, call: gone_call(call), for_good: is_gone_for_good };
+        Receipt::new(GoneCaller { space: command.envelope.space, gone }, reporter())
+    }
+}
+
+/// A command that is sent to one leader after the other, until an attempt is final.
+struct RoutedCommand {
+    to: Destination,
+    /// The encoded command.
+    envelope: Bytes,
+    /// Whether the command may be executed twice: it has a request id or is idempotent.
+    is_repeatable: bool,
+    /// The group that has the space now, after the last one has refused the command.
+    moved_to: Option<GroupId>,
+    /// Whether there was an attempt before.
+    was_tried: bool,
+    receipt: Receipt,
+    caller: Caller,
+    /// The caller repeats the request by itself, so this command must not be tried again. It may have been refused since.
+    is_left: Arc<AtomicBool>,
+}
+
+fn done((outcome, receipt): (Outcome, Receipt)) -> Proposed {
+    Proposed::Done(outcome, receipt)
+}
+
+impl Group {
+    /// Proposes a command for the machine itself, or for the space `default`.
+    pub(crate) async fn propose(
+        self: &Arc<Self>,
+        command: Command,
+        request_id: Option<RequestId>,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        self.propose_in(SpaceNumber::DEFAULT, command, request_id, caller).await
+    }
+
+    /// See [`crate::Node::propose_in`].
+    pub(crate) fn propose_in(
+        self: &Arc<Self>,
+        space: SpaceNumber,
+        command: Command,
+        request_id: Option<RequestId>,
+        caller: Caller,
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        // Only the space `default` never moves to another group, but its queues can.
+        let stays = self.peers.is_single_node()
+            && space == SpaceNumber::DEFAULT
+            && !matches!(command.itself(), Command::Queue(_));
+        // The command is encoded before there is a future, so that the future needs no room for it.
+        let new = |command| NewCommand::new(self.entropy.draw(), self.version(), space, command, request_id);
+        match self.readable(command).and_then(new) {
+            Ok(command) if stays => Box::pin(self.propose_alone(command.encoded, request_id.is_none(), caller)),
+            Ok(command) => Box::pin(self.propose_anywhere(command, request_id.is_none(), caller)),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
+        }
+    }
+
+    /// Proposes a command for which there is no other node or group.
+    async fn propose_alone(
+        &self,
+        encoded: EncodedCommand,
+        is_unnamed: bool,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        let receipt = self.receipt(&encoded, CallId::whole, is_unnamed);
+        match self.propose_here(encoded, caller).await {
+            Ok(CommandAnswer::Done(outcome)) => Ok(Proposed::Done(outcome, receipt)),
+            Ok(CommandAnswer::Waiting(wait)) => {
+                let outcome = async move { receipt.attach(wait.await) };
+                Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), Arc::default())))
+            }
+            Err(error) => receipt.attach(Err(error)).map(done),
+        }
+    }
+
+    /// Proposes a command here if this node leads, and otherwise sends it on.
+    async fn propose_anywhere(
+        self: &Arc<Self>,
+        NewCommand { encoded, is_repeatable, may_wait }: NewCommand,
+        is_unnamed: bool,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        let receipt = self.receipt(&encoded, CallId::whole, is_unnamed);
+        let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node());
+        let to = Destination::Here(Arc::clone(self));
+        let was_tried = is_leader;
+        let mut command = RoutedCommand {
+            to,
+            envelope,
+            is_repeatable,
+            moved_to: None,
+            was_tried,
+            receipt,
+            caller,
+            is_left: Arc::default(),
+        };
+        if is_leader {
+            match self.propose_here(encoded, caller).await {
+                Ok(CommandAnswer::Done(outcome)) => return Ok(Proposed::Done(outcome, command.receipt)),
+                Ok(CommandAnswer::Waiting(wait)) => {
+                    let is_left = Arc::clone(&command.is_left);
+                    let outcome = command.finish_wait(wait);
+                    return Ok(Proposed::Waiting(PendingOutcome::new(outcome, Arc::clone(&self.tasks), is_left)));
+                }
+                Err(error) => {
+                    if let Attempt::Final(outcome) = command.check(Err(error)) {
+                        return command.receipt.attach(outcome).map(done);
+                    }
+                }
+            }
+        }
+        Box::pin(command.send(may_wait)).await
+    }
+
+    /// The command as every node can read it. During an upgrade, a node that still runs the old build could not read a new
+    /// command, so it is refused.
+    pub(crate) fn readable(&self, command: Command) -> Result<Command, ProposeError> {
+        let since = command.since();
+        if !self.has_version(since) {
+            // A node that has just joined does not know the version of the log yet.
+            if self.health.get() == Health::Starting && !bugs::is_on(Bug::EmptyReplicaRefuses) {
+                return Err(ProposeError::Unavailable(Unavailable::NoLeader));
+            }
+            return Err(ProposeError::Refused(Refusal::NodeTooOld { version: since }));
+        }
+        // Clients may send traces with every call, without knowing it. So these are left out, not refused.
+        Ok(if self.has_version(command.complete_since()) { command } else { command.without_extras(self.version()) })
+    }
+
+    /// Whether the log has this version, as far as this node knows.
+    pub(crate) fn has_version(&self, version: LogVersion) -> bool {
+        self.version() >= version
+    }
+
+    /// The version of the log, as far as this node knows.
+    pub(crate) fn version(&self) -> LogVersion {
+        self.replica.version()
+    }
+
+    /// See [`NewCommand::receipt`].
+    fn receipt(
+        &self,
+        command: &EncodedCommand,
+        gone_call: impl FnOnce(CallId) -> CallId,
+        is_gone_for_good: bool,
+    ) -> Receipt {
+        NewCommand::receipt(command, gone_call, is_gone_for_good, || Arc::clone(&self.proposer) as _)
+    }
+
+    /// Proposes a command to the log. This fails if this node is not the leader.
+    async fn propose_here(&self, encoded: EncodedCommand, caller: Caller) -> Result<CommandAnswer, ProposeError> {
+        let (sender, answer) = oneshot::channel();
+        let receipt = self.receipt(&encoded, |call| call, false);
+        if let Some(claimed) = self.proposer.push(caller, encoded, AnswerSender::new(sender, receipt)) {
+            self.propose_on_this_thread(claimed);
+        }
+        let answer = if self.peers.is_single_node() {
+            answer.await
+        } else {
+            // Without a majority, nothing is committed, and it may take long until the leader notices.
+            let limit = Duration::from_millis(LEADER_TIMEOUT_MS);
+            let in_time = timeout(self.tasks.as_ref(), limit, answer).await;
+            in_time.ok_or(ProposeError::NoQuorum { limit_ms: LEADER_TIMEOUT_MS })?
+        };
+        let answer = answer
+            .unwrap_or_else(|_dropped| Err(ProposeError::OutcomeUnknown { reason: "the node stopped".to_owned() }));
+        if matches!(answer, Err(ProposeError::Overloaded { .. })) {
+            self.replica.stats.overloaded.fetch_add(1, Ordering::Relaxed);
+        }
+        answer
+    }
+
+    /// This has a task of its own, because others wait for the batch. The caller's future may not be polled for long, for example if
+    /// its client does not read earlier answers.
+    fn propose_on_this_thread(&self, claimed: ClaimedBatch) {
+        let (proposer, consensus, log) =
+            (Arc::clone(&self.proposer), Arc::clone(&self.consensus), Arc::clone(&self.log));
+        drop(self.tasks.spawn(Box::pin(async move {
+            if let Some(batch) = claimed.take(|bytes| log.room(bytes)).await {
+                // If consensus has stopped, the callers of the batch get an error.
+                let _stopped = propose_batch(&proposer, consensus.as_ref(), batch).await;
+            }
+        })));
+    }
+
+    /// Like [`Group::propose_here`], but also waits until a waiting command has its final outcome.
+    pub(crate) async fn propose_here_and_wait(
+        &self,
+        encoded: EncodedCommand,
+        caller: Caller,
+    ) -> Result<Outcome, ProposeError> {
+        match self.propose_here(encoded, caller).await? {
+            CommandAnswer::Done(outcome) => Ok(outcome),
+            CommandAnswer::Waiting(wait) => wait.await,
+        }
+    }
+
+    /// Answers another node that has forwarded a command. If the command waits, this answers at the end of the wait.
+    pub(crate) async fn answer_propose(&self, envelope: Bytes, caller: Caller) -> wire::Answer {
+        let encoded = match EncodedCommand::from_bytes(envelope) {
+            Ok(encoded) => encoded,
+            Err(error) => return wire::Answer::Proposed(Err(error)),
+        };
+        // The other node reports when its caller is gone. If that node fails itself, this receipt is dropped.
+        let receipt = self.receipt(&encoded, |call| call, false);
+        let outcome = self.propose_here_and_wait(encoded, caller).await;
+        receipt.received();
+        wire::Answer::Proposed(match outcome {
+            Ok(outcome) => Ok(Ok(outcome)),
+            Err(ProposeError::Refused(refusal)) => Ok(Err(refusal)),
+            Err(ProposeError::NotLeader { .. }) => {
+                Err(ProposeError::NotLeader { leader: self.leader.get().other_node() })
+            }
+            Err(error) => Err(error),
+        })
+    }
+
+    /// Waits until another leader than `last` is known. If one was known, this waits only for a moment.
+    pub(crate) async fn pause_before_retry(&self, last: Leader) {
+        let pause_ms = if last == Leader::Unknown { LEADER_TIMEOUT_MS } else { RETRY_PAUSE_MS };
+        let limit = Duration::from_millis(pause_ms);
+        let _changed = timeout(self.tasks.as_ref(), limit, self.leader.changed_from(last)).await;
+    }
+}
+
+impl Destination {
+    /// Sends a command of a caller to the group. See [`crate::Node::propose_in`].
+    pub(crate) async fn propose_in(
+        self,
+        space: SpaceNumber,
+        command: Command,
+        request_id: Option<RequestId>,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        let group = match &self {
+            Self::Here(group) => {
+                // A lone node tries a command only once. So the group, which may have just been opened, must be ready.
+                if group.peers.is_single_node() && group.leader.get() == Leader::Unknown {
+                    group.pause_before_retry(Leader::Unknown).await;
+                    if group.leader.get() == Leader::Unknown {
+                        return Err(ProposeError::Unavailable(Unavailable::NoLeader));
+                    }
+                }
+                return group.propose_in(space, command, request_id, caller).await;
+            }
+            Self::Elsewhere(group) => Arc::clone(group),
+        };
+        let command = group.readable(command)?;
+        let NewCommand { encoded, is_repeatable, may_wait } =
+            NewCommand::new(self.entropy().draw(), group.version(), space, command, request_id)?;
+        let reporter = || Arc::new(RemoteReporter(group)) as _;
+        let receipt = NewCommand::receipt(&encoded, CallId::whole, request_id.is_none(), reporter);
+        let envelope = encoded.bytes().clone();
+        let (moved_to, was_tried) = (None, false);
+        let command = RoutedCommand {
+            to: self,
+            envelope,
+            is_repeatable,
+            moved_to,
+            was_tried,
+            receipt,
+            caller,
+            is_left: Arc::default(),
+        };
+        command.send(may_wait).await
+    }
+}
+
+impl RoutedCommand {
+    /// Executes the command. If it may wait, this returns at once.
+    async fn send(self, may_wait: bool) -> Result<Proposed, ProposeError> {
+        if may_wait {
+            let (tasks, is_left) = (self.to.tasks(), Arc::clone(&self.is_left));
+            return Ok(Proposed::Waiting(PendingOutcome::new(self.execute(), tasks, is_left)));
+        }
+        let (outcome, receipt) = self.execute().await?;
+        Ok(Proposed::Done(outcome, receipt))
+    }
+
+    /// Waits for the end of a wait at this node. If the leadership moves meanwhile, the next leader is asked.
+    async fn finish_wait(mut self, wait: WaitHandle) -> Result<(Outcome, Receipt), ProposeError> {
+        match self.check(wait.await) {
+            Attempt::Final(outcome) => self.receipt.attach(outcome),
+            Attempt::Retry(_) => self.execute().await,
+        }
+    }
+
+    /// Tries one leader after the other, until an attempt is final or no leader was found in time.
+    async fn execute(mut self) -> Result<(Outcome, Receipt), ProposeError> {
+        let mut give_up_ms = self.to.clock().monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        loop {
+            if self.is_left.load(Ordering::Relaxed) {
+                let reason = "the caller repeats the request".to_owned();
+                return self.receipt.attach(Err(ProposeError::OutcomeUnknown { reason }));
+            }
+            if let Some(group) = self.moved_to.take() {
+                match self.to.find(group).await {
+                    Ok(group) => {
+                        self.receipt.set_reporter(group.reporter());
+                        self.to = group;
+                    }
+                    Err(error) => return self.receipt.attach(Err(error)),
+                }
+            }
+            if self.to.is_removed() {
+                return self.receipt.attach(Err(ProposeError::Refused(Refusal::NoSuchSpace)));
+            }
+            let (leader, started_ms) = (self.to.leader(), self.to.clock().monotonic_ms());
+            let error = match self.try_leader(leader).await {
+                Attempt::Final(outcome) => return self.receipt.attach(outcome),
+                Attempt::Retry(error) => error,
+            };
+            let now_ms = self.to.clock().monotonic_ms();
+            // A long attempt means that a leader had the command, and that it waited there. So the time starts again.
+            if now_ms.saturating_sub(started_ms) > LEADER_TIMEOUT_MS {
+                give_up_ms = now_ms.saturating_add(LEADER_TIMEOUT_MS);
+            }
+            if now_ms >= give_up_ms || self.to.is_stopping() {
+                return self.receipt.attach(Err(match error {
+                    // In all this time, no other node led either.
+                    ProposeError::NotLeader { .. } => ProposeError::Unavailable(Unavailable::NoLeader),
+                    error => error,
+                }));
+            }
+            if self.moved_to.is_none() {
+                self.to.pause_before_retry(leader, &error).await;
+            }
+        }
+    }
+
+    async fn try_leader(&mut self, leader: Leader) -> Attempt {
+        if leader != Leader::Unknown && std::mem::replace(&mut self.was_tried, true) {
+            // A report that the caller of the last attempt is gone must not end this attempt.
+            match EncodedCommand::from_bytes(self.envelope.clone()).and_then(EncodedCommand::next_attempt) {
+                Ok(next) => self.envelope = next.bytes().clone(),
+                Err(error) => return Attempt::Final(Err(error)),
+            }
+        }
+        match leader {
+            Leader::ThisNode => {
+                let outcome = match EncodedCommand::from_bytes(self.envelope.clone()) {
+                    Ok(encoded) => self.to.propose_here(encoded, self.caller).await,
+                    Err(error) => Err(error),
+                };
+                self.check(outcome)
+            }
+            Leader::OtherNode(node) => {
+                let call = Call::Propose { envelope: self.envelope.clone(), connection: self.caller.connection };
+                let answer = self.to.peers().call(node, self.to.id(), Lane::Client, call).await;
+                self.check_answer(answer)
+            }
+            Leader::Unknown if self.to.peers().is_removed() => {
+                Attempt::Final(Err(ProposeError::Unavailable(Unavailable::Removed)))
+            }
+            Leader::Unknown => Attempt::Retry(ProposeError::Unavailable(Unavailable::NoLeader)),
+        }
+    }
+
+    /// Decides what follows from the answer of another node.
+    fn check_answer(&mut self, answer: Result<wire::Answer, CallError>) -> Attempt {
+        match answer {
+            Ok(wire::Answer::Proposed(Ok(reply))) => self.check(reply.map_err(ProposeError::Refused)),
+            // A leader that stops has cancelled the command, or keeps its place for the next attempt.
+            Ok(wire::Answer::Proposed(Err(error @ ProposeError::ShuttingDown))) => {
+                self.receipt.set_may_have_effect();
+                Attempt::Retry(error)
+            }
+            Ok(wire::Answer::Proposed(Err(error))) => self.check(Err(error)),
+            Ok(_) => self.check_unknown("the leader sent the answer to another call"),
+            Err(CallError::Refused(Refused::Removed)) => {
+                Attempt::Final(Err(ProposeError::Unavailable(Unavailable::Removed)))
+            }
+            Err(error) if error.had_no_effect() => Attempt::Retry(ProposeError::NotLeader { leader: None }),
+            Err(error) => self.check_unknown(&error.to_string()),
+        }
+    }
+
+    fn check_unknown(&mut self, reason: &str) -> Attempt {
+        self.check(Err(ProposeError::OutcomeUnknown { reason: reason.to_owned() }))
+    }
+
+    /// Decides whether the command is tried again after this outcome.
+    fn check(&mut self, outcome: Result<Outcome, ProposeError>) -> Attempt {
+        if outcome.as_ref().is_err_and(|error| !error.had_no_effect()) {
+            self.receipt.set_may_have_effect();
+        }
+        match outcome {
+            Err(error @ ProposeError::Refused(Refusal::SpaceMoved { group })) => {
+                self.moved_to = Some(GroupId(group));
+                Attempt::Retry(error)
+            }
+            Err(error @ ProposeError::Refused(Refusal::QueueMoved { space })) => {
+                match EncodedCommand::from_bytes(self.envelope.clone()).and_then(|encoded| encoded.in_space(space)) {
+                    Ok(encoded) => self.envelope = encoded.bytes().clone(),
+                    Err(error) => return Attempt::Final(Err(error)),
+                }
+                self.receipt.set_space(space);
+                self.moved_to = Some(self.to.group_of_new_space(space));
+                Attempt::Retry(error)
+            }
+            // There is nobody else to ask.
+            outcome if self.to.peers().is_single_node() => Attempt::Final(outcome),
+            Err(error @ ProposeError::Unavailable(Unavailable::DiskFull)) if self.to.is_full() => {
+                Attempt::Final(Err(error))
+            }
+            // A leader that cannot write hands over the leadership.
+            Err(error @ (ProposeError::NotLeader { .. } | ProposeError::Unavailable(_))) => Attempt::Retry(error),
+            Err(error @ ProposeError::OutcomeUnknown { .. }) if self.is_repeatable || bugs::is_on(Bug::UnsafeRetry) => {
+                Attempt::Retry(error)
+            }
+            outcome => Attempt::Final(outcome),
+        }
+    }
+}
+
+impl PendingOutcome {
+    fn new(
+        outcome: impl Future<Output = Result<(Outcome, Receipt), ProposeError>> + Send + 'static,
+        tasks: Arc<dyn Tasks>,
+        is_left: Arc<AtomicBool>,
+    ) -> Self {
+        Self { outcome: Box::pin(outcome), tasks, is_left }
+    }
+}

@@ -1,0 +1,61 @@
+//! The first snapshot of a group. Every group except the first two begins with one.
+//!
+//! ```text
+//!  no files ──write──► snapshot at FIRST_ENTRY, no vote, empty log ──Group::open──► a follower that can be elected
+//! ```
+//! Each founding member writes the same snapshot itself, so nothing is copied between nodes. A member that comes later
+//! has no snapshot. It cannot be elected, and gets the data from the leader.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use willow_core::Machine;
+use willow_storage::log::Log;
+use willow_storage::snapshot::SnapshotStore;
+use willow_storage::vfs::Vfs;
+
+use crate::record::{self, EntryId, Members, SnapshotHead};
+use crate::runtime::tasks::let_others_run;
+use crate::snapshots;
+use crate::{Config, GroupId, SnapshotError};
+
+/// The entry that the first snapshot stands for. It is the same in every group, and belongs to no log.
+pub(crate) const FIRST_ENTRY: EntryId = EntryId { term: 0, node: 0, index: 0 };
+
+/// Whether this node has a replica of the group, or once had one. Then it must not write the first snapshot again: the
+/// group has continued, and this node may have voted in it. Blocks the thread.
+pub(crate) fn is_known(config: &Config, log: &Log, group: GroupId) -> bool {
+    log.groups().contains(&group.0) || has_snapshot(config.vfs.as_ref(), &snapshots::dir(config, group))
+}
+
+/// Whether there is a complete snapshot in `dir`. Blocks the thread.
+pub(crate) fn has_snapshot(vfs: &dyn Vfs, dir: &Path) -> bool {
+    vfs.list(dir).is_ok_and(|names| names.iter().any(|name| name.ends_with(".snap")))
+}
+
+/// Writes the first snapshot of `group`, with the state of `machine`. After a crash, it is there completely or not at
+/// all. Blocks the thread.
+pub(crate) fn write(
+    config: &Config,
+    group: GroupId,
+    members: Members,
+    machine: &mut Machine,
+) -> Result<(), SnapshotError> {
+    let store = SnapshotStore::open(Arc::clone(&config.vfs), &snapshots::dir(config, group), config.snapshots);
+    let head = SnapshotHead { group: group.0, last: Some(FIRST_ENTRY), members_at: Some(FIRST_ENTRY), members };
+    let mut writer = store.map_err(failed)?.create(&record::encode(&head).map_err(failed)?)?;
+    let mut reader = machine.snapshot_begin();
+    while let Some(chunk) = machine.snapshot_next(&mut reader, config.snapshot_chunk_bytes) {
+        writer.write_chunk(&chunk)?;
+        let_others_run();
+    }
+    writer.finish()?;
+    Ok(())
+}
+
+fn failed(error: impl std::fmt::Display) -> SnapshotError {
+    SnapshotError::Failed(error.to_string())
+}
+
+#[cfg(all(test, feature = "sim"))]
+mod tests;

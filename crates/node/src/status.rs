@@ -1,0 +1,6 @@
+//! What a node knows of its own condition: health, outages, disks, and the counters for metrics.
+
+pub(crate) mod disks;
+pub(crate) mod health;
+pub(crate) mod outage;
+pub(crate) mod stats;

@@ -1,0 +1,59 @@
+//! The first answer to a command, on its way to the caller.
+
+use tokio::sync::oneshot;
+use willow_core::{Outcome, Reply};
+
+use super::receipt::Receipt;
+use super::waiting_callers::WaitHandle;
+use crate::ProposeError;
+
+/// The first answer to a command.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is moved once and matched at once; most are outcomes")]
+pub(crate) enum CommandAnswer {
+    /// The machine has executed the command.
+    Done(Outcome),
+    /// The command waits in the machine. The handle gives its final outcome.
+    Waiting(WaitHandle),
+}
+
+/// Sends the first answer to the caller of one command.
+#[derive(Debug)]
+pub(crate) struct AnswerSender {
+    sender: oneshot::Sender<Result<CommandAnswer, ProposeError>>,
+    /// Reports the caller as gone if it does not get the answer. A report by the caller itself is not enough: it may be
+    /// in the log before the command.
+    receipt: Receipt,
+}
+
+impl AnswerSender {
+    pub(crate) fn new(sender: oneshot::Sender<Result<CommandAnswer, ProposeError>>, receipt: Receipt) -> Self {
+        Self { sender, receipt }
+    }
+
+    /// Sends the reply of the machine.
+    pub(crate) fn reply(self, reply: Reply) {
+        self.send(reply.map(CommandAnswer::Done).map_err(ProposeError::Refused));
+    }
+
+    /// Tells the caller that the command waits.
+    pub(crate) fn waits(self, handle: WaitHandle) {
+        self.send(Ok(CommandAnswer::Waiting(handle)));
+    }
+
+    fn send(self, answer: Result<CommandAnswer, ProposeError>) {
+        if self.sender.send(answer).is_ok() {
+            self.receipt.received();
+        }
+    }
+
+    /// Tells the caller that there is no reply of the machine.
+    pub(crate) fn fail(self, error: ProposeError) {
+        let Self { sender, receipt } = self;
+        let had_no_effect = error.had_no_effect();
+        if sender.send(Err(error)).is_ok() || had_no_effect {
+            // A command without an effect leaves nothing to take back.
+            receipt.received();
+        }
+    }
+}

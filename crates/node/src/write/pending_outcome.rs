@@ -1,0 +1,89 @@
+//! What comes of a command: an outcome at once, or a wait for it.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use willow_core::Outcome;
+use willow_core::limits::CALLER_AWAY_MS;
+
+use crate::runtime::tasks::{Tasks, timeout};
+use crate::{ProposeError, Receipt};
+
+/// The first result of a command.
+///
+/// The receipt belongs to the outcome. Call [`Receipt::received`] when the caller has the outcome. Otherwise, the
+/// machine takes back what it granted.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is moved once and matched at once; most are outcomes")]
+pub enum Proposed {
+    /// The final outcome.
+    Done(Outcome, Receipt),
+    /// The command waits.
+    Waiting(PendingOutcome),
+}
+
+impl Proposed {
+    /// Waits for the final outcome. It counts as received.
+    ///
+    /// # Errors
+    /// See [`ProposeError`].
+    pub async fn outcome(self) -> Result<Outcome, ProposeError> {
+        let (outcome, receipt) = match self {
+            Self::Done(outcome, receipt) => (outcome, receipt),
+            Self::Waiting(waiting) => waiting.await?,
+        };
+        receipt.received();
+        Ok(outcome)
+    }
+}
+
+/// A future of the final outcome of a waiting command.
+///
+/// If it is dropped earlier, the log is told that the caller is gone: see [`Receipt`].
+pub struct PendingOutcome {
+    pub(crate) outcome: BoxFuture<'static, Result<(Outcome, Receipt), ProposeError>>,
+    pub(crate) tasks: Arc<dyn Tasks>,
+    /// Tells the command that its caller repeats the request by itself.
+    pub(crate) is_left: Arc<AtomicBool>,
+}
+
+impl PendingOutcome {
+    /// Waits for the outcome, but not longer than `patience`. After that, this returns `None`, and the caller can repeat its
+    /// request. Until it does, but only for [`CALLER_AWAY_MS`], it keeps its place in line and whatever it is granted.
+    pub async fn within(mut self, patience: Duration) -> Option<Result<(Outcome, Receipt), ProposeError>> {
+        let tasks = Arc::clone(&self.tasks);
+        if let Some(outcome) = timeout(tasks.as_ref(), patience, &mut self).await {
+            return Some(outcome);
+        }
+        self.is_left.store(true, Ordering::Relaxed);
+        let sleep = tasks.sleep(Duration::from_millis(CALLER_AWAY_MS));
+        drop(tasks.spawn(Box::pin(async move {
+            let granted = async {
+                // The receipt is dropped with this future.
+                let _granted = self.await?;
+                std::future::pending::<Result<(), ProposeError>>().await
+            };
+            futures_util::future::select(std::pin::pin!(granted), sleep).await;
+        })));
+        None
+    }
+}
+
+impl Future for PendingOutcome {
+    type Output = Result<(Outcome, Receipt), ProposeError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.outcome.as_mut().poll(cx)
+    }
+}
+
+impl std::fmt::Debug for PendingOutcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Waiting").finish_non_exhaustive()
+    }
+}
