@@ -38,7 +38,7 @@ use crate::{
     extract::{Call, FromCall},
     refusal,
     reply::Failure,
-    room::Sharer,
+    resources::capacity::Sharer,
     serve::ClientCertificate,
     space::{InSpace, SpaceName},
 };

@@ -25,15 +25,16 @@ use crate::{
     audit::Audit,
     backend::{Backend, BoxFuture},
     caller::{Caller, Overlap},
-    forecasts::Forecasts,
-    memory::Memory,
     metrics::Metrics,
-    open_files::OpenFiles,
-    overviews::Overviews,
     refusal,
     reply::{Answer, Failure},
-    room::{Room, Sharer, Taken},
-    threads::{SHORT_JSON_BYTES, Threads, ended_early},
+    resources::{
+        capacity::{Room, Sharer, Taken},
+        memory::Memory,
+        open_files::OpenFiles,
+        threads::{SHORT_JSON_BYTES, Threads, ended_early},
+    },
+    views::{forecasts::Forecasts, overviews::Overviews},
 };
 
 /// How long a node without contact to a leader believes what it knows of identities.

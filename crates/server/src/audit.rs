@@ -2,6 +2,8 @@
 //!
 //! A thread of its own writes the file. If the disk is slow or full, entries are lost and counted, but calls go on.
 
+pub(crate) mod log_file;
+
 use std::{
     io::{self, Write},
     path::Path,
@@ -16,7 +18,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 
-use crate::log_file::LogFile;
+use crate::audit::log_file::LogFile;
 
 /// Entries that wait for the disk. Each has up to some hundred bytes.
 const WAITING: usize = 10_000;

@@ -25,7 +25,7 @@ use willow_node::Receipt;
 use crate::{
     access::Who,
     reply::{self, Failure},
-    room::Sharer,
+    resources::capacity::Sharer,
     routes::table::Endpoint,
 };
 

@@ -27,12 +27,12 @@ use willow_query::Query;
 
 use crate::{
     access::{Limited, LimitedRead, Limits, NOWHERE, Part, Target, Who},
-    all_spaces,
     app::App,
     caller::Caller,
     refusal,
     reply::Failure,
     routes::table,
+    views::all_spaces,
 };
 
 /// `/v1/spaces/{space}/isolate` moves the space.

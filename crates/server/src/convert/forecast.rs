@@ -15,7 +15,7 @@ use willow_forecast::{
 use willow_model::Key;
 
 use super::{misplaced, out_of_bounds};
-use crate::{forecasts::Aged, refusal, reply::Failure};
+use crate::{refusal, reply::Failure, views::forecasts::Aged};
 
 /// Changes of each kind in one what-if.
 const CHANGES_MAX: usize = 20;

@@ -11,7 +11,7 @@ use willow_api::{
 };
 
 use super::{Call, FromCall, RawBody, json, params, subject};
-use crate::{access::Gate, audit, caller::Caller, config, reply::Failure, room::Sharer, trace_context};
+use crate::{access::Gate, audit, caller::Caller, config, reply::Failure, resources::capacity::Sharer, trace_context};
 
 /// The body of a request, and its caller. The request id comes from the body or from the header `Idempotency-Key`.
 #[derive(Debug)]

@@ -18,7 +18,11 @@ use willow_core::{
 };
 use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
 
-use crate::{app::App, memory, open_files, reply::Failure};
+use crate::{
+    app::App,
+    reply::Failure,
+    resources::{memory, open_files},
+};
 
 /// The content type of [`scrape`]'s text.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

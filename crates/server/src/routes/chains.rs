@@ -6,10 +6,10 @@ use willow_core::chain::{GetItemChain, GetLockChain};
 use super::ReadParams;
 use crate::{
     access::{self, Allowed},
-    chains::{deadlocks, seen},
     convert,
     extract::{Args, Named, Parameters},
     reply::{self, Answer},
+    views::chains::{deadlocks, seen},
 };
 
 pub(crate) async fn get_item_chain(

@@ -14,8 +14,8 @@ use crate::{
     caller::Caller,
     convert::{self, queue as to},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    other_values,
     reply::{self, Answer},
+    views::other_values,
 };
 
 pub(crate) async fn query_channels(

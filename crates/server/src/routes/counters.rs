@@ -22,11 +22,11 @@ use willow_query::Filter;
 use super::{ReadParams, explain::add_holders};
 use crate::{
     access::{Allowed, LimitsManage, LimitsRead, LimitsUse},
-    chains::with_circle,
     convert::{self, limiter as to},
     extract::{Args, Body, Parameters, Within},
     reply::{self, Answer},
     space::InSpaces,
+    views::chains::with_circle,
 };
 
 pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, within: Within, body: Body<IncrementRequest>) -> Answer {

@@ -7,8 +7,8 @@ use utoipa::IntoParams;
 use crate::{
     access::{Allowed, Credentials, LocksRead, QueuesRead},
     extract::{Args, Named, Parameters},
-    follow::{self, Items, Locks},
     reply::Answer,
+    views::follow::{self, Items, Locks},
 };
 
 /// Query parameters of a stream of events.

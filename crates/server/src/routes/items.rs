@@ -31,9 +31,10 @@ use crate::{
     caller::Caller,
     convert::{self, item as to},
     extract::{Args, Body, Commas, Named, Parameters},
-    other_values, refusal,
+    refusal,
     reply::{self, Answer, Failure},
     space::InSpace,
+    views::other_values,
 };
 
 /// Query parameters of a lookup of items.

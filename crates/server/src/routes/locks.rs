@@ -18,12 +18,11 @@ use super::ReadParams;
 use crate::{
     access::{Allowed, LocksForce, LocksRead, LocksUse},
     caller::Caller,
-    chains::with_circle,
     convert,
     extract::{Args, Body, Parameters, Within},
-    other_values,
     reply::{self, Answer, Failure},
     space::{InSpace, InSpaces},
+    views::{chains::with_circle, other_values},
 };
 
 pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: Body<AcquireRequest>) -> Answer {

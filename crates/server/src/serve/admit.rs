@@ -18,7 +18,7 @@ use super::{
     activity::Activity,
     admitted::{Admitted, Running, Via},
     cross_origin::{self, FOR_ALLOWED_PAGES},
-    spare, untaken,
+    spare, unread_replies,
 };
 use crate::{
     Config,
@@ -29,11 +29,10 @@ use crate::{
     extract::{Call, RawBody},
     metrics::{Record, method},
     reply::Failure,
-    room::Sharer,
+    resources::{capacity::Sharer, threads::SHORT_JSON_BYTES},
     router::{self, METRICS},
     routes::table::{self, Effect, Endpoint, Reply, Time},
     space::{self, SpaceName},
-    threads::SHORT_JSON_BYTES,
 };
 
 /// The service of one connection.
@@ -179,7 +178,7 @@ impl Admit {
     fn caller(&self, who: Who, access: u64, running: &Running, endpoint: Option<&'static Endpoint>) -> Caller {
         let sharer = running.sharer;
         let may_be_large = endpoint.is_some_and(|one| matches!(one.reply, Reply::Large | Reply::LargeWithNext));
-        let has_unread_replies = may_be_large && !untaken::has_room(&self.app, &self.activity, sharer);
+        let has_unread_replies = may_be_large && !unread_replies::has_room(&self.app, &self.activity, sharer);
         let from = willow_node::Caller::connection(sharer.number(), self.number);
         let (overlap, turn) = match &running.via {
             // Under a quota, the next call could be refused only because it has begun early.

@@ -8,7 +8,7 @@ use std::{
 use axum::response::{IntoResponse, Response};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{GoesOn, admit::Admit, going_on, untaken};
+use super::{GoesOn, admit::Admit, going_on, unread_replies};
 use crate::{
     access::Counted,
     app::App,
@@ -16,8 +16,10 @@ use crate::{
     caller::{Answers, Turn},
     metrics::Record,
     reply::{self, Failure},
-    room::{Sharer, Taken},
-    threads::ended_early,
+    resources::{
+        capacity::{Sharer, Taken},
+        threads::ended_early,
+    },
 };
 
 /// How a request has come.
@@ -74,7 +76,7 @@ impl Running {
             return going_on::keep(response, going_on);
         }
         let to = (self.sharer, matches!(self.via, Via::Http2));
-        untaken::send(response, &self.admit.app, &self.admit.activity, answers.take(), to)
+        unread_replies::send(response, &self.admit.app, &self.admit.activity, answers.take(), to)
     }
 }
 

@@ -13,12 +13,12 @@ use tokio_util::sync::CancellationToken;
 use super::{
     activity::{Activity, Limits, Verdict},
     admit::{Admit, Connection},
-    rarely::Rarely,
-    short_way::{self, Left},
+    fast_path::{self, Left},
+    poll_on_wake::Rarely,
     stream::{Socket, Stream, TimedIo},
     tls::{Secured, Tls},
 };
-use crate::{Config, app::App, room::Sharer};
+use crate::{Config, app::App, resources::capacity::Sharer};
 
 /// With HTTP/2, how often a silent client is asked whether it still exists, and how long it may take to answer.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -80,7 +80,7 @@ pub(super) async fn serve(
 /// Serves requests on the short way, and then with hyper. If `closing` is cancelled, the running ones are the last.
 async fn serve_requests(mut io: TimedIo, admit: Admit, closing: &CancellationToken) {
     if !admit.is_spare {
-        match short_way::serve(&mut io, &admit, closing).await {
+        match fast_path::serve(&mut io, &admit, closing).await {
             Ok(Left::ForHyper(unread)) => io.put_back(unread),
             Ok(Left::Closed) => return,
             Err(error) => return tracing::debug!(%error, "a connection ended early"),

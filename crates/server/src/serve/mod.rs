@@ -15,24 +15,26 @@ mod activity;
 mod administrator;
 mod admit;
 mod admitted;
-mod carrier;
+mod batch_request;
 mod connection;
 mod control;
 mod cross_origin;
+mod fast_path;
 mod going_on;
 mod head;
 #[cfg(test)]
 mod like_hyper;
+pub(crate) mod offline;
+pub(crate) mod peering;
 mod plain;
-mod rarely;
+mod poll_on_wake;
 mod refuse;
 mod restores;
-mod short_way;
 mod spare;
 mod start;
 mod stream;
 mod tls;
-mod untaken;
+mod unread_replies;
 
 use std::{
     fs,
@@ -66,14 +68,16 @@ use crate::{
     access::SignedTokens,
     app::App,
     backend::{Backend, BoxFuture},
-    open_files,
-    peering::{PeeringError, Peers},
-    room::{Room, Sharer},
+    resources::{
+        capacity::{Room, Sharer},
+        open_files,
+        threads::Threads,
+    },
     router,
-    threads::Threads,
+    serve::peering::{PeeringError, Peers},
 };
 
-pub(crate) use carrier::Carrier;
+pub(crate) use batch_request::Carrier;
 pub(crate) use going_on::GoesOn;
 use start::{Started, accept_loss, start_node};
 pub(crate) use tls::ClientCertificate;
@@ -448,7 +452,7 @@ impl Serving {
             let _open = (open, thread, room);
             tokio::select! {
                 () = serving => {}
-                () = rarely::Rarely::new(abort.cancelled()) => {}
+                () = poll_on_wake::Rarely::new(abort.cancelled()) => {}
             }
         };
         if is_spare {

@@ -4,11 +4,9 @@ use std::net::SocketAddr;
 
 use willow_node::{BackupContents, Node, RestoreError, StartError};
 
+use super::peering::{PeeringError, Peers};
 use super::{RunError, administrator};
-use crate::{
-    Config,
-    peering::{PeeringError, Peers},
-};
+use crate::Config;
 
 /// A node that runs.
 pub(super) struct Started {

@@ -10,7 +10,8 @@ use std::{
 use willow_api::{ErrorCode, Problem};
 use willow_core::Command;
 
-use crate::{memory_limit::memory_limit, reply::Failure};
+use super::memory_limit::memory_limit;
+use crate::reply::Failure;
 
 /// How often the server looks at its memory. In this time, callers can make it need some hundred MB more.
 const INTERVAL: Duration = Duration::from_millis(250);

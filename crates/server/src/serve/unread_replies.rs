@@ -20,7 +20,7 @@ use willow_node::Receipt;
 use super::activity::Activity;
 use crate::{
     app::App,
-    room::{Sharer, Taken},
+    resources::capacity::{Sharer, Taken},
 };
 
 /// Bytes of one piece.

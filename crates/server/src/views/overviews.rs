@@ -25,12 +25,11 @@ use willow_core::{
 };
 use willow_query::{Filter, Query};
 
+use super::{chains, shared_answers::SharedAnswers};
 use crate::{
     app::App,
-    chains,
     convert::{self, history::minute, limiter::bucket},
     reply::Failure,
-    shared_answers::SharedAnswers,
     space::InSpace,
 };
 

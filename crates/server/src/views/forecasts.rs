@@ -24,7 +24,8 @@ use willow_forecast::{
 };
 use willow_query::Query;
 
-use crate::{app::App, reply::Failure, shared_answers::SharedAnswers, space::InSpace, threads::ended_early};
+use super::shared_answers::SharedAnswers;
+use crate::{app::App, reply::Failure, resources::threads::ended_early, space::InSpace};
 
 /// A forecast is kept at least for this time.
 const KEPT_MIN: Duration = Duration::from_secs(1);

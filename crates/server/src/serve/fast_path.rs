@@ -29,7 +29,7 @@ use super::{
     admitted::{Admitted, Via},
     head,
     plain::{self, Reading},
-    rarely::Rarely,
+    poll_on_wake::Rarely,
     stream::TimedIo,
 };
 use crate::{caller::Turn, extract::RawBody, routes::table::Endpoint};

@@ -1,0 +1,7 @@
+//! What all callers share, and its limits: memory, open files, connections, and threads.
+
+pub(crate) mod capacity;
+pub(crate) mod memory;
+pub(crate) mod memory_limit;
+pub(crate) mod open_files;
+pub(crate) mod threads;
