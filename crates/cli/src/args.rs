@@ -1,5 +1,8 @@
 //! What arguments mean.
 
+pub(crate) mod groups;
+pub(crate) mod time;
+
 use std::{sync::OnceLock, time::Duration};
 
 use serde_json::json;
@@ -11,7 +14,7 @@ use willow_api::{
 use willow_model::{Id, KeyValues, Origin, ValueRef};
 use willow_query::Query;
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::quote::in_quotes;
 pub(crate) use crate::quote::{arguments, quoted, word};
 

@@ -19,7 +19,12 @@ use willow_model::{KeyValues, Origin};
 use willow_query::Query;
 use willow_server::LogFormat;
 
-use crate::{args::duration, embedded::Embedded, failure::Failure, output::Output, server};
+use crate::{
+    args::duration,
+    embedded::Embedded,
+    output::{Output, failure::Failure},
+    server,
+};
 
 /// The queue that is filled and emptied.
 const QUEUE: &str = "willow-bench";

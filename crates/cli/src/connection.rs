@@ -1,15 +1,13 @@
 //! Which server a command calls, how it recognizes the server, and how it identifies itself.
 
+pub(crate) mod contexts;
+
 use std::{env::VarError, path::PathBuf};
 
 use clap::{ArgMatches, parser::ValueSource};
 use willow_client::{ClientCertificate, Options, Pem, Token};
 
-use crate::{
-    CALLS,
-    contexts::{self, Contexts},
-    failure::Failure,
-};
+use crate::{CALLS, connection::contexts::Contexts, output::failure::Failure};
 
 /// Where a server listens by default.
 pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";

@@ -1,5 +1,10 @@
 //! `willow dev`: a server with sample data.
 
+pub(crate) mod sample_chain;
+pub(crate) mod sample_deadlock;
+pub(crate) mod sample_videos;
+pub(crate) mod sample_work;
+
 use std::{net::SocketAddr, path::PathBuf};
 
 use tokio::signal::unix::SignalKind;
@@ -15,7 +20,8 @@ use willow_model::{KeyValues, Origin};
 use willow_server::LogFormat;
 
 use crate::{
-    connection::DEFAULT_SERVER, contexts::Contexts, sample_chain, sample_circle, sample_videos, sample_work, server,
+    connection::{DEFAULT_SERVER, contexts::Contexts},
+    server,
 };
 
 /// The lock that somebody has for an hour.
@@ -68,7 +74,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
                 reported("checks", sample_work::run(client.clone())),
                 reported("videos", sample_videos::run(client.clone())),
                 reported("rollouts", sample_chain::run(client)),
-                reported("builds", sample_circle::run(&url)),
+                reported("builds", sample_deadlock::run(&url)),
             );
         });
         server.run(shutdown).await?;

@@ -18,39 +18,18 @@ macro_rules! eprintln {
 
 mod args;
 mod bench;
-mod boot_clock;
-mod borrow;
-mod cells;
 mod commands;
 mod connection;
-mod contexts;
 mod dev;
 mod embedded;
-mod exit_code;
-mod failure;
-mod groups;
-mod interrupt;
-mod job;
-mod outer;
+mod exec;
 mod output;
-mod processes;
 #[cfg(test)]
 mod promises;
 mod quote;
 mod relay;
-mod run_command;
-mod sample_chain;
-mod sample_circle;
-mod sample_videos;
-mod sample_work;
 mod secret;
 mod server;
-mod signals;
-mod stderr_tail;
-mod supervisor;
-mod terms;
-mod time;
-mod work;
 
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
@@ -60,7 +39,8 @@ use clap::{
 };
 use willow_client::{Client, Options};
 
-use failure::Failure;
+use commands::{admin, diagnose, limits, locks, queues};
+use output::failure::Failure;
 use output::{Format, Output};
 
 /// The heading in the help for options that every command has. Only commands that call a server use them.
@@ -96,79 +76,79 @@ enum Command {
     /// Show what is in the way, and what runs, waits and fails
     Overview,
     /// Show why an item does not run: what it waits for, who has that, what this one waits for, and so on
-    Why(commands::find_item::WhichItem),
+    Why(queues::find_item::WhichItem),
     /// Calls that wait for each other
     #[command(subcommand)]
-    Deadlock(commands::why::DeadlockVerb),
+    Deadlock(diagnose::why::DeadlockVerb),
     /// Locks: exclusive, shared, semaphore
     #[command(subcommand)]
-    Lock(commands::lock::Verb),
+    Lock(locks::lock::Verb),
     /// Sessions, which hold locks
     #[command(subcommand)]
-    Session(commands::session::Verb),
+    Session(locks::session::Verb),
     /// Limiter rules
     #[command(subcommand)]
-    Rule(commands::rule::Verb),
+    Rule(limits::rule::Verb),
     /// Overrides of a rule
     #[command(subcommand)]
-    Override(commands::rule::OverrideVerb),
+    Override(limits::rule::OverrideVerb),
     /// Shares: parts of a rule's limit that are guaranteed, and lent while they are idle
     #[command(subcommand)]
-    Share(commands::share::Verb),
+    Share(limits::share::Verb),
     /// Counters under the rules
     #[command(subcommand)]
-    Counter(commands::counter::Verb),
+    Counter(limits::counter::Verb),
     /// Holds: increments with a lease
     #[command(subcommand)]
-    Hold(commands::counter::HoldVerb),
+    Hold(limits::counter::HoldVerb),
     /// Buckets: what is used of each limit
     #[command(subcommand)]
-    Bucket(commands::bucket::Verb),
+    Bucket(limits::bucket::Verb),
     /// Show which limits apply, and why
     #[command(subcommand)]
-    Limit(commands::rule::LimitVerb),
+    Limit(limits::rule::LimitVerb),
     /// Queues
     #[command(subcommand)]
-    Queue(commands::queue::Verb),
+    Queue(queues::queue::Verb),
     /// Items of a queue
     #[command(subcommand)]
-    Item(commands::item::Verb),
+    Item(queues::item::Verb),
     /// Channels of a queue
     #[command(subcommand)]
-    Channel(commands::channel::Verb),
+    Channel(queues::channel::Verb),
     /// Items that had their last attempt or expired
     #[command(subcommand)]
-    DeadLetter(commands::dead_letter::Verb),
+    DeadLetter(queues::dead_letter::Verb),
     /// Items that are added again and again, such as every night
     #[command(subcommand)]
-    Schedule(commands::schedule::Verb),
+    Schedule(queues::schedule::Verb),
     /// Work of a queue that has ended lately
     #[command(subcommand)]
-    History(commands::history::Verb),
+    History(queues::history::Verb),
     /// Play the past again with another limit, share or number of workers: who would have waited how long
     #[command(subcommand, name = "whatif")]
-    WhatIf(commands::what_if::Verb),
+    WhatIf(diagnose::what_if::Verb),
     /// Show who has changed rules, queues and other settings
-    Changes(commands::changes::Arguments),
+    Changes(diagnose::changes::Arguments),
     /// Spaces: separate sets of locks, limits and queues
     #[command(subcommand)]
-    Space(commands::space::Verb),
+    Space(admin::space::Verb),
     /// The nodes of the cluster
     #[command(subcommand)]
-    Cluster(commands::cluster::Verb),
+    Cluster(admin::cluster::Verb),
     /// Who may do what: identities, tokens, grants
     #[command(subcommand)]
-    Access(commands::access::Verb),
+    Access(admin::access::Verb),
     /// Log in to a server, with your account or a token; commands then use both
-    Login(commands::login::Login),
+    Login(admin::login::Login),
     /// End your login, and forget its token
     Logout,
     /// Servers that you have logged in to
     #[command(subcommand)]
-    Context(commands::context::Verb),
+    Context(admin::context::Verb),
     /// Certificates for servers and their clients
     #[command(subcommand)]
-    Tls(commands::tls::Verb),
+    Tls(admin::tls::Verb),
     /// Run a server
     Server(Box<server::Arguments>),
     /// Bring work from a table in PostgreSQL into queues, as soon as its transaction has committed
@@ -194,7 +174,7 @@ enum Command {
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    if let Some(code) = supervisor::run_if_asked() {
+    if let Some(code) = exec::supervisor::run_if_asked() {
         return code;
     }
     match run(parse()) {
@@ -259,9 +239,9 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
         }
         Command::Man { folder } => man(&folder)?,
         Command::Relay(arguments) if arguments.prints_sql() => relay::print_sql(&output)?,
-        Command::Tls(verb) => commands::tls::run(verb, &output)?,
-        Command::Context(verb) => commands::context::run(verb, &output)?,
-        Command::Access(commands::access::Verb::Recover { data_dir }) => commands::access::recover(&data_dir, &output)?,
+        Command::Tls(verb) => admin::tls::run(verb, &output)?,
+        Command::Context(verb) => admin::context::run(verb, &output)?,
+        Command::Access(admin::access::Verb::Recover { data_dir }) => admin::access::recover(&data_dir, &output)?,
         command => {
             let space = match args.space {
                 Some(space) => Some(space),
@@ -285,8 +265,8 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
             let context = args.connection.context();
             let (server, options) = args.connection.resolve(options)?;
             match command {
-                Command::Login(login) => runtime.block_on(commands::login::login(server, options, login))?,
-                Command::Logout => runtime.block_on(commands::login::logout(server, options, context))?,
+                Command::Login(login) => runtime.block_on(admin::login::login(server, options, login))?,
+                Command::Logout => runtime.block_on(admin::login::logout(server, options, context))?,
                 command => return runtime.block_on(call(command, &Client::with_options(&server, options)?, &output)),
             }
         }
@@ -296,32 +276,36 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
 
 async fn call(command: Command, client: &Client, output: &Output) -> Result<ExitCode, Failure> {
     match command {
-        Command::Lock(commands::lock::Verb::Run(run)) => return run_command::with_lock(client, run).await,
-        Command::Hold(commands::counter::HoldVerb::Run(run)) => return run_command::with_hold(client, run).await,
-        Command::Item(commands::item::Verb::Borrow(arguments)) => return borrow::run(client, *arguments).await,
-        Command::Overview => commands::overview::run(client, output).await?,
-        Command::Why(which) => commands::why::of_item(client, &which, output).await?,
-        Command::Deadlock(commands::why::DeadlockVerb::List) => commands::why::deadlocks(client, output).await?,
-        Command::Bucket(verb) => commands::bucket::run(client, verb, output).await?,
-        Command::Lock(verb) => commands::lock::run(client, verb, output).await?,
-        Command::Session(verb) => commands::session::run(client, verb, output).await?,
-        Command::Rule(verb) => commands::rule::run(client, verb, output).await?,
-        Command::Override(verb) => commands::rule::run_override(client, verb, output).await?,
-        Command::Share(verb) => commands::share::run(client, verb, output).await?,
-        Command::Limit(verb) => commands::rule::run_limit(client, verb, output).await?,
-        Command::Counter(verb) => commands::counter::run(client, verb, output).await?,
-        Command::Hold(verb) => commands::counter::run_hold(client, verb, output).await?,
-        Command::Queue(verb) => commands::queue::run(client, verb, output).await?,
-        Command::Item(verb) => commands::item::run(client, verb, output).await?,
-        Command::Channel(verb) => commands::channel::run(client, verb, output).await?,
-        Command::DeadLetter(verb) => commands::dead_letter::run(client, verb, output).await?,
-        Command::Schedule(verb) => commands::schedule::run(client, verb, output).await?,
-        Command::History(verb) => commands::history::run(client, verb, output).await?,
-        Command::WhatIf(verb) => commands::what_if::run(client, verb, output).await?,
-        Command::Changes(arguments) => commands::changes::run(client, arguments, output).await?,
-        Command::Space(verb) => commands::space::run(client, verb, output).await?,
-        Command::Cluster(verb) => commands::cluster::run(client, verb, output).await?,
-        Command::Access(verb) => return commands::access::run(client, verb, output).await,
+        Command::Lock(locks::lock::Verb::Run(run)) => return commands::run_command::with_lock(client, run).await,
+        Command::Hold(limits::counter::HoldVerb::Run(run)) => {
+            return commands::run_command::with_hold(client, run).await;
+        }
+        Command::Item(queues::item::Verb::Borrow(arguments)) => {
+            return commands::queues::borrow::run(client, *arguments).await;
+        }
+        Command::Overview => diagnose::overview::run(client, output).await?,
+        Command::Why(which) => diagnose::why::of_item(client, &which, output).await?,
+        Command::Deadlock(diagnose::why::DeadlockVerb::List) => diagnose::why::deadlocks(client, output).await?,
+        Command::Bucket(verb) => limits::bucket::run(client, verb, output).await?,
+        Command::Lock(verb) => locks::lock::run(client, verb, output).await?,
+        Command::Session(verb) => locks::session::run(client, verb, output).await?,
+        Command::Rule(verb) => limits::rule::run(client, verb, output).await?,
+        Command::Override(verb) => limits::rule::run_override(client, verb, output).await?,
+        Command::Share(verb) => limits::share::run(client, verb, output).await?,
+        Command::Limit(verb) => limits::rule::run_limit(client, verb, output).await?,
+        Command::Counter(verb) => limits::counter::run(client, verb, output).await?,
+        Command::Hold(verb) => limits::counter::run_hold(client, verb, output).await?,
+        Command::Queue(verb) => queues::queue::run(client, verb, output).await?,
+        Command::Item(verb) => queues::item::run(client, verb, output).await?,
+        Command::Channel(verb) => queues::channel::run(client, verb, output).await?,
+        Command::DeadLetter(verb) => queues::dead_letter::run(client, verb, output).await?,
+        Command::Schedule(verb) => queues::schedule::run(client, verb, output).await?,
+        Command::History(verb) => queues::history::run(client, verb, output).await?,
+        Command::WhatIf(verb) => diagnose::what_if::run(client, verb, output).await?,
+        Command::Changes(arguments) => diagnose::changes::run(client, arguments, output).await?,
+        Command::Space(verb) => admin::space::run(client, verb, output).await?,
+        Command::Cluster(verb) => admin::cluster::run(client, verb, output).await?,
+        Command::Access(verb) => return admin::access::run(client, verb, output).await,
         Command::Relay(arguments) => return relay::run(client, arguments).await,
         Command::Bench(_)
         | Command::Server(_)

@@ -1,6 +1,9 @@
 //! Prints answers: as tables for people, or as JSON or CSV for programs.
 
+pub(crate) mod cells;
+pub(crate) mod failure;
 mod rows;
+pub(crate) mod terms;
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -17,7 +20,7 @@ use willow_api::{
 };
 use willow_model::KeyValues;
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 pub(crate) use rows::csv;
 use rows::{on_one_line, with_exact_data};
 

@@ -5,7 +5,11 @@ use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 use willow_client::{Client, stop_signal};
 use willow_relay::{Database, Error, Settings, TABLES};
 
-use crate::{args::duration, connection::variable, failure::Failure, output::Output};
+use crate::{
+    args::duration,
+    connection::variable,
+    output::{Output, failure::Failure},
+};
 
 /// The address of the database, which usually has a password.
 const DATABASE: &str = "WILLOW_DATABASE";

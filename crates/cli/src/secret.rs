@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Read as _};
 
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// More than any token has, also signed ones.
 const LONGEST: u64 = 64 * 1024;

@@ -1,41 +1,13 @@
 //! One module for each noun. Most verbs are one call of the API.
 
-pub(crate) mod access;
-pub(crate) mod bucket;
-mod bulk;
-mod causes;
-pub(crate) mod certs;
-pub(crate) mod changes;
-pub(crate) mod channel;
-pub(crate) mod cluster;
-pub(crate) mod context;
-pub(crate) mod counter;
-pub(crate) mod dead_letter;
-pub(crate) mod explain;
-pub(crate) mod find_item;
-pub(crate) mod history;
-mod import;
-pub(crate) mod item;
-mod keys;
-pub(crate) mod lock;
-mod lock_history;
-pub(crate) mod login;
-pub(crate) mod overview;
-pub(crate) mod queue;
-mod result;
-pub(crate) mod rule;
-pub(crate) mod schedule;
-pub(crate) mod session;
-pub(crate) mod share;
-pub(crate) mod space;
-pub(crate) mod tls;
-pub(crate) mod twins;
-mod update_pods;
-mod watch;
-pub(crate) mod what_if;
-mod when;
-pub(crate) mod which;
-pub(crate) mod why;
+pub(crate) mod admin;
+pub(crate) mod diagnose;
+pub(crate) mod interrupt;
+pub(crate) mod limits;
+pub(crate) mod locks;
+pub(crate) mod outer;
+pub(crate) mod queues;
+pub(crate) mod run_command;
 
 use indicatif::ProgressBar;
 use serde::Serialize;
@@ -46,8 +18,7 @@ use willow_query::KeyCount;
 
 use crate::{
     args::{QueryArguments, probe, query_of, read_query},
-    failure::Failure,
-    output::{Columns, Output},
+    output::{Columns, Output, failure::Failure},
 };
 
 /// Sends a query, and prints one page or all pages. `noun` is the name of one result, and `fields` are those of the results.
@@ -109,7 +80,7 @@ async fn add_pages<T>(results: &mut Vec<T>, mut pages: Pages<T>, most: usize, no
 
 /// Says if a query that finds nothing would find something with another value that looks like this one.
 async fn note_other_value<T: Serialize>(noun: &str, query: &Query, pages: impl FnOnce(Query) -> Pages<T>) {
-    if let Some(meant) = twins::meant(query, pages).await
+    if let Some(meant) = diagnose::twins::meant(query, pages).await
         && let Some(other) = query_of(&meant.pairs)
     {
         let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
@@ -168,7 +139,7 @@ pub(crate) async fn id_of<T: Serialize>(
         ErrorCode::CounterNotFound => none("counter", "willow counter list"),
         _ => format!("nobody holds the lock {key_values}; `willow lock list` shows all locks that somebody holds"),
     };
-    let problem = Problem::new(missing, detail + &twins::hint(&key_values, pages).await);
+    let problem = Problem::new(missing, detail + &diagnose::twins::hint(&key_values, pages).await);
     Err(Error::Refused(Box::new(problem)).into())
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, value::RawValue};
 use willow_model::KeyValues;
 
 use super::{Columns, PAIRS, WHOLE, at, pairs};
-use crate::{cells, failure::Failure};
+use super::{cells, failure::Failure};
 
 /// JSON without white space between its parts. All else stays, digit for digit.
 pub(crate) fn on_one_line(json: &str) -> String {

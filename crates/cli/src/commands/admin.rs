@@ -1,0 +1,10 @@
+//! The commands for clusters, spaces, certificates and access control.
+
+pub(crate) mod access;
+pub(crate) mod certs;
+pub(crate) mod cluster;
+pub(crate) mod context;
+pub(crate) mod login;
+pub(crate) mod space;
+pub(crate) mod tls;
+pub(super) mod update_pods;

@@ -1,0 +1,390 @@
+//! `willow cluster`.
+
+use std::{
+    fs::File,
+    io::{BufWriter, Write},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use anyhow::Context as _;
+use clap::Subcommand;
+use indicatif::HumanBytes;
+use serde::Serialize;
+use willow_client::{
+    Backup, BackupError, Client,
+    api::cluster::{Cluster, Group, HealthState, Node, NodeState, Role},
+};
+use willow_server::{BackupContents, RestoredSpace};
+
+use super::{certs, update_pods};
+use crate::{
+    exec::signals::{ENDING, Signals},
+    output::{BACKUP, Columns, Format, Output, failure::Failure, table_of},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Show all nodes, and which of them lead
+    Status,
+    /// Remove a node, even if it is down for good
+    Remove {
+        /// Its id, as in `willow cluster status`
+        node: u64,
+    },
+    /// Make a node the leader
+    TransferLeader {
+        /// Its id, as in `willow cluster status`
+        node: u64,
+        /// The group, as in `willow cluster status`: 0 is the catalogue, 1 the data, and isolated spaces have others
+        #[arg(long, default_value_t = 1)]
+        group: u32,
+    },
+    /// Write all spaces, or some, to a file; `willow server --restore` creates a new cluster from it
+    Backup {
+        /// The file, or `-` for stdout; an existing file is replaced when the new one is complete
+        #[arg(long)]
+        file: PathBuf,
+        /// Only this space; can be given several times [default: all spaces]
+        // It has the id of the global option, and so replaces it.
+        #[arg(long = "space", id = "space", value_name = "NAME")]
+        spaces: Vec<String>,
+        /// Read the data of a server that is stopped, from its data directory; for a cluster that has lost most of its nodes
+        #[arg(long, value_name = "DIR")]
+        data_dir: Option<PathBuf>,
+    },
+    /// Bring one space of a backup back into the cluster; run it on the machine of a node
+    Restore {
+        /// The backup
+        #[arg(long)]
+        file: PathBuf,
+        /// The name of the space in the backup
+        // It has the id of the global option, and so replaces it.
+        #[arg(long = "space", id = "space", value_name = "NAME")]
+        space: String,
+        /// The name that the space gets; it must be free [default: the same]
+        #[arg(long = "as", value_name = "NAME")]
+        name: Option<String>,
+        /// The data directory of the server that runs here
+        #[arg(long, value_name = "DIR", env = "WILLOW_SERVER_DATA_DIR", default_value = "willow-data")]
+        data_dir: PathBuf,
+    },
+    /// Create the certificate of a node, and the CA of the cluster if there is none
+    Certs(certs::Arguments),
+    /// Give the pods of a StatefulSet its newest version, one after the other; the Helm chart runs this in Kubernetes
+    UpdatePods(update_pods::Arguments),
+}
+
+const NODES: Columns = &[
+    "id",
+    "state",
+    "health",
+    "catalogue",
+    "data",
+    "term",
+    "lag",
+    "log_bytes",
+    "snapshot_bytes",
+    "free_bytes",
+    "version",
+    "client",
+    "peers",
+    "why",
+];
+const GROUPS: Columns = &["group", "name", "leader", "voters", "learners", "term", "committed"];
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    match verb {
+        Verb::Certs(arguments) => certs::run(&arguments, output),
+        Verb::UpdatePods(arguments) => update_pods::run(client, &arguments).await,
+        Verb::Status => {
+            let cluster = client.cluster().await?;
+            if output.format() != Format::Table {
+                return output.one(&cluster);
+            }
+            output.list(&nodes(&cluster), NODES)?;
+            output.line("")?;
+            output.list(&groups(&cluster), GROUPS)?;
+            if !cluster.problems.is_empty() {
+                output.line("")?;
+            }
+            for problem in &cluster.problems {
+                output.line(&format!("problem: {problem}"))?;
+            }
+            let Cluster { id, answered_by, revision, waiting, .. } = &cluster;
+            eprintln!("cluster {id}, answered by node {answered_by}: revision {revision}, {waiting} waiting");
+            Ok(())
+        }
+        Verb::Remove { node } => {
+            let reply = client.remove_node(node).await?;
+            output.one(&reply)?;
+            if reply.state == NodeState::Leaving {
+                eprintln!("the node has left when `willow cluster status` no longer shows it");
+            }
+            Ok(())
+        }
+        Verb::Backup { file, spaces, data_dir: Some(data_dir) } => {
+            let (size_bytes, contents) = match file.as_os_str() == "-" {
+                true => offline_backup(&data_dir, &spaces, std::io::stdout()).await?,
+                false => into_file(&file, async |out| offline_backup(&data_dir, &spaces, out).await).await?,
+            };
+            show(&file, size_bytes, &contents.spaces, output)?;
+            contents.offline.iter().for_each(|offline| eprintln!("{offline}"));
+            Ok(())
+        }
+        Verb::Backup { file, spaces, data_dir: None } => {
+            let failed =
+                |error: anyhow::Error| error.downcast::<BackupError>().map_or_else(Failure::Other, Failure::from);
+            let Backup { bytes, spaces } = match file.as_os_str() == "-" {
+                true => client.backup(&spaces, std::io::stdout()).await?,
+                false => into_file(&file, async |out| Ok(client.backup(&spaces, out).await?)).await.map_err(failed)?,
+            };
+            show(&file, bytes, &spaces, output)
+        }
+        Verb::Restore { file, space, name, data_dir } => {
+            let name = name.unwrap_or_else(|| space.clone());
+            output.one(&restore(file, space, name, data_dir).await?)
+        }
+        Verb::TransferLeader { node, group } => output.one(&client.transfer_leader(group, node).await?),
+    }
+}
+
+/// Restores a space, and says what this waits for. A signal stops it.
+async fn restore(file: PathBuf, space: String, name: String, data_dir: PathBuf) -> Result<RestoredSpace, Failure> {
+    let mut signals = Signals::listen(ENDING)?;
+    let (is_stopped, failed) = (Arc::new(AtomicBool::new(false)), format!("the space {space} was not restored"));
+    let (done, mut restored) = tokio::sync::oneshot::channel();
+    // The runtime would wait for a thread of its own, even after a second signal.
+    std::thread::spawn({
+        let is_stopped = Arc::clone(&is_stopped);
+        move || {
+            let says = |waits: &str| eprintln!("waiting: {waits}");
+            let is_stopped = || is_stopped.load(Ordering::Relaxed);
+            let _gone = done.send(willow_server::restore_space(&data_dir, &file, (&space, &name), says, is_stopped));
+        }
+    });
+    let signal = tokio::select! {
+        restored = &mut restored => return Ok(restored.context("it has failed")?.context(failed)?),
+        signal = signals.next_ending() => signal,
+    };
+    eprintln!("stopping the restore; once more ends this command at once");
+    is_stopped.store(true, Ordering::Relaxed);
+    tokio::select! {
+        restored = restored => match restored.context("it has failed")? {
+            // It was complete at this moment.
+            Ok(restored) => return Ok(restored),
+            Err(error) => eprintln!("{failed}: {error}"),
+        },
+        _again = signals.next_ending() => {}
+    }
+    Err(Failure::Interrupted(signal.as_raw()))
+}
+
+/// What was written.
+#[derive(Serialize)]
+struct Written<'a, S> {
+    file: &'a Path,
+    size_bytes: u64,
+    spaces: &'a [S],
+}
+
+/// Says what was written. If the backup itself is on stdout, this goes to stderr.
+fn show<S: Serialize>(file: &Path, size_bytes: u64, spaces: &[S], output: &Output) -> Result<(), Failure> {
+    if file.as_os_str() == "-" {
+        eprintln!("{}", table_of(spaces, BACKUP));
+        return Ok(());
+    }
+    if output.format() != Format::Table {
+        return output.one(&Written { file, size_bytes, spaces });
+    }
+    output.list(spaces, BACKUP)?;
+    eprintln!("written to {} ({})", file.display(), HumanBytes(size_bytes));
+    Ok(())
+}
+
+/// Writes a backup out of the data directory of a stopped server. Returns its size and what it contains.
+async fn offline_backup(
+    data_dir: &Path,
+    spaces: &[String],
+    mut out: impl Write,
+) -> anyhow::Result<(u64, BackupContents)> {
+    let mut backup =
+        willow_server::offline_backup(data_dir, spaces).await.with_context(|| data_dir.display().to_string())?;
+    let mut size_bytes = 0;
+    while let Some(bytes) = backup.next().await? {
+        out.write_all(&bytes)?;
+        size_bytes += bytes.len() as u64;
+    }
+    out.flush()?;
+    Ok((size_bytes, backup.contents().clone()))
+}
+
+/// Writes the file under another name first. So a file with this name is always complete.
+async fn into_file<T>(
+    file: &Path,
+    write: impl AsyncFnOnce(BufWriter<&mut File>) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    // If the path is a link, its target is replaced. A device or a pipe is not.
+    let real = file.canonicalize().ok();
+    anyhow::ensure!(
+        real.as_deref().is_none_or(Path::is_file),
+        "{} is not a regular file; `-` writes to stdout",
+        file.display()
+    );
+    let file = real.as_deref().unwrap_or(file);
+    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+    let mut partial = tempfile::NamedTempFile::new_in(folder)?;
+    let written = write(BufWriter::new(partial.as_file_mut())).await?;
+    partial.as_file().sync_all()?;
+    partial.persist(file)?;
+    File::open(folder)?.sync_all()?;
+    Ok(written)
+}
+
+/// A node, as a line of the table.
+#[derive(Serialize)]
+struct NodeLine<'a> {
+    id: u64,
+    state: NodeState,
+    health: HealthState,
+    catalogue: Option<Role>,
+    data: Option<Role>,
+    term: Option<u64>,
+    lag: Option<u64>,
+    log_bytes: Option<u64>,
+    snapshot_bytes: Option<u64>,
+    free_bytes: Option<u64>,
+    version: Option<&'a str>,
+    client: Option<&'a str>,
+    peers: Option<&'a str>,
+    why: Option<&'a str>,
+}
+
+fn nodes(cluster: &Cluster) -> Vec<NodeLine<'_>> {
+    cluster.nodes.iter().map(line).collect()
+}
+
+fn line(node: &Node) -> NodeLine<'_> {
+    let part = |group: u32| node.groups.iter().find(|part| part.group == group);
+    let data = part(1);
+    NodeLine {
+        id: node.id,
+        state: node.state,
+        health: node.health,
+        catalogue: part(0).map(|part| part.role),
+        data: data.map(|part| part.role),
+        term: data.map(|part| part.term),
+        lag: data.map(|part| part.lag),
+        log_bytes: node.disk.map(|disk| disk.log_bytes),
+        snapshot_bytes: node.disk.map(|disk| disk.snapshot_bytes),
+        free_bytes: node.disk.and_then(|disk| disk.free_bytes),
+        version: node.version.as_deref(),
+        client: node.client_url.as_deref(),
+        peers: node.peer_addr.as_deref(),
+        why: node.reason.as_deref(),
+    }
+}
+
+/// A group, as a line of the table.
+#[derive(Serialize)]
+struct GroupLine<'a> {
+    group: u32,
+    name: &'a str,
+    leader: String,
+    voters: String,
+    learners: Option<String>,
+    term: u64,
+    committed: u64,
+}
+
+fn groups(cluster: &Cluster) -> Vec<GroupLine<'_>> {
+    cluster.groups.iter().map(group_line).collect()
+}
+
+fn group_line(group: &Group) -> GroupLine<'_> {
+    let ids = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+    GroupLine {
+        group: group.id,
+        name: &group.name,
+        leader: group.leader.map_or_else(|| "none".to_owned(), |node| node.to_string()),
+        voters: ids(&group.voters),
+        learners: Some(ids(&group.learners)).filter(|ids| !ids.is_empty()),
+        term: group.term,
+        committed: group.committed_index,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+    use willow_client::api::cluster::{Disk, NodeGroup};
+
+    use super::*;
+
+    fn node(id: u64, role: Option<Role>, reason: Option<&str>) -> Node {
+        let part = |group| {
+            let (term, leader, last_index) = (3, Some(1), 40);
+            let [committed_index, applied_index] = [40, 38];
+            role.map(|role| NodeGroup {
+                group,
+                role,
+                term,
+                leader,
+                last_index,
+                committed_index,
+                applied_index,
+                snapshot_index: 0,
+                lag: 2,
+            })
+        };
+        Node {
+            id,
+            state: NodeState::Active,
+            peer_addr: Some(format!("10.0.0.{id}:7171")),
+            client_url: Some(format!("http://10.0.0.{id}:7070")),
+            health: if role.is_some() { HealthState::Ready } else { HealthState::Unreachable },
+            reason: reason.map(str::to_owned),
+            version: role.map(|_| "0.1.0".to_owned()),
+            disk: role.map(|_| Disk { log_bytes: 67_108_864, snapshot_bytes: 0, free_bytes: Some(1 << 34) }),
+            groups: [part(0), part(1)].into_iter().flatten().collect(),
+        }
+    }
+
+    #[test]
+    fn nodes_and_groups_are_tables() {
+        let cluster = Cluster {
+            id: willow_client::api::Id::from_u128(7),
+            answered_by: 1,
+            version: "0.1.0".to_owned(),
+            revision: willow_client::api::Revision(9),
+            waiting: 0,
+            nodes: vec![
+                node(1, Some(Role::Leader), None),
+                node(2, Some(Role::Learner), None),
+                node(3, None, Some("10.0.0.3:7171 cannot be reached: connection refused")),
+            ],
+            groups: vec![Group {
+                id: 1,
+                name: "data".to_owned(),
+                leader: None,
+                term: 3,
+                committed_index: 40,
+                voters: vec![1, 3],
+                learners: vec![2],
+            }],
+            problems: vec![],
+        };
+        expect![[r#"
+            id  state   health       catalogue  data     term  lag  log        snapshot  free       version  client                peers          why
+            1   active  ready        leader     leader   3     2    64.00 MiB  0 B       16.00 GiB  0.1.0    http://10.0.0.1:7070  10.0.0.1:7171  -
+            2   active  ready        learner    learner  3     2    64.00 MiB  0 B       16.00 GiB  0.1.0    http://10.0.0.2:7070  10.0.0.2:7171  -
+            3   active  unreachable  -          -        -     -    -          -         -          -        http://10.0.0.3:7070  10.0.0.3:7171  10.0.0.3:7171 cannot be reached: connection refused"#]].assert_eq(&table_of(&nodes(&cluster), NODES));
+        expect![[r#"
+            group  name  leader  voters  learners  term  committed
+            1      data  none    1,3     2         3     40"#]]
+        .assert_eq(&table_of(&groups(&cluster), GROUPS));
+    }
+}

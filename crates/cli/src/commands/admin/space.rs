@@ -1,0 +1,109 @@
+//! `willow space`.
+
+use std::time::{Duration, Instant};
+
+use clap::Subcommand;
+use willow_api::cluster::Group;
+use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, Space};
+use willow_client::Client;
+
+use crate::output::{Columns, Output, failure::Failure};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Create a space; use it with --space or WILLOW_SPACE
+    Create {
+        /// Letters, digits, `-`, `_` and `.`
+        name: String,
+    },
+    /// List all spaces
+    List,
+    /// Show one space
+    Get {
+        /// Its name
+        name: String,
+    },
+    /// Give a space nodes of its own, so that its load does not affect others; it can be used meanwhile
+    Isolate {
+        /// Its name
+        name: String,
+        #[command(flatten)]
+        place: Place,
+    },
+    /// Delete a space with all its locks, rules and queues
+    Delete {
+        /// Its name
+        name: String,
+        /// Also if the nodes of the space are lost for good
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+/// Where something moves.
+#[derive(clap::Args)]
+pub(crate) struct Place {
+    /// The ids of the nodes, as in `willow cluster status`; by default, the three with the fewest groups
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) nodes: Vec<u64>,
+    /// Return at once, and not at the end of the move
+    #[arg(long)]
+    pub(crate) no_wait: bool,
+}
+
+const SPACES: Columns = &["name", "number", "group", "moving_to", "state", "queue"];
+/// The pause between two looks at a space that moves.
+const LOOK_AGAIN: Duration = Duration::from_millis(50);
+/// After this time, the command says that it waits.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    match verb {
+        Verb::Create { name } => {
+            output.one(&client.create_space(&CreateSpaceRequest { name, request_id: None }).await?)
+        }
+        Verb::List => output.list(&client.spaces().await?.spaces, SPACES),
+        Verb::Get { name } => output.one(&client.space(&name).await?),
+        Verb::Isolate { name, place } => {
+            let space = client
+                .isolate_space(&name, &IsolateSpaceRequest { nodes: place.nodes.clone(), request_id: None })
+                .await?;
+            arrived(client, space, &place, output).await
+        }
+        Verb::Delete { name, force: false } => output.one(&client.delete_space(&name).await?),
+        Verb::Delete { name, force: true } => output.one(&client.delete_lost_space(&name).await?),
+    }
+}
+
+/// Waits until a space has arrived at its nodes, and shows it.
+pub(crate) async fn arrived(client: &Client, mut space: Space, place: &Place, output: &Output) -> Result<(), Failure> {
+    let (began, mut is_told) = (Instant::now(), false);
+    let mut wanted = place.nodes.clone();
+    wanted.sort_unstable();
+    let group = loop {
+        let groups = client.cluster().await?.groups;
+        let group = groups.into_iter().find(|group| group.id == space.moving_to.unwrap_or(space.group));
+        let has_arrived = |group: &Group| {
+            let mut voters = group.voters.clone();
+            voters.sort_unstable();
+            group.leader.is_some() && (wanted.is_empty() || voters == wanted)
+        };
+        if place.no_wait || space.moving_to.is_none() && group.as_ref().is_some_and(has_arrived) {
+            break group;
+        }
+        if !is_told && began.elapsed() > PATIENCE {
+            is_told = true;
+            eprintln!(
+                "still moving; check with `willow cluster status` that the nodes work. Ctrl-C ends only this command"
+            );
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
+        space = client.space(&space.name).await?;
+    };
+    output.one(&space)?;
+    if let Some(Group { id, leader: Some(leader), voters, .. }) = group.filter(|_| !place.no_wait) {
+        let voters: Vec<String> = voters.iter().map(u64::to_string).collect();
+        eprintln!("it is on the nodes {} (group {id}); node {leader} leads", voters.join(", "));
+    }
+    Ok(())
+}

@@ -1,0 +1,67 @@
+//! `willow changes`.
+
+use willow_api::{
+    Id,
+    changes::{Change, Changed, QueryChangesRequest},
+};
+use willow_client::Client;
+use willow_model::Kind;
+
+use crate::{
+    args::probe,
+    output::{Output, failure::Failure},
+};
+
+/// What to show.
+#[derive(clap::Args)]
+pub(crate) struct Arguments {
+    /// Only changes of this rule and its overrides; its name or id
+    #[arg(long, group = "thing")]
+    rule: Option<String>,
+    /// Only changes of this queue, its channels and its schedules; its name or id
+    #[arg(long, group = "thing")]
+    queue: Option<String>,
+    /// Only changes of this lock; its id or key values
+    #[arg(long, group = "thing", num_args = 1.., value_name = "KEY=VALUE")]
+    lock: Vec<String>,
+    /// The most changes to show
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    limit: u32,
+    /// Only changes before the one with this number
+    #[arg(long, value_name = "NUMBER")]
+    before: Option<u64>,
+}
+
+pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
+    let Arguments { rule, queue, lock, limit, before } = arguments;
+    let lock = if lock.is_empty() { None } else { Some(lock_id(&lock)?) };
+    let of = rule.as_ref().map(|_| Changed::Rule).or_else(|| lock.map(|_| Changed::Lock));
+    let id = rule.or_else(|| lock.map(|lock| lock.to_string()));
+    let request = QueryChangesRequest { of, id, queue, limit: Some(limit), before };
+    let changes = client.changes(&request).await?;
+    let headings = ["when", "who", "what", "name", "details"].map(str::to_owned);
+    output.table(&changes, &headings, changes.changes.iter().map(row).collect())?;
+    if let Some(next) = changes.next {
+        eprintln!("note: there are more; add --before {next}");
+    }
+    Ok(())
+}
+
+/// The id of a lock, which nobody needs to hold any more.
+fn lock_id(named: &[String]) -> Result<Id, Failure> {
+    if let [only] = named
+        && let Ok(id) = only.parse()
+    {
+        return Ok(id);
+    }
+    Ok(Id::derive(Kind::Lock, None, probe(named)?.as_bytes()))
+}
+
+fn row(change: &Change) -> Vec<String> {
+    let Change { at, by, what, summary, name, rule, queue, reason, .. } = change;
+    let parent = rule.as_ref().or(queue.as_ref()).filter(|parent| *parent != name);
+    let name = parent.map_or_else(|| name.clone(), |parent| format!("{parent}: {name}"));
+    let details: Vec<&str> = [summary, reason].into_iter().flatten().map(String::as_str).collect();
+    let or_none = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
+    vec![at.clone(), or_none(by.as_deref().unwrap_or_default()), what.clone(), name, or_none(&details.join("; "))]
+}

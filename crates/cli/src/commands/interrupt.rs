@@ -1,0 +1,155 @@
+//! Calls that wait. They say what they wait for, and outlast a restart of their server. If Ctrl-C, SIGTERM or the end of the
+//! terminal ends them, the server is told, so that nobody waits behind a program that is gone.
+
+use std::{cell::Cell, future::Future, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout};
+use willow_api::{KeyValues, limiter::ExplainRequest, lock::Holder};
+use willow_client::{Client, Error};
+
+use super::diagnose::explain::holders_of;
+use crate::{
+    args::ms,
+    commands::find,
+    exec::signals::{ENDING, Signals},
+    output::{
+        BLOCKING, HOLDERS,
+        failure::{Failure, code},
+        human_ms, table_of,
+    },
+};
+
+/// A wait that takes longer says what it waits for.
+pub(crate) const QUIET: Duration = Duration::from_secs(1);
+/// How often a long wait looks whether the server still answers.
+const LOOK_EVERY: Duration = Duration::from_secs(15);
+
+/// How long we try to tell the server. After that, it notices by itself.
+const GOODBYE: Duration = Duration::from_secs(1);
+/// The pause between two attempts to reach a server that is down.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Makes a call that may wait for `time`. The call gets the time that is left. `reason` finds out what it waits for.
+pub(crate) async fn wait<T>(
+    client: &Client,
+    time: Duration,
+    call: impl AsyncFn(Duration) -> Result<T, Error>,
+    reason: impl AsyncFn() -> Result<String, Failure>,
+) -> Result<T, Failure> {
+    wait_with(&mut Signals::listen(ENDING)?, client, time, call, reason).await
+}
+
+/// As [`wait`], for a program that has to handle other signals, too.
+pub(crate) async fn wait_with<T>(
+    signals: &mut Signals,
+    client: &Client,
+    time: Duration,
+    call: impl AsyncFn(Duration) -> Result<T, Error>,
+    reason: impl AsyncFn() -> Result<String, Failure>,
+) -> Result<T, Failure> {
+    let patience = Patience { end: Instant::now() + time, is_troubled: Cell::new(false) };
+    // If a signal comes, the call is dropped here. If it has no answer yet, this cancels it.
+    let signal = tokio::select! {
+        answer = patience.call(call) => return answer,
+        signal = signals.next_ending() => signal,
+        never = patience.say(reason) => never,
+    };
+    if timeout(GOODBYE, client.settled()).await.is_err() {
+        eprintln!("note: the server could not be told in time; it will notice within some seconds");
+    }
+    Err(Failure::Interrupted(signal.as_raw()))
+}
+
+/// A wait that goes on while its server is down.
+struct Patience {
+    end: Instant,
+    /// Whether we have said that the server does not answer.
+    is_troubled: Cell<bool>,
+}
+
+impl Patience {
+    /// Repeats a call until it has an answer. If the call has a place in line, the client itself repeats it.
+    async fn call<T>(&self, call: impl AsyncFn(Duration) -> Result<T, Error>) -> Result<T, Failure> {
+        let mut left = self.end.saturating_duration_since(Instant::now());
+        loop {
+            let error = match call(left).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => Failure::from(error),
+            };
+            left = self.end.saturating_duration_since(Instant::now() + PAUSE);
+            if left.is_zero() || !self.is_passing(&error) {
+                return Err(error);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Says what the call waits for, and when the server does not answer.
+    async fn say<T>(&self, reason: impl AsyncFn() -> Result<String, Failure>) -> T {
+        let (mut pause, mut is_said) = (QUIET, false);
+        loop {
+            sleep(pause).await;
+            pause = LOOK_EVERY;
+            match reason().await {
+                Ok(text) => {
+                    // After an interruption, others may be in the way.
+                    let is_back = self.is_troubled.take();
+                    if (!is_said || is_back) && !text.is_empty() {
+                        eprintln!("{text}");
+                    }
+                    is_said = true;
+                }
+                // Other errors do not matter here: the call itself reports what is wrong.
+                Err(failure) => _ = self.is_passing(&failure),
+            }
+        }
+    }
+
+    /// Whether the call may succeed when the server is back. Says so once.
+    fn is_passing(&self, failure: &Failure) -> bool {
+        let Failure::Call(error) = failure else { return false };
+        let is_passing = failure.code() == code::UNAVAILABLE;
+        if is_passing && !self.is_troubled.replace(true) {
+            let left = self.end.saturating_duration_since(Instant::now());
+            eprintln!("note: {error}; trying again for {}", human_ms(ms(left)));
+        }
+        is_passing
+    }
+}
+
+/// Who holds the locks that a call waits for.
+pub(crate) async fn holders(client: &Client, wanted: &[KeyValues]) -> Result<String, Failure> {
+    let mut lines = Vec::new();
+    for key_values in wanted {
+        let locks = client.locks();
+        let lock = find(key_values, |query| locks.query_all(query), |lock| &lock.key_values).await?;
+        let holders = lock.map(|lock| lock.holders).filter(|holders| !holders.is_empty());
+        let which = if wanted.len() > 1 { format!(" {key_values}") } else { String::new() };
+        let line =
+            |holders: Vec<Holder>| format!("waiting for the lock{which}, held by:\n{}", table_of(&holders, HOLDERS));
+        lines.extend(holders.map(line));
+    }
+    Ok(lines.join("\n"))
+}
+
+/// The limits under which a call waits for room.
+pub(crate) async fn limits(client: &Client, key_values: KeyValues, amount: u64) -> Result<String, Failure> {
+    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), rules: Vec::new() };
+    let denied_by = client.rules().explain(&request).await?.denied_by;
+    let never_fits = denied_by.iter().find_map(|limit| limit.never_fits()).map(|hint| format!("\n{hint}"));
+    Ok(if denied_by.is_empty() {
+        String::new()
+    } else {
+        let (limits, holders) = (table_of(&denied_by, BLOCKING), holders_of(&denied_by));
+        format!("waiting for room under:\n{limits}{holders}{}", never_fits.unwrap_or_default())
+    })
+}
+
+/// Returns to the server what it has given to us, because the answer could not be written and nobody knows about it.
+/// Returns `failure`.
+pub(crate) async fn give_back(failure: Failure, call: impl Future<Output = Result<(), Error>>) -> Failure {
+    if let Err(error) = call.await {
+        eprintln!("note: it could not be given back ({error}); it is free when its lease ends");
+    }
+    failure
+}

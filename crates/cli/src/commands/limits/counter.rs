@@ -1,0 +1,220 @@
+//! `willow counter` and `willow hold`.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use willow_api::{
+    ErrorCode, Id, KeyValues,
+    limiter::{DecrementRequest, ExplainRequest, HeartbeatHoldRequest, HoldSpec, IncrementRequest, SetCounterRequest},
+};
+use willow_client::Client;
+use willow_model::fields;
+
+use crate::commands::{
+    answer,
+    diagnose::{keys::KeysArguments, twins},
+    id_of,
+};
+use crate::{
+    args::{self, QueryArguments, duration, ms},
+    commands::{interrupt, run_command},
+    output::{COUNTERS, HOLDS, Output, failure::Failure},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Add to a counter, if every limit allows it
+    Increment {
+        /// The counter
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// The amount
+        #[arg(long, default_value_t = 1)]
+        amount: u64,
+        /// Create a hold: the amount is given back when this lease ends
+        #[arg(long, value_parser = duration)]
+        hold: Option<Duration>,
+        /// How long to wait for room
+        #[arg(long, value_parser = duration, default_value = "0s")]
+        wait: Duration,
+        /// An id for the request: a repeat with the same id gets the recorded answer
+        #[arg(long)]
+        request_id: Option<String>,
+    },
+    /// Subtract from a counter
+    Decrement {
+        /// The counter
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// The amount
+        #[arg(long, default_value_t = 1)]
+        amount: u64,
+    },
+    /// Set a counter without checking any limit, for repairs and to give a quota back
+    Set {
+        /// The counter
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// The new amount; 0 removes the counter
+        #[arg(long, required_unless_present = "begun")]
+        amount: Option<u64>,
+        /// Change only what has begun in its windows; 0 gives the whole quota back
+        #[arg(long, value_name = "AMOUNT", conflicts_with = "amount")]
+        begun: Option<u64>,
+    },
+    /// Show one counter
+    Get {
+        /// Its key values, such as repo=willow branch=main, or its id
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        counter: Vec<String>,
+    },
+    /// List counters
+    #[command(visible_alias = "list")]
+    Query(QueryArguments),
+    /// Show which keys counters have, and the most frequent values of each key
+    Keys(KeysArguments),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum HoldVerb {
+    /// Run a command while it counts under the limits; the command is stopped before the lease can end
+    Run(run_command::HoldArguments),
+    /// List holds, without their secret ids
+    #[command(visible_alias = "list")]
+    Query(QueryArguments),
+    /// Renew a hold's lease
+    Heartbeat {
+        /// The hold's id
+        hold: Id,
+        /// The new lease
+        #[arg(long, value_parser = duration)]
+        ttl: Option<Duration>,
+    },
+    /// Release a hold
+    Release {
+        /// The hold's id
+        hold: Id,
+    },
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let counters = client.counters();
+    match verb {
+        Verb::Increment { key_values: pairs, amount, hold, wait, request_id } => {
+            let key_values = args::counter(&pairs)?;
+            let request = IncrementRequest {
+                key_values: key_values.clone().into(),
+                amount: Some(amount),
+                hold: hold.map(|ttl| HoldSpec { ttl_ms: ms(ttl) }),
+                wait_ms: Some(ms(wait)),
+                request_id,
+                owner: hold.map(|_| args::owner(std::process::id())),
+            };
+            let limits = async || interrupt::limits(client, key_values.clone(), amount).await;
+            increment(client, request, wait, limits, output).await?;
+            twins::note_other_counter(client, &key_values).await;
+            Ok(())
+        }
+        Verb::Decrement { key_values: pairs, amount } => {
+            let key_values = args::counter(&pairs)?.into();
+            let request = DecrementRequest { key_values, amount: Some(amount), request_id: None };
+            output.one(&counters.decrement(&request).await?)
+        }
+        Verb::Set { key_values: pairs, amount, begun } => {
+            let request = SetCounterRequest {
+                key_values: args::counter(&pairs)?.into(),
+                amount: begun.or(amount).unwrap_or(0),
+                only_begun: begun.map(|_| true),
+                request_id: None,
+            };
+            if begun.is_none() {
+                return output.one(&counters.set(&request).await?);
+            }
+            let key_values = args::counter(&pairs)?;
+            let before = windows(client, &key_values).await;
+            output.one(&counters.set(&request).await?)?;
+            if let (Ok(before), Ok(after)) = (before, windows(client, &key_values).await) {
+                note_change(&key_values, &before, &after);
+            }
+            Ok(())
+        }
+        Verb::Get { counter } => {
+            let pages = |query| counters.query_all(query);
+            let missing = ErrorCode::CounterNotFound;
+            let id = id_of(&counter, pages, |counter| (counter.id, &counter.key_values), missing).await?;
+            output.one(&counters.get(id).await?)
+        }
+        Verb::Keys(keys) => keys.show(async |request| counters.facets(request).await, output).await,
+        Verb::Query(query) => {
+            answer(&query, |query| counters.query_all(query), output, ("counter", &fields::COUNTERS), COUNTERS).await
+        }
+    }
+}
+
+/// What has begun in the windows that apply to a counter, by the name of the rule or override.
+async fn windows(client: &Client, key_values: &KeyValues) -> Result<Vec<(String, u64)>, Failure> {
+    let request = ExplainRequest { key_values: key_values.clone().into(), amount: None, rules: Vec::new() };
+    let rules = client.rules().explain(&request).await?.rules;
+    let windows = rules.into_iter().flat_map(|rule| {
+        let limits = rule.limits.into_iter().filter(|limit| limit.per_ms.is_some() || limit.each.is_some());
+        limits.map(move |limit| (limit.override_name.unwrap_or_else(|| rule.name.clone()), limit.used))
+    });
+    Ok(windows.collect())
+}
+
+/// Says under which limits something has changed. A typing mistake changes nothing.
+fn note_change(key_values: &KeyValues, before: &[(String, u64)], after: &[(String, u64)]) {
+    let changed = before.iter().zip(after).filter(|(before, after)| before != after);
+    let changed: Vec<_> = changed.map(|((name, from), (_, to))| format!("{name} from {from} to {to}")).collect();
+    if before.is_empty() {
+        eprintln!("note: this changes nothing, because no limit with a window applies to {key_values}");
+    } else if changed.is_empty() {
+        eprintln!("note: this has changed nothing; give all key values with which the work was counted");
+    } else {
+        eprintln!("note: this has changed what counts under {}", changed.join(", and "));
+    }
+}
+
+async fn increment(
+    client: &Client,
+    request: IncrementRequest,
+    wait: Duration,
+    reason: impl AsyncFn() -> Result<String, Failure>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let counters = client.counters();
+    let has_id = request.request_id.is_some();
+    let call = async |left| {
+        // If the request has an id, somebody else may repeat it, and it must be the same then.
+        let wait_ms = if has_id { request.wait_ms } else { Some(ms(left)) };
+        counters.increment(&IncrementRequest { wait_ms, ..request.clone() }).await
+    };
+    let reply = interrupt::wait(client, wait, call, reason).await?;
+    let Err(failure) = output.one(&reply) else { return Ok(()) };
+    if has_id {
+        return Err(failure);
+    }
+    let give_back = async {
+        if let Some(hold) = &reply.hold {
+            return client.holds().release(hold.id).await.map(drop);
+        }
+        let (key_values, amount) = (request.key_values.clone(), request.amount);
+        counters.decrement(&DecrementRequest { key_values, amount, request_id: None }).await.map(drop)
+    };
+    Err(interrupt::give_back(failure, give_back).await)
+}
+
+pub(crate) async fn run_hold(client: &Client, verb: HoldVerb, output: &Output) -> Result<(), Failure> {
+    match verb {
+        HoldVerb::Run(_) => unreachable!("the caller handles it, because it has its own exit codes"),
+        HoldVerb::Query(query) => {
+            let holds = client.holds();
+            answer(&query, |query| holds.query_all(query), output, ("hold", &fields::HOLDS), HOLDS).await
+        }
+        HoldVerb::Heartbeat { hold, ttl } => {
+            let request = HeartbeatHoldRequest { hold, ttl_ms: ttl.map(ms), request_id: None };
+            output.one(&client.holds().heartbeat(&request).await?)
+        }
+        HoldVerb::Release { hold } => output.one(&client.holds().release(hold).await?),
+    }
+}

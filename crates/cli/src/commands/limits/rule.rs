@@ -1,0 +1,405 @@
+//! `willow rule`, `willow override` and `willow limit`.
+
+use clap::{Subcommand, ValueEnum};
+use serde::Serialize;
+use willow_api::{
+    ErrorCode, Id, KeyValues, Problem, Revision,
+    limiter::{
+        Blocking, CreateOverrideRequest, CreateRuleRequest, ExplainRequest, Limit, RuleMode, UnsavedRule,
+        UpdateOverrideRequest, UpdateRuleRequest,
+    },
+};
+use willow_client::{Client, Error, Pages};
+use willow_model::{Origin, reserved::QUEUE_WAITING};
+use willow_query::Query;
+
+use crate::commands::{
+    NO_FIELDS, answer, as_many_keys,
+    diagnose::{explain, keys::KeysArguments, twins},
+};
+use crate::{
+    args::{QueryArguments, Window, limit, pattern, probe, query_of, window},
+    output::{BLOCKING, Format, OVERRIDES, Output, RULE_REASONS, RULES, failure::Failure},
+};
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Mode {
+    /// It refuses requests
+    Enforce,
+    /// It only counts the requests that it would refuse
+    Shadow,
+}
+
+impl From<Mode> for RuleMode {
+    fn from(mode: Mode) -> Self {
+        match mode {
+            Mode::Enforce => Self::Enforce,
+            Mode::Shadow => Self::Shadow,
+        }
+    }
+}
+
+const MORE_RULES: &str = "\
+To limit a whole queue:
+  willow rule create ten-tests _willow_queue_name=tests --limit 10
+To limit what begins, whatever has ended since:
+  willow rule create mail 'team=*' --limit 100 --per 1m
+To give each customer a quota for a month:
+  willow rule create quota 'customer=*' --limit 10000 --per month
+To limit how many items wait, and refuse further ones:
+  willow rule create backlog 'team=*' --waiting 1000";
+
+/// A rule or an override that exists.
+#[derive(clap::Args)]
+pub(crate) struct Which {
+    /// Its name, its id, or its key values, such as 'repo=*' branch=main
+    #[arg(required = true, value_name = "NAME")]
+    named: Vec<String>,
+}
+
+impl Which {
+    async fn rule(&self, client: &Client) -> Result<String, Failure> {
+        let rules = client.rules();
+        let named = async |name: &str| rules.get(name).await.map(drop);
+        let pages = |query| rules.query_all(query);
+        self.find(named, pages, |rule| (rule.id, &rule.name, &rule.key_values), ErrorCode::RuleNotFound).await
+    }
+
+    pub(in crate::commands) async fn override_(&self, client: &Client, rule: &str) -> Result<String, Failure> {
+        let overrides = client.overrides(rule);
+        let named = async |name: &str| overrides.get(name).await.map(drop);
+        let pages = |query| overrides.query_all(query);
+        self.find(named, pages, |found| (found.id, &found.name, &found.key_values), ErrorCode::OverrideNotFound).await
+    }
+
+    /// The same for a share. It also has the keys of its rule, which nobody has to name.
+    pub(in crate::commands) async fn share(&self, client: &Client, rule: &str) -> Result<String, Failure> {
+        let mut named = self.named.clone();
+        if named.iter().all(|pair| pair.contains('=')) {
+            let of_rule = client.rules().get(rule).await?.key_values;
+            let given = pattern(&named)?;
+            let missing = of_rule.iter().filter(|(key, _)| given.get(key).is_none());
+            let pair = |(key, value)| KeyValues::collect(Origin::Pattern, [(key, value)]).ok();
+            named.extend(missing.filter_map(pair).map(|pair| pair.to_string()));
+        }
+        Self { named }.override_(client, rule).await
+    }
+
+    /// Its name or id. A name can look like key values, so names go first.
+    async fn find<T: Serialize>(
+        &self,
+        named: impl AsyncFnOnce(&str) -> Result<(), Error>,
+        pages: impl Fn(Query) -> Pages<T>,
+        of: impl Fn(&T) -> (Id, &str, &KeyValues),
+        missing: ErrorCode,
+    ) -> Result<String, Failure> {
+        if let [only] = &*self.named {
+            if !only.contains('=') {
+                return Ok(only.clone());
+            }
+            match named(only).await {
+                Err(error) if error.code() == Some(missing) => {}
+                found => return Ok(found.map(|()| only.clone())?),
+            }
+        }
+        let key_values = pattern(&self.named)?;
+        let key_count = Some(as_many_keys(&key_values));
+        let mut all = pages(Query { key_count, ..query_of(&key_values).unwrap_or_default() });
+        let mut same = Vec::new();
+        while let Some(one) = all.next().await? {
+            let (id, name, found) = of(&one);
+            if *found == key_values {
+                same.push((id, name.to_owned()));
+            }
+        }
+        match &*same {
+            [] => {}
+            [(id, _)] => return Ok(id.to_string()),
+            several => {
+                let names: Vec<&str> = several.iter().map(|(_, name)| &**name).collect();
+                return Err(Failure::usage(format!(
+                    "several have these key values; give a name: {}",
+                    names.join(", ")
+                )));
+            }
+        }
+        let hint = twins::hint(&key_values, &pages).await;
+        let detail = format!(
+            "nothing here has exactly the key values {key_values}; give all of them, as `list` shows them{hint}"
+        );
+        Err(Error::Refused(Box::new(Problem::new(missing, detail))).into())
+    }
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Add a rule, such as: willow rule create one 'repo=*' branch=main --limit 1
+    #[command(after_help = MORE_RULES)]
+    Create {
+        /// Its name
+        name: String,
+        /// The key values that it applies to; * stands for every value
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// The limit for each combination of values: a number, or "unlimited"
+        #[arg(long, value_parser = limit, required_unless_present = "waiting")]
+        limit: Option<Limit>,
+        /// Limit how many items wait, and not what is in use: no more than this can be added
+        #[arg(long, value_name = "ITEMS", value_parser = limit, conflicts_with_all = ["limit", "per"])]
+        waiting: Option<Limit>,
+        /// Count what begins within any time of this length, such as 1m, or in each hour, day, week or month of the calendar, and not
+        /// what is in use at the same time
+        #[arg(long, value_name = "WINDOW", value_parser = window)]
+        per: Option<Window>,
+        /// Where the day, week or month begins at midnight, such as Europe/Berlin; otherwise UTC
+        #[arg(long, requires = "per")]
+        time_zone: Option<String>,
+        /// Whether it refuses requests
+        #[arg(long, value_enum, default_value = "enforce")]
+        mode: Mode,
+        /// If there is a rule for these key values already, only change its name, limit and mode
+        #[arg(long)]
+        if_missing: bool,
+        /// With --if-missing: leave a rule with these key values alone if it has another window, or none
+        #[arg(long, requires = "if_missing")]
+        beside: bool,
+    },
+    /// Show one rule
+    Get {
+        #[command(flatten)]
+        which: Which,
+    },
+    /// Change the limit, window, mode or name of a rule
+    Update {
+        #[command(flatten)]
+        which: Which,
+        /// New limit
+        #[arg(long, value_parser = limit, required_unless_present_any = ["per", "time_zone", "mode", "name"])]
+        limit: Option<Limit>,
+        /// New window, such as 1m or month; 0s takes it away
+        #[arg(long, value_name = "WINDOW", value_parser = window)]
+        per: Option<Window>,
+        /// New time zone of the day, week or month, such as Europe/Berlin
+        #[arg(long)]
+        time_zone: Option<String>,
+        /// Whether it refuses requests
+        #[arg(long, value_enum)]
+        mode: Option<Mode>,
+        /// New name
+        #[arg(long)]
+        name: Option<String>,
+        /// Do this only if it has this revision
+        #[arg(long)]
+        if_match: Option<u64>,
+    },
+    /// Delete a rule and its overrides
+    Delete {
+        #[command(flatten)]
+        which: Which,
+        /// Do this only if it has this revision
+        #[arg(long)]
+        if_match: Option<u64>,
+    },
+    /// List rules; `matching {repo="willow"}` finds those that apply to a counter
+    #[command(visible_alias = "list")]
+    Query(QueryArguments),
+    /// Show which keys rules have, and the most frequent values of each key
+    Keys(KeysArguments),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum OverrideVerb {
+    /// Add an override: another limit for a part of a rule
+    Create {
+        /// The rule's name or id
+        rule: String,
+        /// Its name
+        name: String,
+        /// The key values that it applies to; * stands for every value
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// The limit for each combination of values: a number, or "unlimited"
+        #[arg(long, value_parser = limit)]
+        limit: Limit,
+    },
+    /// Show one override
+    Get {
+        /// The rule's name or id
+        rule: String,
+        #[command(flatten)]
+        which: Which,
+    },
+    /// Change an override's limit
+    Update {
+        /// The rule's name or id
+        rule: String,
+        #[command(flatten)]
+        which: Which,
+        /// New limit
+        #[arg(long, value_parser = limit)]
+        limit: Limit,
+        /// Do this only if it has this revision
+        #[arg(long)]
+        if_match: Option<u64>,
+    },
+    /// Delete an override
+    Delete {
+        /// The rule's name or id
+        rule: String,
+        #[command(flatten)]
+        which: Which,
+        /// Do this only if it has this revision
+        #[arg(long)]
+        if_match: Option<u64>,
+    },
+    /// List a rule's overrides
+    #[command(visible_alias = "list")]
+    Query {
+        /// The rule's name or id
+        rule: String,
+        #[command(flatten)]
+        query: QueryArguments,
+    },
+}
+
+#[derive(Subcommand)]
+pub(crate) enum LimitVerb {
+    /// Show whether an increment would succeed, or with --waiting an enqueue, and which rules apply
+    Explain {
+        /// The counter; for an item of a queue: _willow_queue_name=QUEUE and its channel
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// The amount
+        #[arg(long, default_value_t = 1)]
+        amount: u64,
+        /// Ask whether so many items can be added, and not whether they can run
+        #[arg(long)]
+        waiting: bool,
+        /// A rule to try out, as NAME:LIMIT:KEY=VALUE,KEY=VALUE; with a window, LIMIT is like 100/1m; can be repeated
+        #[arg(long)]
+        what_if: Vec<String>,
+    },
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let rules = client.rules();
+    match verb {
+        Verb::Create { name, key_values, limit, waiting, per, time_zone, mode, if_missing, beside } => {
+            let key_values = pattern(&key_values)?;
+            let request = match (limit, waiting) {
+                (_, Some(most)) => {
+                    CreateRuleRequest::on_waiting_items(name, &key_values, most).map_err(Failure::usage)?
+                }
+                (limit, None) => CreateRuleRequest::new(name, key_values, limit.unwrap_or(Limit::Unlimited)),
+            };
+            let (per_ms, each) = per.map(Window::parts).unwrap_or_default();
+            let beside = beside.then_some(true);
+            let request = CreateRuleRequest { per_ms, each, time_zone, beside, mode: Some(mode.into()), ..request };
+            if if_missing {
+                return output.one(&rules.ensure(&request).await?);
+            }
+            let made = match rules.create(&request).await {
+                // Whoever gives it another name wants both.
+                Err(error) if error.code() == Some(ErrorCode::AlreadyExists) => {
+                    rules.create(&CreateRuleRequest { beside: Some(true), ..request }).await
+                }
+                made => made,
+            };
+            output.one(&made?)
+        }
+        Verb::Get { which } => output.one(&rules.get(&which.rule(client).await?).await?),
+        Verb::Update { which, limit, per, time_zone, mode, name, if_match } => {
+            let rule = which.rule(client).await?;
+            // The API replaces both limit and mode. So the one that does not change comes from the rule, at this
+            // revision.
+            let now = rules.get(&rule).await?;
+            let (limit, mode) = (limit.unwrap_or(now.limit), mode.map_or(now.mode, Into::into));
+            let (per_ms, each) = per.map_or_else(|| (None, now.each.filter(|_| time_zone.is_some())), Window::parts);
+            let request =
+                UpdateRuleRequest { name, key_values: None, limit, per_ms, each, time_zone, mode, request_id: None };
+            let revision = if_match.map_or(now.revision, Revision);
+            output.one(&rules.update(&rule, &request, Some(revision)).await?)
+        }
+        Verb::Delete { which, if_match } => {
+            Ok(rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?)
+        }
+        Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
+        Verb::Query(query) => answer(&query, |query| rules.query_all(query), output, ("rule", &NO_FIELDS), RULES).await,
+    }
+}
+
+pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &Output) -> Result<(), Failure> {
+    match verb {
+        OverrideVerb::Create { rule, name, key_values, limit } => {
+            let request = CreateOverrideRequest::new(name, pattern(&key_values)?, limit);
+            let made = client.overrides(&rule).create(&request).await?;
+            if !made.overlaps.is_empty() {
+                eprintln!("note: it overlaps {}; where both apply, both are enforced", made.overlaps.join(", "));
+            }
+            output.one(&made)
+        }
+        OverrideVerb::Get { rule, which } => {
+            output.one(&client.overrides(&rule).get(&which.override_(client, &rule).await?).await?)
+        }
+        OverrideVerb::Update { rule, which, limit, if_match } => {
+            let name = which.override_(client, &rule).await?;
+            let request =
+                UpdateOverrideRequest { name: None, key_values: None, limit, guarantee: None, request_id: None };
+            output.one(&client.overrides(&rule).update(&name, &request, if_match.map(Revision)).await?)
+        }
+        OverrideVerb::Delete { rule, which, if_match } => {
+            let name = which.override_(client, &rule).await?;
+            Ok(client.overrides(&rule).delete(&name, if_match.map(Revision)).await?)
+        }
+        OverrideVerb::Query { rule, query } => {
+            let overrides = client.overrides(&rule);
+            answer(&query, |query| overrides.query_all(query), output, ("override", &NO_FIELDS), OVERRIDES).await
+        }
+    }
+}
+
+pub(crate) async fn run_limit(client: &Client, verb: LimitVerb, output: &Output) -> Result<(), Failure> {
+    let LimitVerb::Explain { key_values: counter, amount, waiting, what_if } = verb;
+    let mut key_values = probe(&counter)?;
+    if waiting {
+        key_values = key_values.with_reserved(QUEUE_WAITING, true).map_err(Failure::usage)?;
+    }
+    let what = if waiting { "an enqueue of" } else { "an increment by" };
+    let counted = key_values.clone();
+    let rules = what_if.iter().map(|text| unsaved(text)).collect::<Result<_, _>>()?;
+    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), rules };
+    let explanation = client.rules().explain(&request).await?;
+    if output.format() != Format::Table {
+        return output.one(&explanation);
+    }
+    output.list(&explanation.rules, RULE_REASONS)?;
+    if explanation.allowed {
+        eprintln!("{what} {amount} would succeed");
+        match what_if.is_empty() {
+            true if twins::is_limited(&explanation) => twins::note_other_counter(client, &counted).await,
+            true => eprintln!("{}", twins::unlimited(client, &counted).await),
+            false => {}
+        }
+    } else {
+        eprintln!("{what} {amount} would be refused by:");
+        let (limits, holders) = (&explanation.denied_by, explain::holders_of(&explanation.denied_by));
+        eprintln!("{}{holders}", crate::output::table_of(limits, BLOCKING));
+        let is_lent = || explanation.denied_by.iter().find_map(Blocking::is_lent);
+        if let Some(hint) = explanation.denied_by.iter().find_map(Blocking::never_fits).or_else(is_lent) {
+            eprintln!("{hint}");
+        }
+    }
+    Ok(())
+}
+
+/// `NAME:LIMIT:KEY=VALUE,KEY=VALUE`, or `NAME:LIMIT/WINDOW:KEY=VALUE,KEY=VALUE`.
+fn unsaved(text: &str) -> Result<UnsavedRule, Failure> {
+    let wrong = || Failure::usage(format!("--what-if {text}: write NAME:LIMIT:KEY=VALUE,KEY=VALUE"));
+    let mut parts = text.splitn(3, ':');
+    let (Some(name), Some(at), Some(pairs)) = (parts.next(), parts.next(), parts.next()) else { return Err(wrong()) };
+    let pairs: Vec<String> = pairs.split(',').map(str::to_owned).collect();
+    let (at, per) = at.split_once('/').map_or((at, None), |(at, per)| (at, Some(per)));
+    let limit = limit(at).map_err(Failure::usage)?;
+    let (per_ms, each) = per.map(window).transpose().map_err(Failure::usage)?.map(Window::parts).unwrap_or_default();
+    Ok(UnsavedRule { name: name.to_owned(), key_values: pattern(&pairs)?.into(), limit, per_ms, each, mode: None })
+}

@@ -1,0 +1,120 @@
+//! `willow share`: parts of a rule's limit that are guaranteed to some, and that others use while they are idle.
+//!
+//! The API has them among the overrides of the rule.
+
+use clap::Subcommand;
+use willow_api::{
+    KeyValues, Revision,
+    limiter::{CreateOverrideRequest, Limit, Override, UpdateOverrideRequest},
+};
+use willow_client::Client;
+use willow_model::ValueRef;
+use willow_query::Query;
+
+use super::rule::Which;
+use crate::{
+    args::pattern,
+    output::{Output, SHARES, failure::Failure},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Guarantee a part of a rule's limit, such as: willow share create llm team=search --guarantee 200
+    Create {
+        /// The rule's name or id
+        rule: String,
+        /// For whom it is. All shares of a rule have the same keys
+        #[arg(required = true, value_name = "KEY=VALUE")]
+        key_values: Vec<String>,
+        /// How much of the limit is guaranteed
+        #[arg(long)]
+        guarantee: u64,
+        /// Its name; otherwise it is made of the values, such as search
+        #[arg(long)]
+        name: Option<String>,
+    },
+    /// Change what a share guarantees
+    Update {
+        /// The rule's name or id
+        rule: String,
+        #[command(flatten)]
+        which: Which,
+        /// How much of the limit is guaranteed from now on
+        #[arg(long)]
+        guarantee: u64,
+        /// Do this only if it has this revision
+        #[arg(long)]
+        if_match: Option<u64>,
+    },
+    /// Delete a share; the limit of the rule stays as it is
+    Delete {
+        /// The rule's name or id
+        rule: String,
+        #[command(flatten)]
+        which: Which,
+        /// Do this only if it has this revision
+        #[arg(long)]
+        if_match: Option<u64>,
+    },
+    /// List the shares of a rule: what is guaranteed, used and borrowed
+    List {
+        /// The rule's name or id
+        rule: String,
+    },
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    match verb {
+        Verb::Create { rule, key_values, guarantee, name } => {
+            let key_values = pattern(&key_values)?;
+            let name = name.unwrap_or_else(|| name_of(&key_values));
+            let request = CreateOverrideRequest::share(name, key_values, guarantee);
+            output.one(&client.overrides(&rule).create(&request).await?)
+        }
+        Verb::Update { rule, which, guarantee, if_match } => {
+            let share = which.share(client, &rule).await?;
+            let (limit, guarantee) = (Limit::Unlimited, Some(guarantee));
+            let request = UpdateOverrideRequest { name: None, key_values: None, limit, guarantee, request_id: None };
+            output.one(&client.overrides(&rule).update(&share, &request, if_match.map(Revision)).await?)
+        }
+        Verb::Delete { rule, which, if_match } => {
+            let share = which.share(client, &rule).await?;
+            Ok(client.overrides(&rule).delete(&share, if_match.map(Revision)).await?)
+        }
+        Verb::List { rule } => {
+            let mut all = client.overrides(&rule).query_all(Query::default());
+            let mut shares: Vec<Override> = Vec::new();
+            while let Some(next) = all.next().await? {
+                shares.extend(Some(next).filter(|of| of.guarantee.is_some()));
+            }
+            output.list(&shares, SHARES)
+        }
+    }
+}
+
+/// `search` for `model=* team=search`, and `team` for `team=*`.
+fn name_of(key_values: &KeyValues) -> String {
+    let text = |value: ValueRef<'_>| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let named = key_values.iter().filter(|(_, value)| *value != ValueRef::Any);
+    let values: Vec<_> = named.map(|(_, value)| text(value)).collect();
+    if values.is_empty() {
+        key_values.iter().map(|(key, _)| key).collect::<Vec<_>>().join("-")
+    } else {
+        values.join("-")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_is_named_after_those_who_have_it() {
+        let name = |pairs: &[&str]| {
+            name_of(&pattern(&pairs.iter().map(|pair| (*pair).to_owned()).collect::<Vec<_>>()).unwrap())
+        };
+        assert_eq!(name(&["model=*", "team=search"]), "search");
+        assert_eq!(name(&["region=eu", "team=7"]), "eu-7");
+        assert_eq!(name(&["team=*"]), "team");
+    }
+}

@@ -1,0 +1,247 @@
+//! `willow lock`.
+
+use std::{os::unix::process::parent_id, time::Duration};
+
+use clap::Subcommand;
+use willow_api::{
+    ErrorCode, Id, KeyValues, Revision,
+    keys::SessionId,
+    lock::{AcquireRequest, HeldLockRequest, LockMode, LockSpec, ValidateRequest},
+};
+use willow_client::Client;
+use willow_model::fields;
+
+use crate::commands::{
+    answer,
+    diagnose::{keys::KeysArguments, twins, watch::watch},
+    id_of,
+};
+use crate::{
+    args::{QueryArguments, duration, groups::Also, key_values, ms, owner, read_query},
+    commands::{interrupt, run_command},
+    output::{Format, GRANTS, LOCKS, Output, failure::Failure, human_ms},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Take a lock and print its fencing token
+    Acquire(Acquire),
+    /// Release a lock
+    Release(Held),
+    /// Renew the lease of the session that holds a lock
+    Heartbeat(Held),
+    /// Turn an exclusive lock into a shared one
+    Downgrade(Held),
+    /// Check whether a fencing token is valid
+    Validate {
+        #[command(flatten)]
+        lock: Which,
+        /// The token to check
+        token: u64,
+    },
+    /// Show who holds a lock, and who waits for it
+    Get(Which),
+    /// Show who has a lock, what this one waits for, and so on
+    Why(Which),
+    /// List who has had locks lately, the latest first
+    History(super::lock_history::Arguments),
+    /// List locks in use
+    #[command(visible_alias = "list")]
+    Query(QueryArguments),
+    /// Show which keys locks have, and the most frequent values of each key
+    Keys(KeysArguments),
+    /// Print a line whenever a lock gets another holder or waiter, until you press Ctrl-C
+    Watch {
+        /// Which locks, such as 'election = "payments"'; `-` reads standard input
+        #[arg(default_value = "")]
+        query: String,
+    },
+    /// Take a lock away from its holders; this is written to the audit log
+    ForceRelease {
+        #[command(flatten)]
+        lock: Which,
+        /// Who takes it away, for the audit log
+        #[arg(long)]
+        by: Option<String>,
+        /// Why, for the audit log
+        #[arg(long)]
+        reason: Option<String>,
+    },
+    /// Run a command while holding a lock; the command is stopped before the lease can end
+    Run(run_command::LockArguments),
+}
+
+/// How to hold a lock.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Mode {
+    /// Share the lock with others
+    #[arg(long, conflicts_with = "permits")]
+    shared: bool,
+    /// Take this many permits of a semaphore
+    #[arg(long, requires = "max_permits")]
+    permits: Option<u32>,
+    /// How many permits the semaphore has
+    #[arg(long, requires = "permits")]
+    max_permits: Option<u32>,
+}
+
+impl Mode {
+    pub(crate) fn mode(&self) -> LockMode {
+        match (self.shared, self.permits) {
+            (true, _) => LockMode::Shared,
+            (false, Some(_)) => LockMode::Semaphore,
+            (false, None) => LockMode::Exclusive,
+        }
+    }
+
+    pub(crate) fn permits(&self) -> (Option<u32>, Option<u32>) {
+        (self.permits, self.max_permits)
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Acquire {
+    /// What to lock, such as repo=willow branch=main
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    key_values: Vec<String>,
+    #[command(flatten)]
+    also: Also,
+    #[command(flatten)]
+    mode: Mode,
+    /// The session that is to hold it [default: a new one]
+    #[arg(long)]
+    session: Option<SessionId>,
+    /// The lease of the session
+    #[arg(long, value_parser = duration)]
+    ttl: Option<Duration>,
+    /// How long to wait in line
+    #[arg(long, value_parser = duration, default_value = "0s")]
+    wait: Duration,
+    /// A name that others see [default: user@host:pid]
+    #[arg(long)]
+    owner: Option<String>,
+    /// An id for the request: a repeat with the same id gets the recorded answer
+    #[arg(long)]
+    request_id: Option<String>,
+}
+
+/// A lock that exists.
+#[derive(clap::Args)]
+pub(crate) struct Which {
+    /// What is locked, such as repo=willow branch=main, or the lock's id
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    lock: Vec<String>,
+}
+
+impl Which {
+    async fn id(&self, client: &Client) -> Result<Id, Failure> {
+        let pages = |query| client.locks().query_all(query);
+        id_of(&self.lock, pages, |lock| (lock.id, &lock.key_values), ErrorCode::LockNotFound).await
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Held {
+    #[command(flatten)]
+    lock: Which,
+    /// The session that holds it, as `lock acquire` has printed it
+    #[arg(long)]
+    session: SessionId,
+    /// The fencing token of the lock
+    #[arg(long)]
+    token: Option<u64>,
+}
+
+impl Held {
+    fn request(&self) -> HeldLockRequest {
+        HeldLockRequest { session: self.session, token: self.token.map(Revision), request_id: None }
+    }
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let locks = client.locks();
+    match verb {
+        Verb::Acquire(acquire) => take(client, acquire, output).await,
+        Verb::Release(held) => output.one(&locks.release(held.lock.id(client).await?, &held.request()).await?),
+        Verb::Heartbeat(held) => output.one(&locks.heartbeat(held.lock.id(client).await?, &held.request()).await?),
+        Verb::Downgrade(held) => output.one(&locks.downgrade(held.lock.id(client).await?, &held.request()).await?),
+        Verb::Validate { lock, token } => {
+            let request = ValidateRequest { token: Revision(token) };
+            output.one(&locks.validate(lock.id(client).await?, &request).await?)
+        }
+        Verb::Get(lock) => output.one(&locks.get(lock.id(client).await?).await?),
+        Verb::Why(lock) => crate::commands::diagnose::why::of_lock(client, lock.id(client).await?, output).await,
+        Verb::History(arguments) => super::lock_history::run(client, arguments, output).await,
+        Verb::Query(query) => {
+            answer(&query, |query| locks.query_all(query), output, ("lock", &fields::LOCKS), LOCKS).await
+        }
+        Verb::Keys(keys) => keys.show(async |request| locks.facets(request).await, output).await,
+        Verb::Watch { query } => watch(locks.follow(&read_query(&query)?), output).await,
+        Verb::ForceRelease { lock, by, reason } => {
+            output.one(&locks.force_release(lock.id(client).await?, by.as_deref(), reason.as_deref()).await?)?;
+            eprintln!("note: the old holder notices this at its next heartbeat; its work may go on until then");
+            Ok(())
+        }
+        Verb::Run(_) => unreachable!("the caller handles it, because it has its own exit codes"),
+    }
+}
+
+async fn take(client: &Client, acquire: Acquire, output: &Output) -> Result<(), Failure> {
+    let locks = client.locks();
+    let (permits, max_permits) = acquire.mode.permits();
+    let has_id = acquire.request_id.is_some();
+    // An existing session has an owner. The owner of a new one is the shell that called, because this program ends. If
+    // the request has an id, somebody else may repeat it, and it must be the same then.
+    let owner = acquire.owner.or_else(|| (acquire.session.is_none() && !has_id).then(|| owner(parent_id())));
+    let wanted = acquire.also.with(key_values(&acquire.key_values)?)?;
+    let mode = Some(acquire.mode.mode());
+    let mut request = AcquireRequest {
+        session: acquire.session,
+        ttl_ms: acquire.ttl.map(ms),
+        wait_ms: Some(ms(acquire.wait)),
+        owner,
+        request_id: acquire.request_id,
+        ..AcquireRequest::default()
+    };
+    if let [only] = &wanted[..] {
+        let key_values = Some(only.clone().into());
+        request = AcquireRequest { key_values, mode, permits, max_permits, ..request };
+    } else {
+        let lock = |lock: &KeyValues| LockSpec { key_values: lock.clone().into(), mode, permits, max_permits };
+        request.locks = Some(wanted.iter().map(lock).collect());
+    }
+    let call = async |left| {
+        let wait_ms = if has_id { request.wait_ms } else { Some(ms(left)) };
+        locks.acquire(&AcquireRequest { wait_ms, ..request.clone() }).await
+    };
+    let holders = async || interrupt::holders(client, &wanted).await;
+    let reply = interrupt::wait(client, acquire.wait, call, holders).await?;
+    let shown = match output.format() {
+        Format::Json => output.one(&reply),
+        _ => output.list(&reply.locks, GRANTS),
+    };
+    match shown {
+        Err(failure) if !has_id => {
+            let give_back = async {
+                if request.session.is_none() {
+                    return client.sessions().end(reply.session).await.map(drop);
+                }
+                for grant in &reply.locks {
+                    let held = HeldLockRequest { session: reply.session, token: Some(grant.token), request_id: None };
+                    locks.release(grant.lock, &held).await?;
+                }
+                Ok(())
+            };
+            return Err(interrupt::give_back(failure, give_back).await);
+        }
+        shown => shown?,
+    }
+    twins::note_other_locks(client, &wanted).await;
+    if output.format() == Format::Table {
+        eprintln!("session {}, lease ends in {}", reply.session, human_ms(reply.expires_in_ms));
+        for grant in &reply.locks {
+            eprintln!("to give it back: willow lock release {} --session {}", grant.lock, reply.session);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! `willow session`.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use willow_api::{keys::SessionId, lock::CreateSessionRequest};
+use willow_client::Client;
+use willow_model::fields;
+
+use crate::commands::answer;
+use crate::{
+    args::{QueryArguments, duration, ms},
+    output::{Output, SESSIONS, failure::Failure},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Start a session
+    Create {
+        /// The length of its lease
+        #[arg(long, value_parser = duration)]
+        ttl: Option<Duration>,
+        /// A name that others see
+        #[arg(long)]
+        owner: Option<String>,
+    },
+    /// List sessions, without their secret ids
+    #[command(visible_alias = "list")]
+    Query(QueryArguments),
+    /// Renew the lease of a session
+    Heartbeat {
+        /// The session
+        session: SessionId,
+    },
+    /// End a session, and release all its locks
+    End {
+        /// The session
+        session: SessionId,
+    },
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let sessions = client.sessions();
+    match verb {
+        Verb::Create { ttl, owner } => {
+            let request = CreateSessionRequest { ttl_ms: ttl.map(ms), owner, request_id: None };
+            output.one(&sessions.create(&request).await?)
+        }
+        Verb::Query(query) => {
+            let fields = ("session", &fields::SESSIONS);
+            answer(&query, |query| sessions.query_all(query), output, fields, SESSIONS).await
+        }
+        Verb::Heartbeat { session } => output.one(&sessions.heartbeat(session).await?),
+        Verb::End { session } => output.one(&sessions.end(session).await?),
+    }
+}

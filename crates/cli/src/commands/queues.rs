@@ -1,0 +1,15 @@
+//! The commands for queues, channels, items, dead letters and schedules.
+
+pub(crate) mod borrow;
+pub(super) mod bulk;
+pub(crate) mod channel;
+pub(crate) mod dead_letter;
+pub(crate) mod find_item;
+pub(crate) mod history;
+pub(super) mod import;
+pub(crate) mod item;
+pub(crate) mod queue;
+pub(super) mod result;
+pub(crate) mod schedule;
+pub(crate) mod which;
+pub(crate) mod work;

@@ -1,0 +1,130 @@
+//! `willow dead-letter`.
+
+use clap::Subcommand;
+use serde_json::json as value;
+use willow_api::{item::CorrectItemRequest, queue::DeadLetterActionRequest};
+use willow_client::Client;
+use willow_model::fields;
+use willow_query::Query;
+
+use super::{bulk::report, find_item::find_dead, item::json};
+use crate::commands::{answer, diagnose::keys::KeysArguments, note_misspelt};
+use crate::{
+    args::{QueryArguments, some_query},
+    output::{DEAD_LETTERS, Output, failure::Failure},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// List dead letters
+    #[command(visible_alias = "list")]
+    Query {
+        /// The queue
+        queue: String,
+        #[command(flatten)]
+        query: QueryArguments,
+        /// Show their data, too
+        #[arg(long)]
+        data: bool,
+    },
+    /// Show which keys dead letters have, and the most frequent values of each key
+    Keys {
+        /// The queue
+        queue: String,
+        #[command(flatten)]
+        keys: KeysArguments,
+    },
+    /// Try dead letters again: move them back to their channels, oldest first
+    #[command(visible_alias = "retry")]
+    Redrive(Redrive),
+    /// Delete dead letters
+    Purge(Part),
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Part {
+    /// The queue
+    queue: String,
+    /// Only this one: its key values, such as repo=willow branch=main, or its id
+    #[arg(value_name = "KEY=VALUE", conflicts_with = "query")]
+    item: Vec<String>,
+    /// Only dead letters that match this query
+    #[arg(long)]
+    query: Option<String>,
+    /// At most this many
+    #[arg(long)]
+    max_items: Option<u32>,
+    /// Change nothing, and say how many dead letters this would affect
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Redrive {
+    #[command(flatten)]
+    some: Part,
+    /// Give it this data instead, as JSON; only for one dead letter
+    #[arg(long, conflicts_with_all = ["query", "max_items", "dry_run"], requires = "item")]
+    data: Option<String>,
+}
+
+impl Part {
+    async fn request(&self, client: &Client) -> Result<DeadLetterActionRequest, Failure> {
+        let query = if self.item.is_empty() {
+            some_query(self.query.as_deref())?
+        } else {
+            let id = find_dead(client, &self.queue, &self.item).await?;
+            Some(Query { ids: Some(vec![id]), ..Query::default() }.into())
+        };
+        Ok(DeadLetterActionRequest { query, max_items: self.max_items, dry_run: self.dry_run, request_id: None })
+    }
+
+    /// Says why the query may select no dead letters.
+    async fn note_nothing(&self, client: &Client, items: u64) -> Result<(), Failure> {
+        let Some(query) = self.query.as_deref().filter(|_| items == 0) else { return Ok(()) };
+        let letters = client.queue(&self.queue).dead_letters();
+        note_misspelt("dead letter", &fields::DEAD_LETTERS, query, |query| letters.query_all(query)).await
+    }
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let letters = |queue: &str| client.queue(queue).dead_letters();
+    match verb {
+        Verb::Query { queue, query, data } => {
+            let letters = letters(&queue);
+            let letters = if data { letters.with_data() } else { letters };
+            answer(
+                &query,
+                |query| letters.query_all(query),
+                output,
+                ("dead letter", &fields::DEAD_LETTERS),
+                DEAD_LETTERS,
+            )
+            .await
+        }
+        Verb::Keys { queue, keys } => {
+            let letters = letters(&queue);
+            keys.show(async |request| letters.facets(request).await, output).await
+        }
+        Verb::Redrive(Redrive { some, data: Some(data) }) => {
+            let item = find_dead(client, &some.queue, &some.item).await?;
+            let request = CorrectItemRequest { data: Some(json(&data)?), ..CorrectItemRequest::default() };
+            letters(&some.queue).correct(item, &request).await?;
+            report(&value!({ "items": 1 }), 1, (false, false), output)
+        }
+        Verb::Redrive(Redrive { some, data: None }) => {
+            let redriven = letters(&some.queue).redrive(&some.request(client).await?).await?;
+            report(&redriven, redriven.items, (false, some.dry_run), output)?;
+            some.note_nothing(client, redriven.items).await?;
+            if redriven.more && !some.dry_run {
+                eprintln!("note: there are more; repeat the command for them");
+            }
+            Ok(())
+        }
+        Verb::Purge(some) => {
+            let removed = letters(&some.queue).purge(&some.request(client).await?).await?;
+            report(&removed, removed.items, (removed.continuing, some.dry_run), output)?;
+            some.note_nothing(client, removed.items).await
+        }
+    }
+}

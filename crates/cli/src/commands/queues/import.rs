@@ -1,0 +1,333 @@
+//! `willow item import` and `willow item enqueue-batch`: many items from a file. All of it is read and checked before the first
+//! one is added.
+
+mod copies;
+mod exported;
+mod place;
+mod present;
+mod read;
+
+use std::{
+    collections::{HashMap, HashSet},
+    iter::Peekable,
+    path::PathBuf,
+    vec::IntoIter,
+};
+
+use indicatif::{ProgressBar, ProgressStyle};
+use rustix::process::Signal;
+use serde::Serialize;
+use willow_api::{
+    Id, KeyValues,
+    item::{EnqueueBatchRequest, EnqueueResult, EnqueueStatus, NewItem, RawJson},
+};
+use willow_client::{Client, Error};
+use willow_input::table::Hints;
+use willow_model::Origin;
+
+use crate::{
+    args::ItemOptions,
+    exec::signals::Signals,
+    output::{
+        Columns, Format, Output,
+        failure::{Failure, code},
+    },
+};
+use copies::{Copies, in_order};
+use place::Source;
+use read::{Choice, Found, Read};
+
+/// The most items in one call, and about the most bytes.
+const CALL_ITEMS: usize = 1000;
+const CALL_BYTES: usize = 2 * 1024 * 1024;
+
+/// Rows that a dry run shows.
+const SHOWN: usize = 3;
+
+const EXAMPLES: &str = "\
+Look first at what the file becomes:
+  willow item import tests plan.xlsx --keys suite,branch --dry-run
+Columns that are no keys become the data of the items. To use only some of them:
+  willow item import tests plan.csv --keys suite,branch --data commit
+
+In JSON, each line is an item as the API takes it, with `key_values`, or an object with columns.";
+
+#[derive(clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Import {
+    /// The queue
+    queue: String,
+    /// JSON lines, CSV, TSV or a spreadsheet; `-` reads standard input
+    file: PathBuf,
+    /// The columns that are key values, separated by commas; by default, all that are not in --data
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    keys: Vec<String>,
+    /// The columns that are data, separated by commas; by default, all that are not in --keys
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    data: Vec<String>,
+    /// Columns whose values are text, even if some look like numbers
+    #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
+    text: Vec<String>,
+    /// Add nothing, and show what the first rows become
+    #[arg(long)]
+    dry_run: bool,
+    /// Also add what was added in the last ten minutes, and exported items that are still in the queue; otherwise, you can repeat a
+    /// command that has failed
+    #[arg(long)]
+    again: bool,
+    /// The line of the header, if it is not found
+    #[arg(long, value_name = "LINE")]
+    header: Option<usize>,
+    /// The sheet of a spreadsheet
+    #[arg(long)]
+    sheet: Option<String>,
+    /// The encoding of a text file, such as windows-1252, if it is not found
+    #[arg(long)]
+    encoding: Option<String>,
+    #[command(flatten)]
+    options: ItemOptions,
+}
+
+pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) -> Result<(), Failure> {
+    let Import { queue, file, keys, data, text, dry_run, again, header, sheet, encoding, options } = arguments;
+    let name = if file.as_os_str() == "-" { "standard input".to_owned() } else { file.display().to_string() };
+    let wrong = |reason: String| Failure::usage(format!("{name}: {reason}"));
+    let bytes = read_bytes(&file).map_err(|error| wrong(error.to_string()))?;
+    let [keys, data, text] = [keys, data, text].map(|names| names.iter().map(|name| name.trim().to_owned()).collect());
+    let Read { mut items, read_as, notes, source } =
+        read::items(&bytes, &Choice { keys, data, text }, &Hints { header, sheet, encoding }).map_err(wrong)?;
+    notes.iter().for_each(|note| eprintln!("note: {note}"));
+    let named = if again { HashSet::new() } else { name_repeats(&mut items)? };
+    for found in &mut items {
+        found.item.set_options(options.complete(found.item.options()));
+    }
+    eprintln!("{name}: {read_as}; {} items{source}", items.len());
+    if dry_run {
+        eprintln!("nothing was added; the first ones are:");
+        let shown = items.iter().take(SHOWN).map(Preview::of).collect::<Result<Vec<_>, _>>()?;
+        return output.list(&shown, PREVIEW);
+    }
+    if !again {
+        items = present::leave_out(client, &queue, items).await?;
+    }
+    let advice = if again { &AGAIN } else { &REPEATABLE };
+    add(client, &queue, items, &named, &source, advice, output).await
+}
+
+/// `willow item enqueue-batch`. Who repeats it wants the items once more.
+pub(crate) async fn enqueue_batch(client: &Client, queue: &str, output: &Output) -> Result<(), Failure> {
+    let wrong = |reason: String| Failure::usage(format!("standard input: {reason}"));
+    let bytes = read_bytes("-".as_ref()).map_err(|error| wrong(error.to_string()))?;
+    let items = read::json_items(&bytes).map_err(wrong)?;
+    add(client, queue, items, &HashSet::new(), &Source::default(), &AGAIN, output).await
+}
+
+fn read_bytes(file: &std::path::Path) -> std::io::Result<Vec<u8>> {
+    if file.as_os_str() != "-" {
+        return std::fs::read(file);
+    }
+    let mut bytes = Vec::new();
+    std::io::Read::read_to_end(&mut std::io::stdin().lock(), &mut bytes)?;
+    Ok(bytes)
+}
+
+/// What to say, depending on what a repeat of the command does.
+struct Advice {
+    if_stopped: &'static str,
+    if_repeated: &'static str,
+}
+
+const REPEATABLE: Advice = Advice {
+    if_stopped: "if you repeat the command in the next ten minutes, it goes on from there",
+    if_repeated: " (--again adds them once more)",
+};
+const AGAIN: Advice =
+    Advice { if_stopped: "a repeat adds everything once more, so leave these lines out", if_repeated: "" };
+
+/// What a row becomes.
+#[derive(Serialize)]
+struct Preview<'a> {
+    line: usize,
+    key_values: KeyValues,
+    data: Option<&'a RawJson>,
+}
+
+const PREVIEW: Columns = &["line", "key_values", "data"];
+
+impl<'a> Preview<'a> {
+    fn of(found: &'a Found) -> Result<Self, Failure> {
+        let key_values = found.item.key_values.check(Origin::User).map_err(Failure::usage)?;
+        Ok(Self { line: found.line, key_values, data: found.item.data.as_ref() })
+    }
+}
+
+/// Gives each item an idempotency key that says what is in it, and how many equal ones were before it. So a repeat adds only what is
+/// not there yet, even if the file was corrected in between. Returns these keys, without those that the file has itself.
+fn name_repeats(items: &mut [Found]) -> Result<HashSet<String>, Failure> {
+    let mut seen: HashMap<blake3::Hash, u32> = HashMap::new();
+    let mut named = HashSet::new();
+    for Found { item, .. } in items.iter_mut().filter(|found| !is_named(&found.item)) {
+        let hash = blake3::hash(&serde_json::to_vec(item).map_err(anyhow::Error::from)?);
+        let before = seen.entry(hash).or_default();
+        let key = format!("import-{}-{before}", &hash.to_hex()[..32]);
+        named.insert(key.clone());
+        item.idempotency_key = Some(key);
+        *before += 1;
+    }
+    Ok(named)
+}
+
+fn is_named(item: &NewItem) -> bool {
+    item.idempotency_key.is_some() || item.once_per.is_some()
+}
+
+/// What became of a line.
+#[derive(Serialize)]
+struct Done {
+    line: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    item: Option<Id>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<EnqueueStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+const DONE: Columns = &["line", "item", "status", "error"];
+
+/// The items of one call, with their lines and old ids.
+#[derive(Default)]
+struct Part {
+    items: Vec<NewItem>,
+    lines: Vec<usize>,
+    ids: Vec<Option<Id>>,
+}
+
+fn next_part(rest: &mut Peekable<IntoIter<Found>>, copies: &mut Copies, done: &mut Vec<Done>) -> Part {
+    let (mut part, mut bytes) = (Part::default(), 0);
+    while let Some(Found { line, mut item, bytes: of_item, id, .. }) = rest.next_if(|next| {
+        let has_room = part.items.len() < CALL_ITEMS && bytes + next.bytes <= CALL_BYTES;
+        part.items.is_empty() || has_room && !copies.must_wait(&next.item)
+    }) {
+        if let Err(refused) = copies.rename(&mut item) {
+            let error = format!("it waits for the item in line {refused}, which was refused");
+            copies.note(id, line, None);
+            done.push(Done { line, item: None, status: None, error: Some(error) });
+            continue;
+        }
+        bytes += of_item;
+        part.items.push(item);
+        part.lines.push(line);
+        part.ids.push(id);
+    }
+    part
+}
+
+/// `named` has the idempotency keys that only say what is in an item. Any other key is the user's word that a repeat adds nothing.
+async fn add(
+    client: &Client,
+    queue: &str,
+    items: Vec<Found>,
+    named: &HashSet<String>,
+    source: &Source,
+    advice: &Advice,
+    output: &Output,
+) -> Result<(), Failure> {
+    let progress = ProgressBar::new(items.len() as u64);
+    if let Ok(style) = ProgressStyle::with_template("{human_pos} of {human_len} items {wide_bar} {eta} left") {
+        progress.set_style(style);
+    }
+    let mut signals = Signals::listen(&[Signal::INT, Signal::TERM])?;
+    let (mut done, mut repeated) = (Vec::<Done>::with_capacity(items.len()), Vec::new());
+    let mut copies = Copies::of(&items);
+    let mut rest = in_order(items).into_iter().peekable();
+    while rest.peek().is_some() {
+        let Part { items: part, lines, ids } = next_part(&mut rest, &mut copies, &mut done);
+        if part.is_empty() {
+            continue;
+        }
+        let request = EnqueueBatchRequest { items: part, request_id: None };
+        let items = client.queue(queue).items();
+        let sent = tokio::select! {
+            reply = items.enqueue_batch(&request) => reply.map_err(|error| match error {
+                Error::Refused(problem) => Error::Refused(Box::new(source.locate(*problem, &lines))).into(),
+                error => Failure::from(error),
+            }),
+            signal = signals.next() => Err(Failure::Interrupted(signal.as_raw())),
+        };
+        let results = match sent {
+            Ok(reply) => reply.results,
+            Err(failure @ Failure::Call(_)) if done.is_empty() && failure.code() != code::UNAVAILABLE => {
+                return Err(failure);
+            }
+            Err(failure) => {
+                progress.finish_and_clear();
+                let unsure = lines.last().map_or(0, |last| *last);
+                let refusals = [code::USAGE, code::REFUSED, code::NOT_FOUND, code::NOT_ALLOWED];
+                let added = match done.last() {
+                    Some(last) if refusals.contains(&failure.code()) => {
+                        format!("everything up to line {} was added", last.line)
+                    }
+                    Some(last) => {
+                        format!("everything up to line {} was added, and perhaps up to line {unsure}", last.line)
+                    }
+                    None => format!("perhaps everything up to line {unsure} was added"),
+                };
+                eprintln!("{added}; {}", advice.if_stopped);
+                return Err(failure);
+            }
+        };
+        progress.inc(results.len() as u64);
+        for (((line, id), result), item) in lines.iter().copied().zip(ids).zip(results).zip(request.items) {
+            let result = match result {
+                EnqueueResult::Added(reply) => {
+                    let says_content = item.idempotency_key.as_ref().is_some_and(|key| named.contains(key));
+                    if reply.status == EnqueueStatus::Duplicate && says_content {
+                        repeated.push((done.len(), reply.item, item));
+                    }
+                    Done { line, item: Some(reply.item), status: Some(reply.status), error: None }
+                }
+                EnqueueResult::Refused(refused) => {
+                    // This has another place if one item is the reason why others were refused.
+                    let problem = source.locate(*refused.error, &lines);
+                    Done { line, item: None, status: None, error: Some(source.reason(&problem)) }
+                }
+            };
+            copies.note(id, line, result.item);
+            done.push(result);
+        }
+    }
+    progress.finish_and_clear();
+    // Not everybody who may add items may look at them.
+    for place in present::restore(client, queue, &repeated).await.unwrap_or_default() {
+        done[place].status = Some(EnqueueStatus::Updated);
+    }
+    report(&done, advice, output)
+}
+
+fn report(done: &[Done], advice: &Advice, output: &Output) -> Result<(), Failure> {
+    if output.format() != Format::Table {
+        output.list(done, DONE)?;
+    }
+    let count = |status| done.iter().filter(|done| done.status == Some(status)).count();
+    let (updated, repeated) = (count(EnqueueStatus::Updated), count(EnqueueStatus::Duplicate));
+    let refused = done.iter().filter(|done| done.error.is_some()).count();
+    for Done { line, error, .. } in done {
+        if let Some(error) = error {
+            eprintln!("line {line} refused: {error}");
+        }
+    }
+    let mut text = format!("{} added, {refused} refused", count(EnqueueStatus::Created));
+    if updated > 0 {
+        text += &format!(", {updated} updated");
+    }
+    if repeated > 0 {
+        text += &format!(", {repeated} were added in the last ten minutes{}", advice.if_repeated);
+    }
+    eprintln!("{text}");
+    match refused {
+        0 => Ok(()),
+        1 => Err(Failure::Other(anyhow::anyhow!("1 item was refused"))),
+        _ => Err(Failure::Other(anyhow::anyhow!("{refused} items were refused"))),
+    }
+}

@@ -1,0 +1,355 @@
+//! Reads items from a file.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use serde_json::value::RawValue;
+use willow_api::{
+    Id,
+    item::{NewItem, RawJson},
+};
+use willow_input::{
+    table::{self, Cell, Hints, Row, Table},
+    text::decode_any,
+};
+use willow_model::{KeyValues, Origin, Value, limits::ITEM_DATA_BYTES, text};
+
+use super::{exported, place::Source};
+use crate::{
+    args::word,
+    output::cells::{self, is_json},
+};
+
+/// An item, and where it is in the file.
+pub(super) struct Found {
+    pub(super) line: usize,
+    pub(super) item: NewItem,
+    /// Bytes of its data.
+    pub(super) bytes: usize,
+    /// Its id when it was exported.
+    pub(super) id: Option<Id>,
+    /// Its revision when it was exported, by which exported items keep their order. 0 for others.
+    pub(super) revision: u64,
+}
+
+/// What is known of an item that was exported.
+#[derive(Default)]
+pub(super) struct Before {
+    pub(super) id: Option<Id>,
+    pub(super) revision: u64,
+}
+
+/// Which columns are key values, and which are data. The others are left out.
+#[derive(Default)]
+pub(super) struct Choice {
+    pub(super) keys: Vec<String>,
+    pub(super) data: Vec<String>,
+    /// Columns whose values are text, even if they look like numbers.
+    pub(super) text: Vec<String>,
+}
+
+/// All items of a file.
+pub(super) struct Read {
+    pub(super) items: Vec<Found>,
+    /// How the file was read, for people.
+    pub(super) read_as: String,
+    /// What may be a mistake.
+    pub(super) notes: Vec<String>,
+    /// Where the columns have gone, for errors.
+    pub(super) source: Source,
+}
+
+/// What a column says in a row.
+enum Field<'a> {
+    Cell(&'a Cell),
+    Json(&'a RawValue),
+}
+
+/// Fields of a listed item that a new one can have, too.
+const KEPT: [&str; 15] = [
+    "key_values",
+    "data",
+    "data_base64",
+    "content_type",
+    "traceparent",
+    "updatable",
+    "max_attempts",
+    "backoff",
+    "retry_position",
+    "lease_ms",
+    "priority",
+    "weight",
+    "in_order",
+    "expires_in_ms",
+    "if_failed",
+];
+
+/// Reads a file.
+pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read, String> {
+    if let Ok((text, encoding)) = decode_any(bytes, hints.encoding.as_deref())
+        && (text.trim_start().starts_with(['{', '['])
+            || text.lines().any(|line| line.starts_with('{') && is_json(line)))
+    {
+        return Ok(Read {
+            items: of_json(&text, Some(choice))?,
+            read_as: format!("JSON in {encoding}"),
+            notes: vec![],
+            source: Source::default(),
+        });
+    }
+    let table = table::read(bytes, hints)?;
+    if choice.is_empty() && exported::is_list(&table.columns) {
+        let item = |row: &Row| at_line(row.line, exported::item(&table.columns, row));
+        let items = table.rows.iter().map(item).collect::<Result<_, _>>()?;
+        let read_as = format!("an exported list in {}", table.read_as);
+        return Ok(Read { items, read_as, notes: vec![], source: Source::default() });
+    }
+    if let Some(doubt) = table.doubt {
+        return Err(doubt);
+    }
+    choice.check(table.columns.iter().filter(|name| !name.is_empty()).map(String::as_str))?;
+    let mut found = Vec::new();
+    for row in &table.rows {
+        let fields = table.columns.iter().map(String::as_str).zip(row.cells.iter().map(Field::Cell));
+        found.push(at_line(row.line, choice.item(fields).map(|item| (Before::default(), item)))?);
+    }
+    let columns = |is: fn(&Choice, &String) -> bool| table.columns.iter().filter(move |name| is(choice, name)).cloned();
+    let source = Source { keys: columns(Choice::is_key).collect(), data: columns(Choice::is_data).collect() };
+    Ok(Read { items: found, notes: choice.doubts(&table), read_as: table.read_as, source })
+}
+
+/// Items in the format of the API.
+pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<Found>, String> {
+    let (text, _) = decode_any(bytes, None)?;
+    if !text.trim().is_empty() && !text.trim_start().starts_with(['{', '[']) {
+        return Err("this is no JSON; `willow item import` reads tables, too".to_owned());
+    }
+    of_json(&text, None)
+}
+
+fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<Found, String> {
+    let item = item.and_then(|(Before { id, revision }, item)| {
+        item.key_values.check(Origin::User).map_err(|error| error.to_string())?;
+        let bytes = item.data.as_ref().map_or(0, |data| data.get().len());
+        if bytes > ITEM_DATA_BYTES {
+            return Err(format!("the data have {bytes} bytes; at most {ITEM_DATA_BYTES} are possible"));
+        }
+        Ok(Found { line, item, bytes, id, revision })
+    });
+    item.map_err(|error| format!("line {line}: {error}"))
+}
+
+/// Without a choice, all objects must be items as the API has them.
+fn of_json(text: &str, choice: Option<&Choice>) -> Result<Vec<Found>, String> {
+    // Old programs end lines like this.
+    let text = if text.contains('\n') { Cow::Borrowed(text) } else { Cow::Owned(text.replace('\r', "\n")) };
+    let objects = objects(&text)?;
+    let mut columns = BTreeSet::new();
+    let mut found = Vec::with_capacity(objects.len());
+    for (line, object) in objects {
+        let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(object).map_err(|error| reason(&error));
+        let fields = fields.map_err(|error| format!("line {line}: {error}"))?;
+        columns.extend(fields.keys().cloned());
+        found.push(at_line(line, item_of(object, fields, choice))?);
+    }
+    match choice {
+        Some(choice) if !columns.contains("key_values") => choice.check(columns.iter().map(String::as_str))?,
+        Some(choice) if !choice.is_empty() => {
+            return Err("the lines are items with `key_values`, so there are no columns to choose".to_owned());
+        }
+        _ => {}
+    }
+    Ok(found)
+}
+
+/// The objects in JSON lines, in an array, or one after the other, each with its line.
+fn objects<'a>(text: &'a str) -> Result<Vec<(usize, &'a str)>, String> {
+    let lines = || text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
+    if lines().all(|(_, line)| line.trim_start().starts_with('{')) {
+        return Ok(lines().map(|(at, line)| (at + 1, line)).collect());
+    }
+    let mut found = Vec::new();
+    for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
+        let value = value.map_err(|error| format!("line {}: {}", error.line(), reason(&error)))?.get();
+        if value.starts_with('[') {
+            let parts = serde_json::from_str::<Vec<&RawValue>>(value).map_err(|error| reason(&error))?;
+            found.extend(parts.into_iter().map(RawValue::get));
+        } else {
+            found.push(value);
+        }
+    }
+    // They are in their order, so each line break is counted once.
+    let (mut line, mut counted) = (1, 0);
+    let with_line = |part: &'a str| {
+        let start = part.as_ptr() as usize - text.as_ptr() as usize;
+        line += text[counted..start].matches('\n').count();
+        counted = start;
+        (line, part)
+    };
+    Ok(found.into_iter().map(with_line).collect())
+}
+
+/// What is wrong with the JSON, without its line: that is the line of the file.
+fn reason(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    let text = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
+    if error.is_eof() { format!("the JSON ends too early ({text})") } else { text.to_owned() }
+}
+
+/// The item of an object, and what it was before if it was listed.
+fn item_of(
+    object: &str,
+    mut fields: BTreeMap<String, &RawValue>,
+    choice: Option<&Choice>,
+) -> Result<(Before, NewItem), String> {
+    if let Some(choice) = choice.filter(|_| !fields.contains_key("key_values")) {
+        let item = choice.item(fields.iter().map(|(name, value)| (name.as_str(), Field::Json(value))));
+        return item.map(|item| (Before::default(), item));
+    }
+    let is_listed = ["id", "state", "revision"].iter().all(|name| fields.contains_key(*name));
+    if !is_listed {
+        return serde_json::from_str(object).map(|item| (Before::default(), item)).map_err(|error| reason(&error));
+    }
+    if !fields.contains_key("data") && fields.get("data_bytes").is_some_and(|bytes| bytes.get() != "0") {
+        return Err(exported::WITHOUT_DATA.to_owned());
+    }
+    let due_in_ms = fields.get("due_in_ms").and_then(|due| due.get().parse().ok());
+    let before = Before {
+        id: fields.get("id").and_then(|id| serde_json::from_str(id.get()).ok()),
+        revision: fields.get("revision").and_then(|revision| revision.get().parse().ok()).unwrap_or(0),
+    };
+    let after = fields.get("after").map(|ids| serde_json::from_str(ids.get())).transpose();
+    let after = exported::earlier(after.map_err(|error| reason(&error))?.unwrap_or_default());
+    fields.retain(|name, _| KEPT.contains(&name.as_str()));
+    let kept = serde_json::to_string(&fields).map_err(|error| error.to_string())?;
+    let item: NewItem = serde_json::from_str(&kept).map_err(|error| reason(&error))?;
+    Ok((before, NewItem { delay_ms: due_in_ms, after, ..item }))
+}
+
+impl Choice {
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.data.is_empty() && self.text.is_empty()
+    }
+
+    fn check<'a>(&self, columns: impl Iterator<Item = &'a str>) -> Result<(), String> {
+        let columns: Vec<&str> = columns.collect();
+        match self.keys.iter().chain(&self.data).chain(&self.text).find(|name| !columns.contains(&name.as_str())) {
+            Some(name) => Err(format!("there is no column {name:?}; there are: {}", columns.join(", "))),
+            None => Ok(()),
+        }
+    }
+
+    fn is_key(&self, name: &String) -> bool {
+        if self.keys.is_empty() { !self.data.contains(name) } else { self.keys.contains(name) }
+    }
+
+    fn is_data(&self, name: &String) -> bool {
+        if self.data.is_empty() { !self.is_key(name) } else { self.data.contains(name) }
+    }
+
+    /// What may be a mistake in the columns.
+    fn doubts(&self, table: &Table) -> Vec<String> {
+        let mut notes = Vec::new();
+        let is_used = |name: &String| !name.is_empty() && (self.is_key(name) || self.is_data(name));
+        for (at, name) in table.columns.iter().enumerate().filter(|(_, name)| is_used(name)) {
+            let typed = || {
+                table
+                    .rows
+                    .iter()
+                    .filter_map(|row| if let Cell::Typed(text) = &row.cells[at] { Some(text) } else { None })
+            };
+            let number = typed().find(|text| text::number(text).is_some());
+            let like_one = typed().find(|text| text::number(text).is_none() && text.parse::<f64>().is_ok());
+            if let (Some(number), Some(text), false) = (number, like_one, self.text.contains(name)) {
+                let cure = format!("with --text {}, the whole column is text", word(name));
+                notes.push(format!("{name:?}: {number} is a number, and {text} is text; {cure}"));
+            }
+            let mut gaps = table.rows.iter().filter(|row| row.cells[at] == Cell::Empty);
+            if let (Some(first), true) = (gaps.next(), self.keys.contains(name)) {
+                let more = match gaps.count() {
+                    0 => String::new(),
+                    more => format!(", and in {more} more"),
+                };
+                notes.push(format!("{name:?} is empty in line {}{more}; such an item lacks the key", first.line));
+            }
+        }
+        notes
+    }
+
+    /// The item of a row.
+    fn item<'a>(&self, fields: impl Iterator<Item = (&'a str, Field<'a>)>) -> Result<NewItem, String> {
+        let mut keys = KeyValues::builder(Origin::User);
+        let (mut has_keys, mut data) = (false, BTreeMap::new());
+        for (name, field) in fields.filter(|(_, field)| !field.is_empty()) {
+            let name = name.to_owned();
+            if self.is_key(&name) {
+                let value =
+                    field.value(self.text.contains(&name)).map_err(|error| format!("the column {name:?}: {error}"))?;
+                keys.push(cells::read_key(&name), value).map_err(|error| error.to_string())?;
+                has_keys = true;
+            }
+            if self.is_data(&name) {
+                let is_text = self.text.contains(&name);
+                let json = field.json(is_text).map_err(|error| format!("the column {name:?}: {error}"))?;
+                data.insert(name, json);
+            }
+        }
+        if !has_keys {
+            return Err("no column for key values is filled; choose others with --keys".to_owned());
+        }
+        let mut item = NewItem::new(keys.build().map_err(|error| error.to_string())?);
+        item.data = match &self.data[..] {
+            // A column with this name has all of the data, as lists show it.
+            [only] if only == "data" => data.remove("data").map(RawJson),
+            _ if data.is_empty() => None,
+            _ => Some(RawJson::of(&data).map_err(|error| error.to_string())?),
+        };
+        Ok(item)
+    }
+}
+
+impl Field<'_> {
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::Cell(cell) => **cell == Cell::Empty,
+            Self::Json(value) => value.get() == "null",
+        }
+    }
+
+    fn value(&self, is_text: bool) -> Result<Value, String> {
+        match self {
+            Self::Cell(Cell::Empty) => Err("it is empty".to_owned()),
+            Self::Cell(Cell::Typed(text)) if is_text => {
+                Value::string(cells::read_text(text)).map_err(|error| error.to_string())
+            }
+            Self::Cell(cell) => cells::read(cell).map_err(|error| error.to_string()),
+            Self::Json(value) => serde_json::from_str(value.get()).map_err(|error| reason(&error)),
+        }
+    }
+
+    /// As data. Numbers keep their digits, and JSON in a cell stays JSON.
+    fn json(&self, is_text: bool) -> Result<Box<RawValue>, String> {
+        let json = match self {
+            Self::Cell(Cell::Empty) => return Err("it is empty".to_owned()),
+            Self::Json(value) => return Ok((*value).to_owned()),
+            Self::Cell(Cell::Typed(text)) if is_text => {
+                serde_json::to_string(&cells::read_text(text)).map_err(|error| error.to_string())?
+            }
+            Self::Cell(Cell::Typed(typed))
+                if text::number(typed).is_some() || ["true", "false"].contains(&&**typed) =>
+            {
+                typed.clone()
+            }
+            Self::Cell(Cell::Typed(typed)) if typed.starts_with(['{', '[', '"']) && is_json(typed) => typed.clone(),
+            Self::Cell(Cell::Typed(text) | Cell::Text(text)) => {
+                serde_json::to_string(text).map_err(|error| error.to_string())?
+            }
+        };
+        RawValue::from_string(json).map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests;

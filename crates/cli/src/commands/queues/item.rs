@@ -1,0 +1,555 @@
+//! `willow item`.
+
+use std::{cell::Cell, time::Duration};
+
+use clap::{Subcommand, ValueEnum};
+use willow_api::{
+    Id,
+    channel::ItemExplanation,
+    item::{
+        CalendarPeriod, DequeueRequest, Earlier, ExtendRequest, IfFailed, ItemState, LeaseRequest, NackRequest,
+        NewItem, RawJson, SettleAction, SettleRequest, Settlement,
+    },
+    keys::LeaseToken,
+    queue::{Position, RescheduleTo},
+};
+use willow_client::{Client, Error, Items, QueueHandle};
+use willow_model::{Origin, fields};
+use willow_query::Query;
+
+use super::{
+    bulk::{Change, SomeItems},
+    find_item::{WhichItem, find_live},
+    import::{self, Import},
+    queue::note_pauses,
+    result,
+    which::Which,
+};
+use crate::commands::{
+    NO_FIELDS, answer, answer_as,
+    diagnose::{explain, keys::KeysArguments, twins, watch::watch, when},
+    find_all, note_other_value, note_unknown_keys,
+};
+use crate::{
+    args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time, word},
+    commands::interrupt,
+    output::{DELIVERIES, EXPLAINED_ITEM, EXPORTED_ITEMS, Format, ITEMS, Output, failure::Failure},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Add an item; if its channel has an updatable one that waits, update that
+    Enqueue(Box<Enqueue>),
+    /// Add items from standard input: one JSON object on each line, in the format of the API
+    EnqueueBatch {
+        /// The queue
+        queue: String,
+    },
+    /// Add items from a file: JSON lines, CSV, TSV or a spreadsheet
+    Import(Box<Import>),
+    /// Take items
+    Dequeue(Box<Dequeue>),
+    /// Take items, and run a command for each; its exit code says whether the item is done
+    Work(Box<crate::commands::queues::work::Arguments>),
+    /// Borrow one of several things, such as test phones, for a command; it goes back when the command ends
+    Borrow(Box<crate::commands::queues::borrow::Arguments>),
+    /// Remove an item, or all that match a query; whoever works on one of them is told to stop
+    Cancel(SomeItems),
+    /// Move an item to the front of its queue, or all that match a query
+    Front(SomeItems),
+    /// Make a delayed item due now, or all that match a query; also those that wait for their next attempt
+    RunNow(SomeItems),
+    /// Change when waiting items are due, or their priority
+    Change(Change),
+    /// Print what the work on an item has returned; the exit code says how it has ended
+    Result {
+        #[command(flatten)]
+        which: WhichItem,
+        /// Wait so long until the work has ended
+        #[arg(long, value_parser = duration, default_value = "0s")]
+        wait: Duration,
+    },
+    /// In a command of `willow item work`: say how far the work is, such as 40%
+    Progress {
+        /// A text for people, or a link to the log
+        text: String,
+    },
+    /// Report an item as done
+    Ack(Delivered),
+    /// Report an item as failed; it is tried again, or becomes a dead letter
+    Nack {
+        #[command(flatten)]
+        delivered: Delivered,
+        /// Try it again after this time; replaces the backoff
+        #[arg(long, value_parser = duration)]
+        delay: Option<Duration>,
+        /// Put it at the front of its channel
+        #[arg(long)]
+        front: bool,
+        /// Why it failed; stored with the item
+        #[arg(long)]
+        reason: Option<String>,
+    },
+    /// Return an item; this does not count as an attempt
+    Release(Delivered),
+    /// Renew an item's lease
+    Extend {
+        #[command(flatten)]
+        delivered: Delivered,
+        /// The new lease, from now on
+        #[arg(long, value_parser = duration)]
+        lease: Option<Duration>,
+    },
+    /// Show one item; it can be a dead letter, too
+    Get(WhichItem),
+    /// Show why nobody works on an item, how many come before it, and who uses the limits
+    Explain(WhichItem),
+    /// Estimate when an item begins
+    When(WhichItem),
+    /// List items without taking them
+    #[command(visible_alias = "list")]
+    Query {
+        /// The queue
+        queue: String,
+        #[command(flatten)]
+        query: QueryArguments,
+        /// Only items in these states, separated by commas
+        #[arg(long = "state", value_enum, value_delimiter = ',')]
+        states: Vec<State>,
+        /// Show their data, too
+        #[arg(long)]
+        data: bool,
+    },
+    /// Show which keys items have, and the most frequent values of each key
+    Keys {
+        /// The queue
+        queue: String,
+        #[command(flatten)]
+        keys: KeysArguments,
+    },
+    /// Print a line whenever an item is added, delivered, changed or removed, until you press Ctrl-C
+    Watch {
+        /// The queue
+        queue: String,
+        /// Which items, such as 'os = "linux"'; `-` reads standard input
+        #[arg(default_value = "")]
+        query: String,
+    },
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+#[value(rename_all = "snake_case")]
+pub(crate) enum State {
+    Waiting,
+    Delayed,
+    InFlight,
+    /// Only for an error that says where dead items are
+    #[value(hide = true)]
+    Dead,
+}
+
+impl From<State> for ItemState {
+    fn from(state: State) -> Self {
+        match state {
+            State::Waiting => Self::Waiting,
+            State::Delayed => Self::Delayed,
+            State::InFlight => Self::InFlight,
+            State::Dead => Self::Dead,
+        }
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Enqueue {
+    /// The queue
+    queue: String,
+    /// The key values of its channel, such as repo=willow os=linux
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    key_values: Vec<String>,
+    /// Its data as JSON; `-` reads standard input
+    #[arg(long)]
+    data: Option<String>,
+    #[command(flatten)]
+    options: ItemOptions,
+    /// Do not deliver it before this time has passed
+    #[arg(long, value_parser = duration)]
+    delay: Option<Duration>,
+    /// Do not deliver it before this time, such as '2026-12-24 08:00'
+    #[arg(long, value_name = "TIME", conflicts_with = "delay")]
+    at: Option<String>,
+    /// Deliver only the last item of a burst: after this time without another one in its channel
+    #[arg(long, value_parser = duration, conflicts_with_all = ["delay", "at"])]
+    debounce: Option<Duration>,
+    /// Deliver it after this time at the latest, however many others come
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "debounce", default_value = "1h")]
+    at_the_latest: Duration,
+    #[command(flatten)]
+    after: After,
+    /// What happens if the work fails for which it waits [default: give-up]
+    #[arg(long, value_enum)]
+    if_failed: Option<AfterFailure>,
+    /// If it is not done after this time, it becomes a dead letter
+    #[arg(long, value_parser = duration)]
+    expires_in: Option<Duration>,
+    /// Wait so long until the work is done, and print what it returns
+    #[arg(long, value_parser = duration)]
+    wait: Option<Duration>,
+    /// If you enqueue with the same key again, nothing is added
+    #[arg(long)]
+    idempotency_key: Option<String>,
+    /// Add it only once in this hour, day, week or month, however many callers do this
+    #[arg(long, value_enum, value_name = "PERIOD", conflicts_with = "idempotency_key")]
+    once_per: Option<Period>,
+    /// The time zone of --at and --once-per, such as Europe/Berlin
+    #[arg(long)]
+    time_zone: Option<String>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Period {
+    Hour,
+    Day,
+    Week,
+    Month,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum AfterFailure {
+    /// It becomes a dead letter, too
+    GiveUp,
+    /// It is delivered all the same
+    Continue,
+}
+
+impl From<AfterFailure> for IfFailed {
+    fn from(choice: AfterFailure) -> Self {
+        match choice {
+            AfterFailure::GiveUp => Self::GiveUp,
+            AfterFailure::Continue => Self::Continue,
+        }
+    }
+}
+
+impl From<Period> for CalendarPeriod {
+    fn from(period: Period) -> Self {
+        match period {
+            Period::Hour => Self::Hour,
+            Period::Day => Self::Day,
+            Period::Week => Self::Week,
+            Period::Month => Self::Month,
+        }
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Dequeue {
+    /// The queue
+    queue: String,
+    #[command(flatten)]
+    which: Which,
+    /// At most this many items
+    #[arg(long, default_value_t = 1)]
+    max_items: u32,
+    /// The lease of the delivery
+    #[arg(long, value_parser = duration)]
+    lease: Option<Duration>,
+    /// How long to wait for the first item
+    #[arg(long, value_parser = duration, default_value = "0s")]
+    wait: Duration,
+    /// A name that others see
+    #[arg(long)]
+    consumer: Option<String>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Delivered {
+    /// The queue
+    queue: String,
+    /// The item's key values, such as repo=willow branch=main, or its id
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    item: Vec<String>,
+    /// The delivery's lease token
+    lease_token: LeaseToken,
+}
+
+impl Delivered {
+    /// The item. Only one that somebody has can be meant.
+    async fn find(&self, client: &Client) -> Result<(Items, Id), Failure> {
+        let id = find_live(client, &self.queue, &self.item, &[ItemState::InFlight]).await?;
+        Ok((client.queue(&self.queue).items(), id))
+    }
+
+    fn request(&self) -> LeaseRequest {
+        LeaseRequest { lease_token: self.lease_token, request_id: None }
+    }
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let items = |queue: &str| client.queue(queue).items();
+    match verb {
+        Verb::Enqueue(enqueue) => add(client, *enqueue, output).await,
+        Verb::Result { which, wait } => {
+            let item = which.find_newest(client).await?;
+            result::show(client, (&which.queue, &items(&which.queue)), item, wait, output).await
+        }
+        Verb::Change(change) => change.run(client, output).await,
+        Verb::Progress { text } => progress(client, text).await,
+        Verb::EnqueueBatch { queue } => import::enqueue_batch(client, &queue, output).await,
+        Verb::Import(arguments) => import::import(client, *arguments, output).await,
+        Verb::Dequeue(dequeue) => take(client, *dequeue, output).await,
+        Verb::Work(arguments) => crate::commands::queues::work::run(client, *arguments).await,
+        Verb::Borrow(_) => unreachable!("the caller handles it, because it has its own exit codes"),
+        Verb::Cancel(some) => some.cancel(client, output).await,
+        Verb::Front(some) => some.reschedule(RescheduleTo::Front, client, output).await,
+        Verb::RunNow(some) => some.reschedule(RescheduleTo::Now, client, output).await,
+        Verb::Ack(delivered) => {
+            let (items, id) = delivered.find(client).await?;
+            Ok(items.ack(id, &delivered.request()).await.map(drop)?)
+        }
+        Verb::Nack { delivered, delay, front, reason } => {
+            let request = NackRequest {
+                lease_token: delivered.lease_token,
+                delay_ms: delay.map(ms),
+                position: front.then_some(Position::Front),
+                reason,
+                request_id: None,
+            };
+            let (items, id) = delivered.find(client).await?;
+            output.one(&items.nack(id, &request).await?)
+        }
+        Verb::Release(delivered) => {
+            let (items, id) = delivered.find(client).await?;
+            Ok(items.release(id, &delivered.request()).await.map(drop)?)
+        }
+        Verb::Extend { delivered, lease } => {
+            let lease_token = delivered.lease_token;
+            let request = ExtendRequest { lease_token, lease_ms: lease.map(ms), request_id: None };
+            let (items, id) = delivered.find(client).await?;
+            output.one(&items.extend(id, &request).await?)
+        }
+        Verb::Get(which) => output.one(&items(&which.queue).get(which.find(client).await?).await?),
+        Verb::When(which) => when::show(client, &which, output).await,
+        Verb::Explain(which) => explain_found(client, &which.queue, which.find_next(client).await?, output).await,
+        Verb::Keys { queue, keys } => {
+            keys.show(async |request| client.queue(&queue).items().facets(request).await, output).await
+        }
+        Verb::Query { queue, query, states, data } => list(client, &queue, &query, states, data, output).await,
+        Verb::Watch { queue, query } => watch(items(&queue).follow(&read_query(&query)?), output).await,
+    }
+}
+
+async fn list(
+    client: &Client,
+    queue: &str,
+    query: &QueryArguments,
+    states: Vec<State>,
+    with_data: bool,
+    output: &Output,
+) -> Result<(), Failure> {
+    let states: Vec<ItemState> = states.into_iter().map(Into::into).collect();
+    if states.contains(&ItemState::Dead) {
+        let hint = format!("dead items are not listed here, but by `willow dead-letter list {}`", word(queue));
+        return Err(Failure::usage(hint));
+    }
+    let items = client.queue(queue).items().in_states(&states);
+    let items = if with_data { items.with_data() } else { items };
+    let (pages, about) = (|query| items.query_all(query), ("item", &fields::ITEMS));
+    if output.format() != Format::Table {
+        return answer(
+            query,
+            pages,
+            output,
+            about,
+            if output.format() == Format::Csv { EXPORTED_ITEMS } else { ITEMS },
+        )
+        .await;
+    }
+    answer_as(query, pages, output, about, ITEMS, async |found| when::rows(&items, found).await).await?;
+    note_pauses(client, queue).await;
+    Ok(())
+}
+
+async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), Failure> {
+    let (name, wait) = (enqueue.queue.clone(), enqueue.wait);
+    let queue = client.queue(&name);
+    let items = queue.items();
+    let item = new_item(enqueue)?;
+    let others = item.after.clone();
+    let added = items.enqueue(&item.into_request(None)).await?;
+    if !others.is_empty() {
+        note_missing_others(&queue, added.item, &others).await;
+    }
+    match wait {
+        Some(wait) => result::wait(client, (&name, &items), &added, wait, output).await,
+        None => output.one(&added),
+    }
+}
+
+/// Says if an item waits for nothing, although it should: a key may be misspelt.
+async fn note_missing_others(queue: &QueueHandle, item: Id, others: &[Earlier]) {
+    // This is only a hint. Not everybody who may add items may look at them.
+    if let Ok(item) = queue.items().get(item).await
+        && item.after.is_empty()
+        && item.state != ItemState::Dead
+    {
+        let mut hint = String::new();
+        let (channels, dead_letters) = (queue.channels(), queue.dead_letters());
+        for other in others.iter().filter_map(|other| other.key_values.as_ref()?.check(Origin::User).ok()) {
+            hint += &twins::hint(&other, |query| channels.query_all(query)).await;
+            let failed = find_all(&other, |query| dead_letters.query_all(query), |item| &item.key_values, 1).await;
+            if failed.is_ok_and(|failed| !failed.is_empty()) {
+                hint += &format!("; {other} has failed before, and is a dead letter");
+            }
+        }
+        eprintln!("note: this item waits for no other one; what --after names has ended, or was never there{hint}");
+    }
+}
+
+/// Reports how far the work is, for the command that a worker runs.
+async fn progress(client: &Client, text: String) -> Result<(), Failure> {
+    let variable = |name: &str| {
+        let hint =
+            || Failure::usage("this belongs into a command that `willow item work` runs; it knows its item there");
+        std::env::var(name).map_err(|_missing| hint())
+    };
+    let (queue, item) = (variable("WILLOW_QUEUE")?, variable("WILLOW_ITEM")?);
+    let lease_token = variable("WILLOW_LEASE_TOKEN")?.parse::<LeaseToken>().map_err(Failure::usage)?;
+    let item = item.parse::<Id>().map_err(Failure::usage)?;
+    let settlement = Settlement { progress: Some(text), ..Settlement::new(item, lease_token, SettleAction::Extend) };
+    let request = SettleRequest { items: vec![settlement], ..SettleRequest::default() };
+    let reply = match client.queue(&queue).items().settle(&request).await {
+        // This must not end the work, which may go on without a server for a while.
+        Err(error) if error.retryable() => {
+            eprintln!("note: nobody sees this progress: {error}");
+            return Ok(());
+        }
+        reply => reply?,
+    };
+    match reply.results.into_iter().next().and_then(|result| result.error) {
+        Some(problem) => Err(Error::Refused(problem).into()),
+        None => Ok(()),
+    }
+}
+
+pub(in crate::commands) async fn explain_found(
+    client: &Client,
+    queue: &str,
+    item: Id,
+    output: &Output,
+) -> Result<(), Failure> {
+    let explanation = client.queue(queue).items().explain(item).await?;
+    if output.format() != Format::Table {
+        return output.one(&explanation);
+    }
+    output.list(std::slice::from_ref(&explanation.item), EXPLAINED_ITEM)?;
+    let ItemExplanation { item, ahead, channel } = explanation;
+    match (item.state, channel) {
+        (ItemState::Dead, _) => {
+            eprintln!(
+                "it is a dead letter; to try it again, use `willow dead-letter redrive {} {}`",
+                word(queue),
+                item.id
+            );
+        }
+        (ItemState::InFlight, _) if item.cancelled => {
+            eprintln!("it was cancelled; the worker that has it is told so when it renews the lease");
+        }
+        (ItemState::InFlight, _) => eprintln!("a worker has it"),
+        (ItemState::Waiting | ItemState::Delayed, Some(channel)) => {
+            explain::print(client, &channel, queue, output).await?;
+        }
+        (ItemState::Waiting | ItemState::Delayed, None) => {}
+    }
+    ahead.into_iter().for_each(|ahead| eprintln!("{}", explain::ahead(ahead)));
+    Ok(())
+}
+
+fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
+    if enqueue.time_zone.is_some() && enqueue.at.is_none() && enqueue.once_per.is_none() {
+        return Err(Failure::usage("--time-zone belongs to --at or --once-per"));
+    }
+    let mut item = NewItem::new(key_values(&enqueue.key_values)?);
+    item.data = enqueue.data.as_deref().map(json).transpose()?;
+    item.set_options(enqueue.options.request());
+    item.delay_ms = enqueue.delay.or(enqueue.debounce).map(ms);
+    item.due_at = enqueue.at.map(|at| time::read(&at, enqueue.time_zone.as_deref())).transpose()?;
+    if enqueue.debounce.is_some() {
+        (item.updatable, item.postpone_max_ms) = (Some(true), Some(ms(enqueue.at_the_latest)));
+    }
+    (item.after, item.if_failed) = (enqueue.after.earlier()?, enqueue.if_failed.map(Into::into));
+    item.expires_in_ms = enqueue.expires_in.map(ms);
+    item.idempotency_key = enqueue.idempotency_key;
+    item.once_per = enqueue.once_per.map(Into::into);
+    item.time_zone = enqueue.time_zone.filter(|_| item.once_per.is_some());
+    Ok(item)
+}
+
+/// The value of `--data`.
+pub(in crate::commands) fn json(data: &str) -> Result<RawJson, Failure> {
+    let text = stdin_or(data)?;
+    if data == "-" && text.trim().is_empty() {
+        return Err(Failure::usage("standard input is empty; without --data, an item has no data"));
+    }
+    serde_json::from_str(&text).map(RawJson).map_err(|error| {
+        let is_text = !text.trim_start().starts_with(['{', '[', '"']);
+        let cure = if is_text { "; a text has double quotes, as in --data '\"hello\"'" } else { "" };
+        Failure::usage(format!("--data is not JSON: {error}{cure}"))
+    })
+}
+
+async fn take(client: &Client, dequeue: Dequeue, output: &Output) -> Result<(), Failure> {
+    let query = read_query(&dequeue.which.query)?;
+    let request = DequeueRequest {
+        max_items: Some(dequeue.max_items),
+        lease_ms: dequeue.lease.map(ms),
+        wait_ms: Some(ms(dequeue.wait)),
+        consumer: dequeue.consumer,
+        ..dequeue.which.request()?
+    };
+    let items = client.queue(&dequeue.queue).items();
+    let call = async |left| items.dequeue(&DequeueRequest { wait_ms: Some(ms(left)), ..request.clone() }).await;
+    let is_noted = Cell::new(false);
+    let misspelt = async || {
+        if !is_noted.replace(true) {
+            note_misspelt_query(client, &dequeue.queue, &query).await?;
+        }
+        Ok(String::new())
+    };
+    let reply = interrupt::wait(client, dequeue.wait, call, misspelt).await?;
+    let shown = match output.format() {
+        Format::Json => output.one(&reply),
+        _ => output.list(&reply.items, DELIVERIES),
+    };
+    if let Err(failure) = shown {
+        let give_back = async {
+            for delivery in &reply.items {
+                let request = LeaseRequest { lease_token: delivery.lease_token, request_id: None };
+                items.release(delivery.item, &request).await?;
+            }
+            Ok(())
+        };
+        return Err(interrupt::give_back(failure, give_back).await);
+    }
+    if !is_noted.get() {
+        note_unknown_keys("channel", &NO_FIELDS, &reply.unknown_keys);
+        if reply.items.is_empty() && reply.unknown_keys.is_empty() && !query.filter.is_all() {
+            let _only_a_note = note_misspelt_query(client, &dequeue.queue, &query).await;
+        }
+    }
+    if reply.items.is_empty() && output.format() == Format::Table {
+        eprintln!("there is no item for you now; `willow channel explain` says why a channel gives none");
+    }
+    Ok(())
+}
+
+/// If no channel matches, says which keys of the query none has, or which value has another type.
+pub(crate) async fn note_misspelt_query(client: &Client, queue: &str, query: &Query) -> Result<(), Error> {
+    let channels = client.queue(queue).channels();
+    let page = channels.query_all(Query { limit: 1, ..query.clone() }).next_page().await?;
+    let Some(page) = page else { return Ok(()) };
+    note_unknown_keys("channel", &NO_FIELDS, &page.unknown_keys);
+    if page.items.is_empty() {
+        note_other_value("channel", query, |query| channels.query_all(query)).await;
+    }
+    Ok(())
+}

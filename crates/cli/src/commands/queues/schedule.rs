@@ -1,0 +1,152 @@
+//! `willow schedule`.
+
+use std::time::Duration;
+
+use clap::{Subcommand, ValueEnum};
+use willow_api::{
+    ErrorCode, Problem,
+    item::NewItem,
+    schedule::{self, ScheduleActionRequest, SetScheduleRequest},
+};
+use willow_client::{Client, Error};
+
+use super::item;
+use crate::commands::{NO_FIELDS, answer, diagnose::twins, find};
+use crate::{
+    args::{ItemOptions, QueryArguments, duration, key_values, ms, word},
+    output::{Output, SCHEDULES, failure::Failure},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum Verb {
+    /// Add an item again and again; replaces the schedule for the same key values
+    Set(Box<Set>),
+    /// Show one schedule
+    Get(Which),
+    /// List schedules
+    #[command(visible_alias = "list")]
+    Query {
+        /// The queue
+        queue: String,
+        #[command(flatten)]
+        query: QueryArguments,
+    },
+    /// Add the item now; it is still due as before
+    Run(Which),
+    /// Delete a schedule; items that were added already stay
+    Delete(Which),
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Which {
+    /// The queue
+    queue: String,
+    /// The key values of the item, such as repo=willow kind=nightly
+    #[arg(required = true, value_name = "KEY=VALUE")]
+    key_values: Vec<String>,
+}
+
+impl Which {
+    fn request(&self) -> Result<ScheduleActionRequest, Failure> {
+        Ok(ScheduleActionRequest { key_values: key_values(&self.key_values)?.into(), request_id: None })
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Set {
+    #[command(flatten)]
+    which: Which,
+    /// When: minute, hour, day of the month, month and day of the week, such as '0 2 * * MON-FRI'; can be repeated
+    #[arg(long, required = true)]
+    cron: Vec<String>,
+    /// The time zone of these times, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// What happens if the cluster was not there at a due time
+    #[arg(long, value_enum, default_value = "add-one")]
+    if_missed: IfMissed,
+    /// Its data as JSON; `-` reads standard input
+    #[arg(long)]
+    data: Option<String>,
+    #[command(flatten)]
+    options: ItemOptions,
+    /// If an item is not done after this time, it becomes a dead letter
+    #[arg(long, value_parser = duration)]
+    expires_in: Option<Duration>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum IfMissed {
+    /// Add the item once for all missed times
+    AddOne,
+    /// Add the item for each missed time of the last day
+    AddEach,
+    /// Skip missed times
+    Skip,
+}
+
+impl From<IfMissed> for schedule::IfMissed {
+    fn from(if_missed: IfMissed) -> Self {
+        match if_missed {
+            IfMissed::AddOne => Self::AddOne,
+            IfMissed::AddEach => Self::AddEach,
+            IfMissed::Skip => Self::Skip,
+        }
+    }
+}
+
+pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
+    let schedules = |queue: &str| client.queue(queue).schedules();
+    match verb {
+        Verb::Set(set) => {
+            let schedules = schedules(&set.which.queue);
+            output.one(&schedules.set(&request(*set)?).await?)
+        }
+        Verb::Get(which) => {
+            let (schedules, wanted) = (schedules(&which.queue), key_values(&which.key_values)?);
+            let pages = |query| schedules.query_all(query);
+            if let Some(found) = find(&wanted, pages, |schedule| &schedule.key_values).await? {
+                return output.one(&found);
+            }
+            let hint = twins::hint(&wanted, pages).await;
+            let list = format!("`willow schedule list {}` shows all", word(&which.queue));
+            let detail = format!("no schedule for {wanted}; {list}{hint}");
+            Err(Error::Refused(Box::new(Problem::new(ErrorCode::ScheduleNotFound, detail))).into())
+        }
+        Verb::Query { queue, query } => {
+            let schedules = schedules(&queue);
+            answer(&query, |query| schedules.query_all(query), output, ("schedule", &NO_FIELDS), SCHEDULES).await
+        }
+        Verb::Run(which) => match schedules(&which.queue).run(&which.request()?).await {
+            Ok(item) => output.one(&item),
+            Err(error) => Err(missing(error, &which, client).await),
+        },
+        Verb::Delete(which) => match schedules(&which.queue).delete(&which.request()?).await {
+            Ok(_) => Ok(()),
+            Err(error) => Err(missing(error, &which, client).await),
+        },
+    }
+}
+
+/// If there is no such schedule, another one may look like it.
+async fn missing(error: Error, which: &Which, client: &Client) -> Failure {
+    if error.code() == Some(ErrorCode::ScheduleNotFound)
+        && let Ok(wanted) = key_values(&which.key_values)
+    {
+        let schedules = client.queue(&which.queue).schedules();
+        let hint = twins::hint(&wanted, |query| schedules.query_all(query)).await;
+        if !hint.is_empty() {
+            eprintln!("note: {}", hint.trim_start_matches("; "));
+        }
+    }
+    error.into()
+}
+
+fn request(set: Set) -> Result<SetScheduleRequest, Failure> {
+    let mut new = NewItem::new(key_values(&set.which.key_values)?);
+    new.data = set.data.as_deref().map(item::json).transpose()?;
+    new.set_options(set.options.request());
+    new.expires_in_ms = set.expires_in.map(ms);
+    let (cron, time_zone, if_missed) = (set.cron, set.time_zone, Some(set.if_missed.into()));
+    Ok(SetScheduleRequest { item: new, cron, time_zone, if_missed, request_id: None })
+}

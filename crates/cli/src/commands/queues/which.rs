@@ -1,0 +1,99 @@
+//! Which items of a queue to take, and in which order.
+
+use clap::ValueEnum;
+use willow_api::item::{DequeueOrder, DequeueRequest, Fair, FairWeight, RoundRobin, Toleration, TolerationOperator};
+
+use crate::{
+    args::{key_values, read_query},
+    output::failure::Failure,
+};
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Order {
+    /// The highest priority first, and then the oldest item
+    Priority,
+    /// The oldest item first, whatever its priority
+    Oldest,
+    /// One channel after the other
+    RoundRobin,
+    /// Random
+    Random,
+    /// The channel that had no delivery for the longest time
+    LongestIdle,
+}
+
+/// Which items to take, and in which order.
+#[derive(clap::Args)]
+pub(crate) struct Which {
+    /// Only channels that match this query, in its order
+    #[arg(long, default_value = "")]
+    pub(crate) query: String,
+    /// Which channel goes first
+    #[arg(long, value_enum, default_value = "priority")]
+    order: Order,
+    /// Let the values of this key take turns, such as one item for each namespace, however many a namespace has queued
+    #[arg(long, value_name = "KEY", conflicts_with = "order")]
+    fair: Option<String>,
+    /// Give a value of the --fair key this many turns in a row, such as prod=3; can be repeated
+    #[arg(long = "fair-weight", value_name = "VALUE=TURNS", requires = "fair")]
+    fair_weights: Vec<String>,
+    /// The cursor of --order round-robin, which remembers whose turn it is
+    #[arg(long, default_value = "cli")]
+    cursor: String,
+    /// Also take items from channels with this taint: KEY or KEY=VALUE; can be repeated
+    #[arg(long = "tolerate")]
+    tolerations: Vec<String>,
+}
+
+impl Which {
+    /// Items that match this query, in its order.
+    pub(crate) fn of(query: String) -> Self {
+        let (order, cursor) = (Order::Priority, String::new());
+        Self { query, order, cursor, fair: None, fair_weights: vec![], tolerations: vec![] }
+    }
+
+    /// A dequeue of these items.
+    pub(crate) fn request(self) -> Result<DequeueRequest, Failure> {
+        let mut query = read_query(&self.query)?;
+        let tolerations = self.tolerations.iter().map(|text| toleration(text)).collect();
+        if let Some(key) = self.fair {
+            if !query.order_by.is_empty() {
+                return Err(Failure::usage("--fair and `order by` are two different orders; use one of them"));
+            }
+            let weights = self.fair_weights.iter().map(|text| fair_weight(text)).collect::<Result<_, _>>()?;
+            let order = Some(DequeueOrder::Fair(Fair { key, weights }));
+            return Ok(DequeueRequest { query: Some(query.into()), order, tolerations, ..DequeueRequest::default() });
+        }
+        let order = match self.order {
+            Order::RoundRobin => DequeueOrder::RoundRobin(RoundRobin { cursor: self.cursor }),
+            Order::Random => DequeueOrder::Random,
+            Order::LongestIdle => DequeueOrder::LongestIdle,
+            Order::Oldest if query.order_by.is_empty() => DequeueOrder::Oldest,
+            Order::Priority if query.order_by.is_empty() => DequeueOrder::Priority,
+            Order::Oldest | Order::Priority => {
+                let keys =
+                    serde_json::to_value(&query).and_then(|mut query| serde_json::from_value(query["order_by"].take()));
+                query.order_by.clear();
+                DequeueOrder::OrderBy(keys.map_err(anyhow::Error::from)?)
+            }
+        };
+        Ok(DequeueRequest { query: Some(query.into()), order: Some(order), tolerations, ..DequeueRequest::default() })
+    }
+}
+
+/// `prod=3`, or `"7"=3` for the text 7.
+fn fair_weight(text: &str) -> Result<FairWeight, Failure> {
+    let hint = || Failure::usage(format!("--fair-weight {text}: write a value and its turns in a row, such as prod=3"));
+    let (value, weight) = text.rsplit_once('=').ok_or_else(hint)?;
+    let weight = weight.parse().map_err(|_| hint())?;
+    let pair = key_values(&[format!("value={value}")])?;
+    Ok(FairWeight { value: pair.get("value").ok_or_else(hint)?.to_value(), weight })
+}
+
+fn toleration(text: &str) -> Toleration {
+    let (key, operator, value) = match text.split_once('=') {
+        Some((key, value)) => (key, TolerationOperator::Equal, Some(value.to_owned())),
+        None => (text, TolerationOperator::Exists, None),
+    };
+    Toleration { key: Some(key.to_owned()), operator, value, effect: None }
+}

@@ -1,0 +1,469 @@
+//! `willow item work`: takes items, and runs a command for each.
+//!
+//! ```text
+//!  take ─► the command, with the data on stdin ─► exit code 0: ack, others: nack ─► the same call brings the next item
+//!             │ heartbeat at a third of the lease
+//!             └ the lease is lost, or the work was cancelled: the command is stopped, as by `lock run`
+//! ```
+//! With `--until-empty`, a worker that finds nothing waits as long as a command of another one runs. This command may add
+//! items, or make room under a limit.
+//!
+//! Ctrl-C and SIGTERM let running commands finish, and take no new items. The second one stops the commands, and returns
+//! their items. Other signals reach the commands.
+
+use std::{
+    ffi::OsString,
+    future::pending,
+    io::{ErrorKind, PipeWriter},
+    ops::RangeInclusive,
+    path::Path,
+    process::Stdio,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use rustix::process::Signal;
+use tempfile::NamedTempFile;
+use tokio::{
+    io::AsyncWriteExt as _,
+    net::unix::pipe,
+    sync::{broadcast, watch},
+    task::{JoinSet, LocalSet},
+    time::sleep,
+};
+use willow_api::item::{Delivery, DequeueRequest, RawJson, SettleStatus};
+use willow_client::{Client, DeliveryGuard, Error, WorkEnd, Worker};
+use willow_model::{Holding, ValueRef, limits::OUTPUT_BYTES};
+
+use super::{item::note_misspelt_query, which::Which};
+use crate::{
+    args::{WORKER, duration, ms, owner, read_query},
+    commands::{outer, run_command},
+    connection::TRACEPARENT,
+    exec::{
+        exit_code::{ExitCode, codes},
+        job::Job,
+        signals::{PASSED_ON, Signals},
+        stderr_tail::StderrTail,
+        supervisor::{self, Deadline},
+    },
+    output::failure::{Failure, code},
+};
+
+/// How long one call waits for an item. If this is less than a lease, a frozen worker costs an item only one attempt.
+const WAIT: Duration = Duration::from_secs(20);
+/// Some programs send SIGINT and SIGTERM together. This counts as one signal.
+const SAME_SIGNAL: Duration = Duration::from_millis(500);
+/// The pause after a failed call.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How many signals may wait until the commands have got them.
+const SIGNALS: usize = 16;
+/// Most bytes of a command's stderr in the reason for a failure, which can have 256 bytes in all.
+const STDERR_BYTES: usize = 230;
+
+/// Arguments of `item work`.
+#[derive(clap::Args)]
+#[command(override_usage = "willow item work [OPTIONS] <QUEUE> -- <COMMAND>...")]
+pub(crate) struct Arguments {
+    /// The queue
+    queue: String,
+    #[command(flatten)]
+    which: Which,
+    /// How many commands run at the same time
+    #[arg(long, short = 'c', default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    concurrency: u16,
+    /// The lease of each item. If it cannot be renewed, the command is stopped before it ends
+    #[arg(long, value_parser = duration)]
+    lease: Option<Duration>,
+    /// Exit codes that mean that an item can never succeed, such as 65 or 1-255, separated by commas; it becomes a dead letter at once
+    #[arg(long, value_name = "CODES", value_delimiter = ',', value_parser = codes)]
+    give_up_on: Vec<RangeInclusive<u8>>,
+    /// End when there is nothing to take, and no command runs any more
+    #[arg(long)]
+    until_empty: bool,
+    /// A name that others see [default: user@host:pid]
+    #[arg(long)]
+    consumer: Option<String>,
+    /// The command and its arguments. It gets the data on standard input, and the rest as WILLOW_… variables. What it writes to the
+    /// file $WILLOW_OUTPUT is its result
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+/// What the user wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Working,
+    /// Finish what is running.
+    Finishing,
+    /// Stop what is running.
+    Stopping,
+}
+
+/// What all commands share.
+struct Work {
+    client: Client,
+    queue: String,
+    /// The name that the user gave to the worker.
+    consumer: Option<String>,
+    command: Vec<OsString>,
+    request: DequeueRequest,
+    /// Exit codes of work that can never succeed.
+    give_up_on: Vec<RangeInclusive<u8>>,
+    until_empty: bool,
+    phase: watch::Receiver<Phase>,
+    /// Signals for the commands.
+    signals: broadcast::Sender<Signal>,
+    /// The number of workers that have an item, or have not found out yet that there is none.
+    active: watch::Sender<u16>,
+}
+
+/// How many items have ended in which way.
+#[derive(Clone, Copy, Default)]
+struct Count {
+    done: u64,
+    failed: u64,
+}
+
+/// `willow item work`
+pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<(), Failure> {
+    // The commands have processes of their own. So one thread is enough for what remains.
+    LocalSet::new().run_until(work(client, arguments)).await
+}
+
+async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
+    let Arguments { queue, which, concurrency, lease, give_up_on, until_empty, consumer, command } = arguments;
+    let query = read_query(&which.query)?;
+    let request = DequeueRequest {
+        lease_ms: lease.map(ms),
+        wait_ms: Some(ms(WAIT)),
+        consumer: Some(consumer.clone().unwrap_or_else(|| owner(std::process::id()))),
+        ..which.request()?
+    };
+    if !query.filter.is_all() {
+        // The server may be away now. The workers say so, and wait for it.
+        let _only_a_note = note_misspelt_query(client, &queue, &query).await;
+    }
+    let (phase, phases) = watch::channel(Phase::Working);
+    let (active, _) = watch::channel(concurrency);
+    // Ctrl-Z and the end of the terminal have their usual effect.
+    let heeded = PASSED_ON.iter().copied().filter(|signal| ![Signal::TSTP, Signal::HUP, Signal::QUIT].contains(signal));
+    let mut signals = Signals::listen(&heeded.collect::<Vec<_>>())?;
+    let (passed_on, _) = broadcast::channel(SIGNALS);
+    let work = Work {
+        client: client.clone(),
+        queue,
+        consumer,
+        command,
+        request,
+        give_up_on,
+        until_empty,
+        phase: phases,
+        signals: passed_on.clone(),
+        active,
+    };
+    let work = Arc::new(work);
+    let mut running = JoinSet::new();
+    for _ in 0..concurrency {
+        let work = Arc::clone(&work);
+        running.spawn_local(async move {
+            let mut count = Count::default();
+            (work.repeat(&mut count).await, count)
+        });
+    }
+    let (mut count, mut failure, mut last_signal) = (Count::default(), None, None);
+    loop {
+        tokio::select! {
+            ended = running.join_next() => match ended {
+                None => break,
+                Some(Ok((result, Count { done, failed }))) => {
+                    count.done += done;
+                    count.failed += failed;
+                    if let Err(error) = result {
+                        phase.send_modify(|phase| *phase = Phase::Finishing.max(*phase));
+                        failure.get_or_insert(error);
+                    }
+                }
+                Some(Err(error)) => return Err(anyhow::Error::from(error).into()),
+            },
+            signal = signals.next() => match signal {
+                Signal::INT | Signal::TERM => next_phase(&phase, &mut last_signal),
+                // An error means that no command runs.
+                signal => drop(passed_on.send(signal)),
+            },
+        }
+    }
+    // What was dropped while it waited is told to the server.
+    let _in_time = tokio::time::timeout(PAUSE, client.settled()).await;
+    eprintln!("{} done, {} failed", count.done, count.failed);
+    failure.map_or(Ok(()), Err)
+}
+
+fn next_phase(phase: &watch::Sender<Phase>, last_signal: &mut Option<Instant>) {
+    if last_signal.is_some_and(|last| last.elapsed() < SAME_SIGNAL) {
+        return;
+    }
+    *last_signal = Some(Instant::now());
+    let next = if *phase.borrow() == Phase::Working { Phase::Finishing } else { Phase::Stopping };
+    if next == Phase::Finishing {
+        eprintln!("finishing what is running; a second signal stops it");
+    }
+    phase.send_replace(next);
+}
+
+impl Work {
+    /// Takes one item after the other, and counts them.
+    async fn repeat(&self, count: &mut Count) -> Result<(), Failure> {
+        let mut worker = self.worker(if self.until_empty { Duration::ZERO } else { WAIT });
+        let (mut phase, mut trouble) = (self.phase.clone(), Trouble::default());
+        let mut is_connected = false;
+        loop {
+            // If the wait is given up, the client tells the server.
+            let taken = tokio::select! {
+                taken = self.take(&mut worker) => taken,
+                _ = phase.wait_for(|phase| *phase > Phase::Working) => return Ok(()),
+            };
+            is_connected |= taken.is_ok();
+            let delivery = match taken {
+                Ok(Some(delivery)) => delivery,
+                Ok(None) if self.until_empty => return Ok(()),
+                Ok(None) => continue,
+                // Without a server from the beginning, something is wrong.
+                Err(error) if self.until_empty && !is_connected => return Err(error.into()),
+                Err(error) => {
+                    trouble.pause(error).await?;
+                    continue;
+                }
+            };
+            trouble = Trouble::default();
+            let (item, key_values) = (delivery.delivery().item, delivery.delivery().key_values.to_string());
+            let end = match self.run(&delivery).await {
+                Ok(Some(end)) => end,
+                Ok(None) => continue,
+                Err(failure) => {
+                    // If this fails, too, the item is free when its lease ends.
+                    let _returned = worker.finish_last(delivery, WorkEnd::Returned).await;
+                    return Err(failure);
+                }
+            };
+            match end {
+                WorkEnd::Done | WorkEnd::DoneWith(_) | WorkEnd::Again(_) => count.done += 1,
+                WorkEnd::Returned => {}
+                WorkEnd::Failed { reason: Some(ref reason), .. } | WorkEnd::GivenUp(ref reason) => {
+                    count.failed += 1;
+                    // The command has written the rest of the reason to stderr itself.
+                    let how = reason.split(": ").next().unwrap_or_default();
+                    eprintln!("item {item} ({key_values}) has failed: {how}");
+                }
+                WorkEnd::Failed { reason: None, .. } => count.failed += 1,
+            }
+            let is_last = *self.phase.borrow() > Phase::Working;
+            let settled =
+                if is_last { worker.finish_last(delivery, end).await } else { worker.finish(delivery, end).await };
+            match settled {
+                Ok(result) => match (result.status, result.error) {
+                    (Some(SettleStatus::DeadLetter), _) => {
+                        eprintln!("item {item} is not tried again, and is a dead letter")
+                    }
+                    (_, Some(error)) => eprintln!("note: item {item}: {error}"),
+                    _ => {}
+                },
+                Err(error) => trouble.pause(error).await?,
+            }
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    fn worker(&self, wait: Duration) -> Worker {
+        let request = DequeueRequest { wait_ms: Some(ms(wait)), ..self.request.clone() };
+        self.client.queue(&self.queue).items().worker(request)
+    }
+
+    /// The next item. `None` if there was none for some time. With `--until-empty`, this means that there will be none,
+    /// because no command runs any more.
+    async fn take(&self, worker: &mut Worker) -> Result<Option<DeliveryGuard>, Error> {
+        loop {
+            let taken = worker.take().await?;
+            if taken.is_some() || !self.until_empty {
+                return Ok(taken);
+            }
+            self.active.send_modify(|active| *active -= 1);
+            let mut active = self.active.subscribe();
+            if *active.borrow() == 0 {
+                return Ok(None);
+            }
+            let mut patient = self.worker(WAIT);
+            let taken = tokio::select! {
+                taken = patient.take() => taken,
+                _ = active.wait_for(|active| *active == 0) => Ok(None),
+            };
+            self.active.send_modify(|active| *active += 1);
+            if let Some(delivery) = taken? {
+                return Ok(Some(delivery));
+            }
+            // An item may have been on its way to the wait that has just ended. Then it is back now, and we look once more.
+            self.client.settled().await;
+        }
+    }
+
+    /// Runs the command for one item. `None` if the item is no longer ours.
+    async fn run(&self, work: &DeliveryGuard) -> Result<Option<WorkEnd>, Failure> {
+        let delivery = work.delivery();
+        let mut command = supervisor::of(&self.command).map_err(anyhow::Error::from)?;
+        // Otherwise, the command would continue the trace in which the worker was started.
+        command.env_remove(TRACEPARENT).envs(self.consumer.iter().map(|name| (WORKER, name)));
+        let returned = NamedTempFile::new().map_err(anyhow::Error::from)?;
+        command.envs(environment(&self.queue, delivery)).env("WILLOW_OUTPUT", returned.path()).stderr(Stdio::piped());
+        let (stdin, data_end) = std::io::pipe().map_err(anyhow::Error::from)?;
+        let lease = Duration::from_millis(delivery.expires_in_ms);
+        let Some(lease_end) = run_command::with_time_left(work.lease(), run_command::margin(lease)).await else {
+            return Ok(None);
+        };
+        let deadline = Deadline::before(lease_end, run_command::margin(lease));
+        let mut job = match Job::start_in_background(command, stdin, deadline).await {
+            Ok(job) => job,
+            // The key values are too long for the system, or have a character that it refuses.
+            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::ArgumentListTooLong) => {
+                let reason = format!("the command cannot get these key values: {error}");
+                return Ok(Some(WorkEnd::Failed { delay: None, reason: Some(reason) }));
+            }
+            Err(error) => return Err(anyhow::Error::from(error).into()),
+        };
+        let stderr = job.stderr().map(StderrTail::of);
+        let feeding = tokio::spawn(feed(data_end, data(delivery)));
+        let (mut phase, mut signals, mut is_told) = (self.phase.clone(), self.signals.subscribe(), false);
+        let next_signal = async || {
+            let stop = async {
+                if is_told || phase.wait_for(|phase| *phase == Phase::Stopping).await.is_err() {
+                    pending::<()>().await;
+                }
+            };
+            tokio::select! {
+                () = stop => {}
+                Ok(signal) = signals.recv() => return signal,
+            }
+            is_told = true;
+            Signal::TERM
+        };
+        let is_ours = run_command::watch(&mut job, next_signal, work.lease(), "item", lease).await;
+        let (status, _) = job.reap().await.map_err(anyhow::Error::from)?;
+        feeding.abort();
+        let stderr = match stderr {
+            Some(stderr) => stderr.text(STDERR_BYTES).await,
+            None => String::new(),
+        };
+        if !is_ours {
+            if work.is_cancelled() {
+                eprintln!("the work on item {} was cancelled", delivery.item);
+            }
+            return Ok(None);
+        }
+        Ok(Some(match status.code() {
+            Some(0) => output(returned.path())?.map_or(WorkEnd::Done, WorkEnd::DoneWith),
+            _ if *self.phase.borrow() == Phase::Stopping || work.lease().is_wanted_back() => WorkEnd::Returned,
+            Some(code) if [code::NOT_EXECUTABLE, code::NO_SUCH_COMMAND].map(i32::from).contains(&code) => {
+                // No item can succeed, so none should lose its attempts.
+                return Err(Failure::usage(format!("the command {:?} cannot be started", self.command[0])));
+            }
+            status => {
+                if let Some(output) = output(returned.path())? {
+                    work.set_output(output);
+                }
+                let exit_code = status.and_then(|code| u8::try_from(code).ok());
+                let how = exit_code.map_or_else(|| "ended by a signal".to_owned(), |code| ExitCode(code).to_string());
+                match exit_code {
+                    Some(code) if self.give_up_on.iter().any(|codes| codes.contains(&code)) => {
+                        WorkEnd::GivenUp(reason(&how, &stderr))
+                    }
+                    _ => WorkEnd::Failed { delay: None, reason: Some(reason(&how, &stderr)) },
+                }
+            }
+        }))
+    }
+}
+
+/// Says what the command wrote last.
+fn reason(how: &str, stderr: &str) -> String {
+    if stderr.is_empty() { how.to_owned() } else { format!("{how}: {stderr}") }
+}
+
+/// What the command has returned: JSON as it is, and everything else as a text. `None` if it has written nothing, or more than Willow
+/// keeps.
+fn output(file: &Path) -> Result<Option<RawJson>, Failure> {
+    // The command may have put another file in its place, or removed it.
+    let text = String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).into_owned();
+    if text.trim().is_empty() {
+        return Ok(None);
+    }
+    let json = serde_json::from_str(&text).map(RawJson).or_else(|_| RawJson::of(&text.trim_end()));
+    let json = json.map_err(anyhow::Error::from)?;
+    let bytes = json.0.get().len();
+    if bytes > OUTPUT_BYTES {
+        eprintln!(
+            "note: the result has {bytes} bytes, and is not kept; write at most {OUTPUT_BYTES}, such as an address"
+        );
+        return Ok(None);
+    }
+    Ok(Some(json))
+}
+
+/// A server that does not answer.
+#[derive(Default)]
+struct Trouble {
+    is_said: bool,
+}
+
+impl Trouble {
+    /// Pauses after an error that may pass, and returns others.
+    async fn pause(&mut self, error: Error) -> Result<(), Failure> {
+        let text = error.to_string();
+        let failure = Failure::from(error);
+        if failure.code() != code::UNAVAILABLE {
+            return Err(failure);
+        }
+        if !std::mem::replace(&mut self.is_said, true) {
+            eprintln!("note: {text}; trying again until the server answers");
+        }
+        sleep(PAUSE).await;
+        Ok(())
+    }
+}
+
+/// The data of an item, as it was enqueued.
+fn data(delivery: &Delivery) -> Vec<u8> {
+    let json = delivery.data.as_ref().map(|json| json.0.get().as_bytes().to_vec());
+    let bytes = || delivery.data_base64.as_ref().and_then(|text| BASE64.decode(text).ok());
+    json.or_else(bytes).unwrap_or_default()
+}
+
+async fn feed(stdin: PipeWriter, data: Vec<u8>) {
+    // A command need not read its input.
+    if let Ok(mut stdin) = pipe::Sender::from_owned_fd(stdin.into()) {
+        let _read = stdin.write_all(&data).await;
+    }
+}
+
+/// What the command learns about an item.
+pub(crate) fn environment(queue: &str, delivery: &Delivery) -> Vec<(String, String)> {
+    // Two keys must never share a variable. Otherwise, somebody who may not set a key could hide its value.
+    let is_name = |key: &str| key.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
+    let keys = delivery.key_values.iter().filter(|(key, _)| is_name(key)).map(|(key, value)| {
+        let value = if let ValueRef::String(text) = value { text.to_owned() } else { value.to_string() };
+        (format!("WILLOW_KEY_{key}"), value)
+    });
+    let facts = [
+        ("WILLOW_QUEUE", queue.to_owned()),
+        ("WILLOW_ITEM", delivery.item.to_string()),
+        ("WILLOW_CHANNEL", delivery.channel.to_string()),
+        ("WILLOW_KEY_VALUES", delivery.key_values.to_string()),
+        ("WILLOW_ATTEMPT", delivery.attempt.to_string()),
+        ("WILLOW_LEASE_TOKEN", delivery.lease_token.to_string()),
+        ("WILLOW_FENCING_TOKEN", delivery.lease_token.revision.to_string()),
+    ];
+    let within = outer::within(&[Holding::Item(delivery.item)]);
+    let trace = delivery.traceparent.clone().map(|traceparent| (TRACEPARENT.to_owned(), traceparent));
+    keys.chain(facts.map(|(name, value)| (name.to_owned(), value))).chain(trace).chain([within]).collect()
+}

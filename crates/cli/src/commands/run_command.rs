@@ -1,0 +1,430 @@
+//! `willow lock run` and `willow hold run`: run a command while holding a lock, or room under the limits.
+//!
+//! ```text
+//!  acquire ─► start the command (see `job`) ─► it ends ─► release ─► its exit code
+//!                │ heartbeat at a third of the lease (client guard); the supervisor hears of each new lease
+//!                ├ the lease cannot be renewed:
+//!                │     lease end - margin: SIGTERM to everything ──► margin/2 later: SIGKILL ──► exit code 6
+//!                ├ it was taken away by force: SIGTERM at once ──► margin/2 later: SIGKILL ──► exit code 6
+//!                └ others need the room that it has borrowed: SIGTERM at once ──► it ends within the lease ─► release ─► its exit code
+//! ```
+//! The time of the lease counts from the moment before the last successful heartbeat was sent. So everything that the command has
+//! started has ended before the server can give the lock to somebody else.
+
+use std::{
+    ffi::OsString,
+    os::unix::process::ExitStatusExt as _,
+    process::{ExitCode, ExitStatus},
+    time::Duration,
+};
+
+use rustix::process::{Signal, kill_current_process_group};
+use tokio::time::{Instant, sleep};
+use willow_api::{
+    ErrorCode, Id, KeyValues,
+    item::{SettleAction, SettleRequest, Settlement},
+    keys::{LeaseToken, SessionId},
+    lock::Grant,
+};
+use willow_client::{Client, DeliveryGuard, Error, HoldGuard, HoldOptions, Lease, LockGuard, LockOptions};
+
+use super::{
+    diagnose::twins,
+    interrupt,
+    locks::lock::Mode,
+    outer::{Outer, within},
+    queues::work,
+};
+use crate::{
+    args::{self, duration, groups::Also, owner},
+    exec::{
+        job::{Change, Job},
+        signals::{PASSED_ON, Signals},
+        supervisor::{self, Deadline},
+    },
+    output::failure::Failure,
+};
+
+/// The shortest lease. There must be time for a heartbeat, a SIGTERM and a SIGKILL.
+const SHORTEST: Duration = Duration::from_secs(1);
+/// The longest time that a command gets to end, if its lease is long.
+const LONGEST_MARGIN: Duration = Duration::from_secs(60);
+/// How long a server that restarts gets to come back, if something has to be released.
+const RESTART: Duration = Duration::from_secs(15);
+/// The time of a cluster can run a little faster than ours. Half of the margin has to be enough for that, too.
+const DRIFT: u32 = 50;
+
+/// Arguments of `lock run`.
+#[derive(clap::Args)]
+#[command(override_usage = "willow lock run [OPTIONS] <KEY=VALUE>... -- <COMMAND>...")]
+pub(crate) struct LockArguments {
+    #[command(flatten)]
+    also: Also,
+    #[command(flatten)]
+    mode: Mode,
+    /// A name that others see [default: user@host:pid]
+    #[arg(long)]
+    owner: Option<String>,
+    #[command(flatten)]
+    run: Arguments,
+}
+
+/// Arguments of `hold run`.
+#[derive(clap::Args)]
+#[command(override_usage = "willow hold run [OPTIONS] <KEY=VALUE>... -- <COMMAND>...")]
+pub(crate) struct HoldArguments {
+    /// How much the command counts under the limits
+    #[arg(long, default_value_t = 1)]
+    amount: u64,
+    /// A name that others see [default: user@host:pid]
+    #[arg(long)]
+    owner: Option<String>,
+    #[command(flatten)]
+    run: Arguments,
+}
+
+/// Arguments of both.
+#[derive(clap::Args)]
+struct Arguments {
+    /// What to hold, such as repo=willow branch=main
+    #[arg(value_name = "KEY=VALUE", required_unless_present = "keys")]
+    key_values: Vec<String>,
+    /// The same as KEY=VALUE; can be repeated
+    #[arg(long = "key", value_name = "KEY=VALUE")]
+    keys: Vec<String>,
+    /// The lease. If it cannot be renewed, the command is stopped before it ends
+    #[arg(long, value_parser = duration, default_value = "30s")]
+    ttl: Duration,
+    /// How long to wait in line
+    #[arg(long, value_parser = duration, default_value = "0s")]
+    wait: Duration,
+    /// The exit code if others hold it, and do not release it during --wait. The command does not run then
+    #[arg(long, short = 'E', value_name = "CODE", default_value_t = crate::output::failure::code::REFUSED)]
+    conflict_exit_code: u8,
+    /// Say nothing if others hold it; the exit code says it
+    #[arg(long, short)]
+    quiet: bool,
+    /// The command and its arguments
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+impl Arguments {
+    fn key_values(&self, read: fn(&[String]) -> Result<KeyValues, Failure>) -> Result<KeyValues, Failure> {
+        check_lease("--ttl", self.ttl)?;
+        read(&[&self.key_values[..], &self.keys].concat())
+    }
+
+    /// Sets the exit code for the case that others have what we need.
+    fn conflict(&self, failure: Failure) -> Failure {
+        match failure {
+            Failure::Call(error) if is_conflict(&error) && self.quiet => Failure::Silent(self.conflict_exit_code),
+            Failure::Call(error) if is_conflict(&error) => Failure::Conflict(error, self.conflict_exit_code),
+            other => other,
+        }
+    }
+}
+
+/// Refuses a lease that is too short.
+pub(crate) fn check_lease(option: &str, lease: Duration) -> Result<(), Failure> {
+    if lease < SHORTEST {
+        let why = "must be at least 1s, so that the command can be stopped within it";
+        return Err(Failure::usage(format!("{option} {why}")));
+    }
+    Ok(())
+}
+
+/// Whether others have what we need.
+fn is_conflict(error: &Error) -> bool {
+    matches!(error.code(), Some(ErrorCode::LockHeld | ErrorCode::LimitReached))
+}
+
+/// What we keep while the command runs.
+pub(crate) enum Guard {
+    Lock(LockGuard),
+    Hold(HoldGuard),
+    /// An item of this queue, which goes back to it.
+    Item(Box<DeliveryGuard>, String),
+}
+
+impl Guard {
+    fn lease(&self) -> &Lease {
+        match self {
+            Self::Lock(lock) => lock.lease(),
+            Self::Hold(hold) => hold.lease(),
+            Self::Item(item, _) => item.lease(),
+        }
+    }
+
+    fn noun(&self) -> &'static str {
+        match self {
+            Self::Lock(_) => "lock",
+            Self::Hold(_) => "hold",
+            Self::Item(..) => "item",
+        }
+    }
+
+    /// Releases it. A server that restarts gets some time to come back, as long as the lease lasts.
+    async fn release(self, client: &Client) -> Result<(), Error> {
+        let latest = Instant::now() + RESTART;
+        let give_up = self.lease().valid_until().map_or(latest, |lease_end| lease_end.min(latest));
+        let held = match &self {
+            Self::Lock(lock) => Held::Session(lock.session()),
+            Self::Hold(hold) => Held::Hold(hold.id()),
+            Self::Item(item, queue) => Held::Item(queue.clone(), item.delivery().item, item.delivery().lease_token),
+        };
+        let mut released = match self {
+            Self::Lock(lock) => lock.release().await,
+            Self::Hold(hold) => hold.release().await.map(drop),
+            Self::Item(..) => held.give_back(client).await,
+        };
+        while matches!(released, Err(Error::Connection(_) | Error::TimedOut)) && Instant::now() < give_up {
+            sleep(Duration::from_millis(500)).await;
+            released = held.give_back(client).await;
+            // An earlier try may have done it, although its answer was lost.
+            if let Err(Error::Refused(problem)) = &released
+                && matches!(problem.code, ErrorCode::SessionExpired | ErrorCode::HoldNotFound | ErrorCode::StaleLease)
+            {
+                return Ok(());
+            }
+        }
+        released
+    }
+
+    /// Environment variables for the command.
+    fn environment(&self) -> Vec<(String, String)> {
+        let lock = match self {
+            Self::Lock(lock) => lock,
+            Self::Hold(hold) => {
+                return vec![("WILLOW_HOLD_ID".to_owned(), hold.id().to_string()), within(&hold.holdings())];
+            }
+            Self::Item(item, queue) => return work::environment(queue, item.delivery()),
+        };
+        let list = |of: fn(&Grant) -> String| lock.grants().iter().map(of).collect::<Vec<_>>().join(" ");
+        let variables = [
+            ("WILLOW_SESSION", lock.session().to_string()),
+            ("WILLOW_FENCING_TOKEN", lock.token().to_string()),
+            ("WILLOW_FENCING_TOKENS", list(|grant| grant.token.to_string())),
+            ("WILLOW_LOCK_ID", lock.grants().first().map(|grant| grant.lock.to_string()).unwrap_or_default()),
+            ("WILLOW_LOCK_IDS", list(|grant| grant.lock.to_string())),
+        ];
+        variables.map(|(name, value)| (name.to_owned(), value)).into_iter().chain([within(&lock.holdings())]).collect()
+    }
+}
+
+/// The ids by which something can be given back.
+enum Held {
+    Session(SessionId),
+    Hold(Id),
+    Item(String, Id, LeaseToken),
+}
+
+impl Held {
+    async fn give_back(&self, client: &Client) -> Result<(), Error> {
+        let (queue, item, token) = match self {
+            Self::Session(session) => return client.sessions().end(*session).await.map(drop),
+            Self::Hold(hold) => return client.holds().release(*hold).await.map(drop),
+            Self::Item(queue, item, token) => (queue, *item, *token),
+        };
+        // Not `release`: this one also forgets earlier borrowers that have crashed, and lets the others have their turn.
+        let again = Settlement { again_in_ms: Some(0), ..Settlement::new(item, token, SettleAction::Ack) };
+        let request = SettleRequest { items: vec![again], ..SettleRequest::default() };
+        let reply = client.queue(queue).items().settle(&request).await?;
+        reply.results.into_iter().find_map(|result| result.error).map_or(Ok(()), |error| Err(Error::Refused(error)))
+    }
+}
+
+/// `willow lock run`
+pub(crate) async fn with_lock(client: &Client, arguments: LockArguments) -> Result<ExitCode, Failure> {
+    let LockArguments { also, mode, owner: named, run: arguments } = arguments;
+    let locks = also.with(arguments.key_values(args::key_values)?)?;
+    let (permits, max_permits) = mode.permits();
+    let options = LockOptions {
+        mode: mode.mode(),
+        permits,
+        max_permits,
+        ttl: arguments.ttl,
+        wait: arguments.wait,
+        owner: Some(named.unwrap_or_else(|| owner(std::process::id()))),
+    };
+    let (mut signals, mut outer) = (before_command()?, Outer::read());
+    for lock in &locks {
+        if outer.keeps_lock(client, lock, &options).await {
+            return Err(Failure::HeldByCaller(format!("the lock {lock}"), arguments.conflict_exit_code));
+        }
+    }
+    let acquire = async |wait| client.lock_all(locks.clone(), LockOptions { wait, ..options.clone() }).await;
+    let holders = async || match arguments.quiet {
+        true => Ok(String::new()),
+        false => interrupt::holders(client, &locks).await,
+    };
+    let lock = interrupt::wait_with(&mut signals, client, arguments.wait, acquire, holders).await;
+    let lock = lock.map_err(|failure| arguments.conflict(failure))?;
+    outer.add_lock(&lock);
+    twins::note_other_locks(client, &locks).await;
+    run(client, Guard::Lock(lock), (arguments.ttl, &arguments.command), signals, &outer).await
+}
+
+/// `willow hold run`
+pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Result<ExitCode, Failure> {
+    let HoldArguments { amount, owner: named, run: arguments } = arguments;
+    let key_values = arguments.key_values(args::counter)?;
+    let (mut signals, mut outer) = (before_command()?, Outer::read());
+    if let Some(rule) = outer.fills_limit(client, &key_values, amount).await {
+        return Err(Failure::HeldByCaller(format!("the room under {rule:?}"), arguments.conflict_exit_code));
+    }
+    let owner = named.unwrap_or_else(|| owner(std::process::id()));
+    let options = HoldOptions { amount, ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
+    let hold = async |wait| client.hold_with(key_values.clone(), HoldOptions { wait, ..options.clone() }).await;
+    let limits = async || match arguments.quiet {
+        true => Ok(String::new()),
+        false => interrupt::limits(client, key_values.clone(), amount).await,
+    };
+    let hold = interrupt::wait_with(&mut signals, client, arguments.wait, hold, limits).await;
+    let hold = hold.map_err(|failure| arguments.conflict(failure))?;
+    twins::note_unlimited(client, &key_values).await;
+    outer.add_hold(&hold, key_values, amount);
+    run(client, Guard::Hold(hold), (arguments.ttl, &arguments.command), signals, &outer).await
+}
+
+/// The signals for a command that does not run yet. Until then, Ctrl-Z has its usual effect, and the others that do not end a
+/// program have none.
+pub(crate) fn before_command() -> anyhow::Result<Signals> {
+    let signals: Vec<Signal> = PASSED_ON.iter().copied().filter(|signal| *signal != Signal::TSTP).collect();
+    Signals::listen(&signals)
+}
+
+/// Runs the command while we have what it needs, and gives it back. The lease comes with the command.
+pub(crate) async fn run(
+    client: &Client,
+    held: Guard,
+    (lease, command): (Duration, &[OsString]),
+    mut signals: Signals,
+    outer: &Outer,
+) -> Result<ExitCode, Failure> {
+    signals.also(Signal::TSTP)?;
+    let margin = margin(lease);
+    // The machine may have slept since the answer came.
+    let Some(lease_end) = with_time_left(held.lease(), margin).await else {
+        return Err(Failure::Lost(held.noun()));
+    };
+    let mut command = supervisor::of(command).map_err(anyhow::Error::from)?;
+    command.envs(held.environment()).envs([outer.variable()]);
+    let mut job = match Job::start(command, Deadline::before(lease_end, margin)).await {
+        Ok(job) => job,
+        Err(error) => {
+            // Nothing runs, so the next in line should not have to wait until the lease ends.
+            give_back(client, held, &mut signals).await;
+            return Err(anyhow::Error::from(error).into());
+        }
+    };
+    let is_held = watch(&mut job, async || signals.next().await, held.lease(), held.noun(), lease).await;
+    let (status, had_terminal) = job.reap().await.map_err(anyhow::Error::from)?;
+    if !is_held {
+        return Err(Failure::Lost(held.noun()));
+    }
+    give_back(client, held, &mut signals).await;
+    if status.signal() == Some(Signal::INT.as_raw()) {
+        return Err(interrupted(had_terminal));
+    }
+    Ok(exit_code(status))
+}
+
+/// Releases the lock or hold. If this fails, it only prints a note. Ctrl-C ends it.
+async fn give_back(client: &Client, held: Guard, signals: &mut Signals) {
+    let noun = held.noun();
+    let why = tokio::select! {
+        released = held.release(client) => released.err().map(|error| error.to_string()),
+        _ = signals.next_ending() => Some("interrupted".to_owned()),
+    };
+    if let Some(why) = why {
+        eprintln!("note: the {noun} was not released ({why}); it is free when its lease ends");
+    }
+}
+
+/// Waits until the command ends, and passes signals on to it. Returns false if it was ended because the lease of the lock, hold or
+/// item was lost.
+pub(crate) async fn watch(
+    job: &mut Job,
+    mut next_signal: impl AsyncFnMut() -> Signal,
+    lease: &Lease,
+    noun: &str,
+    ttl: Duration,
+) -> bool {
+    let margin = margin(ttl);
+    let (mut is_held, mut lease_end) = (true, lease.valid_until().unwrap_or_else(Instant::now));
+    let mut is_wanted_back = false;
+    loop {
+        tokio::select! {
+            change = job.change() => match change {
+                Change::Ended => return is_held,
+                Change::Ending => {
+                    if std::mem::take(&mut is_held) {
+                        eprintln!("the {noun} cannot be renewed: stopping the command before its lease ends");
+                    }
+                }
+                Change::Stopped(signal) => {
+                    // We may have been stopped, too, and the lease may have ended. Then the command must not continue.
+                    if job.stopped(signal).await && with_time_left(lease, margin).await.is_some() {
+                        job.resume();
+                    }
+                }
+            },
+            signal = next_signal() => {
+                if signal != Signal::CONT || with_time_left(lease, margin).await.is_some() {
+                    job.signal(signal);
+                }
+            }
+            () = lease.wanted_back(), if is_held && !is_wanted_back => {
+                is_wanted_back = true;
+                eprintln!("others need the room that this {noun} has borrowed: stopping the command, which has time to save its work");
+                if let Some(end) = lease.valid_until() {
+                    lease_end = end;
+                    job.end(Deadline::before(end, margin));
+                }
+                job.signal(Signal::TERM);
+            }
+            renewed = lease.renewed(lease_end), if is_held => match renewed {
+                Some(end) => {
+                    lease_end = end;
+                    job.end(Deadline::before(end, margin));
+                }
+                None => {
+                    is_held = false;
+                    eprintln!("the {noun} was taken away, or its lease has ended: stopping the command");
+                    // Somebody else may have it already. So the command does not get more time than at the end of a lease.
+                    job.end_now(margin / 2);
+                }
+            }
+        }
+    }
+}
+
+/// How long before the end of a lease the command is told to end. It is killed after half of this time.
+pub(crate) fn margin(ttl: Duration) -> Duration {
+    (ttl / 4).min(LONGEST_MARGIN + ttl / DRIFT)
+}
+
+/// Waits until the lease has more time left than `margin`, and returns its end. `None` if the lease has ended.
+pub(crate) async fn with_time_left(lease: &Lease, margin: Duration) -> Option<Instant> {
+    let mut end = lease.valid_until()?;
+    while end - margin <= Instant::now() {
+        end = lease.renewed(end).await?;
+    }
+    Some(end)
+}
+
+/// Ctrl-C has ended the command, and should also end a script that has called us. The script gets the signal itself,
+/// unless the command had the terminal. But a shell only ends its script if we end by the same signal.
+fn interrupted(had_terminal: bool) -> Failure {
+    if had_terminal {
+        let _sent = kill_current_process_group(Signal::INT);
+    }
+    Failure::Interrupted(Signal::INT.as_raw())
+}
+
+/// The exit code of the command, or 128 + the signal that ended it, as in shells.
+fn exit_code(status: ExitStatus) -> ExitCode {
+    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
+    ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
+}
