@@ -78,31 +78,31 @@ fn position(text: &str) -> Result<Position, String> {
 /// Options of an item, or of all items of a queue that do not set them.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ItemOptions {
-    /// After this many deliveries, an item becomes a dead letter; or "unlimited"
+    /// Retry limit: an item is dead-lettered after this many deliveries; or "unlimited"
     #[arg(long, value_parser = limit)]
     max_attempts: Option<Limit>,
-    /// The delay after the first failed attempt; it doubles with each further one
+    /// Retry backoff after the first failed attempt; it doubles with each further failure
     #[arg(long, value_parser = duration)]
     backoff: Option<Duration>,
-    /// The longest delay after a failed attempt
+    /// Maximum retry backoff
     #[arg(long, value_parser = duration)]
     max_backoff: Option<Duration>,
-    /// Where an item goes in its channel after a failed attempt: front or back
+    /// Where a retried item is placed in its channel: front or back
     #[arg(long, value_parser = position)]
     retry_position: Option<Position>,
-    /// The lease of a delivery
+    /// Lease of a delivery (visibility timeout)
     #[arg(long, value_parser = duration)]
     lease: Option<Duration>,
-    /// Whether a newer item replaces the one that waits in its channel
+    /// Whether a newer item replaces the waiting item in its channel (coalescing)
     #[arg(long)]
     updatable: Option<bool>,
-    /// Items with a larger priority go first
+    /// Items with a higher priority are delivered first
     #[arg(long, allow_hyphen_values = true)]
     priority: Option<i32>,
-    /// How much an item counts under the limits
+    /// How much an item counts against limits
     #[arg(long)]
     weight: Option<u32>,
-    /// Whether the items of a channel are done strictly in order: one at a time, and the others wait if one has failed
+    /// Strict FIFO per channel: one item at a time, and a failed item blocks the items behind it
     #[arg(long)]
     in_order: Option<bool>,
 }
@@ -245,10 +245,10 @@ pub(crate) fn owner(process: u32) -> String {
 /// A query as text, or as JSON with `--json`. `-` reads it from standard input.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct QueryArguments {
-    /// The query, such as 'os = "linux" and cpu >= 4 order by cpu desc limit 10'; `-` reads standard input
+    /// Query, such as 'os = "linux" and cpu >= 4 order by cpu desc limit 10'; `-` reads standard input
     #[arg(default_value = "")]
     query: String,
-    /// The query is JSON
+    /// Parse the query as JSON
     #[arg(long)]
     json: bool,
     /// Fetch all pages, up to the `limit` of the query if it has one

@@ -37,7 +37,7 @@ pub(crate) enum Work {
     Counter,
     /// Enqueue + dequeue + ack
     Queue,
-    /// Enqueue 100 at once, dequeue and ack them
+    /// Enqueue, dequeue and ack in batches of 100
     Batch,
 }
 
@@ -61,16 +61,16 @@ const SHORTEST: Duration = Duration::from_millis(100);
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// What to measure, one after the other [default: all]
+    /// Workloads to measure, in sequence [default: all]
     #[arg(value_enum)]
     work: Vec<Work>,
-    /// How many clients work at the same time
+    /// Number of concurrent clients
     #[arg(long, default_value_t = 32)]
     clients: usize,
-    /// Share this number of HTTP/2 connections [default: one HTTP/1.1 connection for each client]
+    /// Number of shared HTTP/2 connections [default: one HTTP/1.1 connection per client]
     #[arg(long, value_name = "NUMBER")]
     connections: Option<NonZeroUsize>,
-    /// How long to measure each
+    /// Duration of each workload
     #[arg(long, value_parser = duration, default_value = "5s")]
     duration: Duration,
 }

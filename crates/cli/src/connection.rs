@@ -30,22 +30,23 @@ pub(crate) fn variable(name: &str) -> Result<Option<String>, Failure> {
 
 #[derive(clap::Args)]
 pub(crate) struct Connection {
-    /// The server to call [default: that of the context in use, or else http://127.0.0.1:7070; `bench` starts its own]
+    /// Server URL [default: that of the current context, otherwise http://127.0.0.1:7070; `bench` starts its own
+    /// server]
     #[arg(long, global = true, help_heading = CALLS, env = "WILLOW_SERVER")]
     server: Option<String>,
-    /// Use the server and the token of this context, as `willow context list` shows it
+    /// Use the server and token of this context, as shown by `willow context list`
     #[arg(long, global = true, help_heading = CALLS, value_name = "NAME", value_parser = contexts::name)]
     context: Option<String>,
-    /// The CA of a server with an https URL, as a PEM or DER file [default: the CAs of this system]
+    /// CA certificate for an https server, as a PEM or DER file [default: the system's CAs]
     #[arg(long, global = true, help_heading = CALLS, value_name = "FILE", env = "WILLOW_CA_FILE")]
     ca_file: Option<PathBuf>,
-    /// The certificate by which you identify yourself, as a PEM or DER file
+    /// Client certificate for authentication (mutual TLS), as a PEM or DER file
     #[arg(long, global = true, help_heading = CALLS, value_name = "FILE", env = "WILLOW_CLIENT_CERT")]
     client_cert: Option<PathBuf>,
-    /// The private key of --client-cert
+    /// Private key of --client-cert
     #[arg(long, global = true, help_heading = CALLS, value_name = "FILE", env = "WILLOW_CLIENT_KEY")]
     client_key: Option<PathBuf>,
-    /// A file with the token by which you identify yourself [default: the token in the variable WILLOW_TOKEN]
+    /// File with the authentication token [default: the token in the variable WILLOW_TOKEN]
     #[arg(long, global = true, help_heading = CALLS, value_name = "FILE", env = "WILLOW_TOKEN_FILE")]
     token_file: Option<PathBuf>,
 }

@@ -31,10 +31,10 @@ pub(crate) const BRANCH_RULE: &str = "one-build-per-branch";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Keep the data in this folder [default: a temporary folder]
+    /// Keep the data in this directory [default: a temporary directory]
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Where clients connect; only a loopback address
+    /// Listen address for clients; must be a loopback address
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7070", value_parser = willow_server::resolve)]
     listen: SocketAddr,
 }

@@ -56,15 +56,15 @@ const CALLS: &str = "Options of calls";
 struct Args {
     #[command(flatten)]
     connection: connection::Connection,
-    /// The space to use; with `-`, queries of locks, rules, counters and queues search all spaces [default: WILLOW_SPACE, or
-    /// else the space `default`]
+    /// Space to use; with `-`, queries for locks, rules, counters and queues search all spaces [default: WILLOW_SPACE,
+    /// otherwise the space `default`]
     // The variable is not an `env` of this option. Otherwise, it would also choose the space of a backup.
     #[arg(long, global = true, help_heading = CALLS)]
     space: Option<String>,
-    /// Format of the answer on stdout
+    /// Output format
     #[arg(long, short, global = true, help_heading = CALLS, value_enum, default_value_t = Format::Table)]
     output: Format,
-    /// How long a call may take; the time of --wait comes on top
+    /// Request timeout, in addition to the time of --wait
     #[arg(long, global = true, help_heading = CALLS, value_parser = args::duration, default_value = "30s")]
     timeout: Duration,
     #[command(subcommand)]
@@ -73,35 +73,35 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Show what is in the way, and what runs, waits and fails
+    /// Show bottlenecks, and what is in flight, waiting and failing
     Overview,
-    /// Show why an item does not run: what it waits for, who has that, what this one waits for, and so on
+    /// Show the wait chain of an item: what blocks it, who holds that, what the holder is waiting for, and so on
     Why(queues::find_item::WhichItem),
-    /// Calls that wait for each other
+    /// Deadlocks: requests that wait for each other
     #[command(subcommand)]
     Deadlock(diagnose::why::DeadlockVerb),
-    /// Locks: exclusive, shared, semaphore
+    /// Locks: exclusive (mutex), shared and semaphore
     #[command(subcommand)]
     Lock(locks::lock::Verb),
     /// Sessions, which hold locks
     #[command(subcommand)]
     Session(locks::session::Verb),
-    /// Limiter rules
+    /// Rules: concurrency limits, rate limits and quotas
     #[command(subcommand)]
     Rule(limits::rule::Verb),
-    /// Overrides of a rule
+    /// Overrides: different limits for subsets of a rule
     #[command(subcommand)]
     Override(limits::rule::OverrideVerb),
-    /// Shares: parts of a rule's limit that are guaranteed, and lent while they are idle
+    /// Shares: guaranteed parts of a rule's limit, which others can borrow while they are idle
     #[command(subcommand)]
     Share(limits::share::Verb),
-    /// Counters under the rules
+    /// Counters: usage that rules limit
     #[command(subcommand)]
     Counter(limits::counter::Verb),
     /// Holds: increments with a lease
     #[command(subcommand)]
     Hold(limits::counter::HoldVerb),
-    /// Buckets: what is used of each limit
+    /// Buckets: current usage of each limit
     #[command(subcommand)]
     Bucket(limits::bucket::Verb),
     /// Show which limits apply, and why
@@ -110,61 +110,61 @@ enum Command {
     /// Queues
     #[command(subcommand)]
     Queue(queues::queue::Verb),
-    /// Items of a queue
+    /// Items (jobs, tasks) of a queue
     #[command(subcommand)]
     Item(queues::item::Verb),
     /// Channels of a queue
     #[command(subcommand)]
     Channel(queues::channel::Verb),
-    /// Items that had their last attempt or expired
+    /// Dead-letter queue: items that exhausted their attempts or expired
     #[command(subcommand)]
     DeadLetter(queues::dead_letter::Verb),
-    /// Items that are added again and again, such as every night
+    /// Schedules: recurring items (cron jobs)
     #[command(subcommand)]
     Schedule(queues::schedule::Verb),
-    /// Work of a queue that has ended lately
+    /// Recently finished work of a queue
     #[command(subcommand)]
     History(queues::history::Verb),
-    /// Play the past again with another limit, share or number of workers: who would have waited how long
+    /// Simulate past wait times with a different limit, share or number of workers
     #[command(subcommand, name = "whatif")]
     WhatIf(diagnose::what_if::Verb),
-    /// Show who has changed rules, queues and other settings
+    /// Show who changed rules, queues and other settings
     Changes(diagnose::changes::Arguments),
-    /// Spaces: separate sets of locks, limits and queues
+    /// Spaces: separate namespaces for locks, limits and queues
     #[command(subcommand)]
     Space(admin::space::Verb),
-    /// The nodes of the cluster
+    /// Cluster nodes, leadership and backups
     #[command(subcommand)]
     Cluster(admin::cluster::Verb),
-    /// Who may do what: identities, tokens, grants
+    /// Authentication and authorization: identities, tokens and grants
     #[command(subcommand)]
     Access(admin::access::Verb),
-    /// Log in to a server, with your account or a token; commands then use both
+    /// Log in to a server with your account or a token; later commands use that server and login
     Login(admin::login::Login),
-    /// End your login, and forget its token
+    /// Log out and remove the stored token
     Logout,
-    /// Servers that you have logged in to
+    /// Contexts: servers that you have logged in to
     #[command(subcommand)]
     Context(admin::context::Verb),
-    /// Certificates for servers and their clients
+    /// TLS certificates for servers and clients
     #[command(subcommand)]
     Tls(admin::tls::Verb),
     /// Run a server
     Server(Box<server::Arguments>),
-    /// Bring work from a table in PostgreSQL into queues, as soon as its transaction has committed
+    /// Enqueue rows of a PostgreSQL table as soon as their transaction commits (transactional outbox)
     Relay(relay::Arguments),
-    /// Run a server with sample data, to try things out
+    /// Run a development server with sample data
     Dev(dev::Arguments),
-    /// Measure the speed of a server; without --server, it starts one
+    /// Benchmark a server; starts one if --server is not given
     Bench(bench::Arguments),
-    /// Print the completion script of a shell
+    /// Print a shell completion script
     Completion {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// Write man pages into a folder
+    /// Write man pages to a directory
     Man {
-        /// The folder
+        /// Output directory
         folder: std::path::PathBuf,
     },
 }

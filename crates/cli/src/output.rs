@@ -31,9 +31,9 @@ pub(crate) enum Format {
     Table,
     /// The JSON of the API, with durations in ms
     Json,
-    /// Each answer of a list as JSON on a line of its own
+    /// One line of JSON per result of a list
     Jsonl,
-    /// A line for each answer of a list, with a column for each key
+    /// One row per result of a list, with one column per key
     Csv,
 }
 

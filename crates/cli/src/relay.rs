@@ -16,15 +16,15 @@ const DATABASE: &str = "WILLOW_DATABASE";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The database, such as postgresql://USER@HOST/DATABASE [default: the variable WILLOW_DATABASE]
+    /// Database URL, such as postgresql://USER@HOST/DATABASE [default: the variable WILLOW_DATABASE]
     database: Option<String>,
-    /// A file with the address of the database, so that nobody sees its password in the list of processes
+    /// File with the database URL, which keeps the password out of the process list
     #[arg(long, value_name = "FILE", env = "WILLOW_DATABASE_FILE", conflicts_with = "database")]
     database_file: Option<PathBuf>,
-    /// Serve metrics for Prometheus at this address, such as 127.0.0.1:9187
+    /// Serve Prometheus metrics at this address, such as 127.0.0.1:9187
     #[arg(long, value_name = "ADDRESS:PORT")]
     metrics: Option<SocketAddr>,
-    /// How long a statement may take. If the database does not answer, the relay connects again
+    /// Statement timeout. If the database does not respond, the relay reconnects
     #[arg(long, value_name = "DURATION", value_parser = statement_timeout, default_value = "10s")]
     statement_timeout: Duration,
     /// Only print the SQL that creates the tables

@@ -28,11 +28,11 @@ const AFTER_LOSS: &str = "Later changes are lost, and all fencing tokens have mo
 #[derive(clap::Args, Serialize)]
 #[command(after_help = settings())]
 pub(crate) struct Arguments {
-    /// The folder for all data; created if it does not exist [default: willow-data]
+    /// Data directory; created if it does not exist [default: willow-data]
     #[arg(long, env = "WILLOW_SERVER_DATA_DIR")]
     #[serde(skip)]
     data_dir: Option<PathBuf>,
-    /// Where clients connect; with port 0, a free port is chosen [default: 127.0.0.1:7070]
+    /// Listen address for clients; port 0 picks a free port [default: 127.0.0.1:7070]
     #[arg(long, value_name = "HOST:PORT", env = "WILLOW_SERVER_LISTEN")]
     #[serde(skip_serializing_if = "Option::is_none")]
     listen: Option<String>,
@@ -42,11 +42,11 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     #[serde(flatten)]
     access: Access,
-    /// A TOML file with settings
+    /// TOML configuration file
     #[arg(long, env = "WILLOW_SERVER_CONFIG")]
     #[serde(skip)]
     config: Option<PathBuf>,
-    /// If the data directory is empty: create a new cluster from this backup
+    /// If the data directory is empty, create a new cluster from this backup
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_RESTORE")]
     #[serde(skip)]
     restore: Option<PathBuf>,
@@ -54,18 +54,18 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME", value_delimiter = ',', env = "WILLOW_SERVER_RESTORE_SPACE")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     restore_space: Vec<String>,
-    /// If this is a single node that has lost acknowledged data: go on with what is left, and move all fencing tokens ahead
+    /// If this single node has lost acknowledged data, continue with the remaining data and advance all fencing tokens
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     accept_data_loss: bool,
     #[command(flatten)]
     #[serde(flatten)]
     peers: Peers,
-    /// Format of the log: text for people, or json for programs [default: text]
+    /// Log format: text or json [default: text]
     #[arg(long, value_parser = ["text", "json"])]
     #[serde(skip_serializing_if = "Option::is_none")]
     log_format: Option<String>,
-    /// Add the log to this file [default: stderr]
+    /// Append the log to this file [default: stderr]
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_LOG_FILE")]
     #[serde(skip)]
     log_file: Option<PathBuf>,
@@ -73,19 +73,19 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Args, Serialize)]
 struct Tls {
-    /// The certificate of this server, as a PEM or DER file; `willow tls server` creates one
+    /// Server certificate, as a PEM or DER file; `willow tls server` creates one
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_TLS_CERT")]
     #[serde(skip)]
     tls_cert: Option<PathBuf>,
-    /// The private key of --tls-cert
+    /// Private key of --tls-cert
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_TLS_KEY")]
     #[serde(skip)]
     tls_key: Option<PathBuf>,
-    /// The CA of the certificates by which clients may identify themselves, as a PEM file
+    /// CA for client certificate authentication (mutual TLS), as a PEM file
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_CLIENT_CA")]
     #[serde(skip)]
     client_ca: Option<PathBuf>,
-    /// Clients reach this server only through a proxy with TLS
+    /// Clients reach this server only through a proxy that terminates TLS
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     tls_at_proxy: bool,
@@ -94,23 +94,23 @@ struct Tls {
 /// Who may call the server, and what it writes down about callers.
 #[derive(clap::Args, Serialize)]
 struct Access {
-    /// Names of this server, in addition to localhost
+    /// Allowed host names of this server, in addition to localhost
     #[arg(long, value_name = "HOST", value_delimiter = ',', env = "WILLOW_SERVER_ALLOW_HOST")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     allow_host: Vec<String>,
-    /// Other origins whose web pages may call the server
+    /// Other origins whose web pages may send requests to the server (CORS)
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', env = "WILLOW_SERVER_ALLOW_ORIGIN")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     allow_origin: Vec<String>,
-    /// The CA of issuers whose keys are at a --keys-url, as a PEM file, in addition to those that this machine trusts
+    /// CA for issuers with a --keys-url, as a PEM file, in addition to the system's CAs
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_ISSUER_CA")]
     #[serde(skip)]
     issuer_ca: Option<PathBuf>,
-    /// Add a line of JSON to this file for every call that manages something, and for every refused caller
+    /// Append a JSON line to this file for every management request and every rejected caller
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_AUDIT_LOG")]
     #[serde(skip)]
     audit_log: Option<PathBuf>,
-    /// The token of the first administrator, instead of a new one in the data directory
+    /// File with the token of the first administrator, instead of generating one in the data directory
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_ADMIN_TOKEN_FILE")]
     #[serde(skip)]
     admin_token_file: Option<PathBuf>,
@@ -121,33 +121,33 @@ const PEERS: &str = "Options of a node in a cluster";
 
 #[derive(clap::Args, Serialize)]
 struct Peers {
-    /// Where other nodes connect; without this, the server is a cluster of one node
+    /// Listen address for peers; without it, the server is a single-node cluster
     #[arg(long, help_heading = PEERS, value_name = "HOST:PORT", env = "WILLOW_SERVER_PEER_LISTEN")]
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_listen: Option<String>,
-    /// The address at which other nodes reach this one [default: --peer-listen]
+    /// Advertised address at which peers reach this node [default: --peer-listen]
     #[arg(long, help_heading = PEERS, value_name = "HOST:PORT", env = "WILLOW_SERVER_PEER_ADDR")]
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_addr: Option<String>,
-    /// The URL at which clients reach this node [default: that of --listen]
+    /// Advertised URL at which clients reach this node [default: that of --listen]
     #[arg(long, help_heading = PEERS, value_name = "URL", env = "WILLOW_SERVER_CLIENT_URL")]
     #[serde(skip_serializing_if = "Option::is_none")]
     client_url: Option<String>,
-    /// If the data directory is empty: create the cluster, unless a node of --join already has one. If several nodes have
-    /// this flag, and name each other in --join, one of them creates it
+    /// If the data directory is empty, create the cluster, unless a node in --join already has one. If several nodes
+    /// have this flag and list each other in --join, one of them creates it
     #[arg(long, help_heading = PEERS)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     bootstrap: bool,
-    /// If the data directory is empty: join the cluster of these nodes. Otherwise: look for the other nodes there, too, in
-    /// case that they have new addresses
+    /// If the data directory is empty, join the cluster of these nodes. Otherwise, also look for peers at these
+    /// addresses, in case theirs have changed
     #[arg(long, help_heading = PEERS, value_name = "HOST:PORT", value_delimiter = ',', env = "WILLOW_SERVER_JOIN")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     join: Vec<String>,
-    /// The folder with ca.pem, node.pem and node.key, which `willow cluster certs` creates
+    /// Directory with ca.pem, node.pem and node.key, as created by `willow cluster certs`
     #[arg(long, help_heading = PEERS, value_name = "DIR", env = "WILLOW_SERVER_PEER_CERTS")]
     #[serde(skip)]
     peer_certs: Option<PathBuf>,
-    /// Work without certificates; only for tests on loopback addresses
+    /// Run without peer certificates; only for tests on loopback addresses
     #[arg(long, help_heading = PEERS)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     peer_insecure: bool,

@@ -62,7 +62,7 @@ pub(crate) struct LockArguments {
     also: Also,
     #[command(flatten)]
     mode: Mode,
-    /// A name that others see [default: user@host:pid]
+    /// Owner name, visible to other clients [default: user@host:pid]
     #[arg(long)]
     owner: Option<String>,
     #[command(flatten)]
@@ -73,10 +73,10 @@ pub(crate) struct LockArguments {
 #[derive(clap::Args)]
 #[command(override_usage = "willow hold run [OPTIONS] <KEY=VALUE>... -- <COMMAND>...")]
 pub(crate) struct HoldArguments {
-    /// How much the command counts under the limits
+    /// How much the command counts against the limits
     #[arg(long, default_value_t = 1)]
     amount: u64,
-    /// A name that others see [default: user@host:pid]
+    /// Owner name, visible to other clients [default: user@host:pid]
     #[arg(long)]
     owner: Option<String>,
     #[command(flatten)]
@@ -86,25 +86,25 @@ pub(crate) struct HoldArguments {
 /// Arguments of both.
 #[derive(clap::Args)]
 struct Arguments {
-    /// What to hold, such as repo=willow branch=main
+    /// Key values to hold, such as repo=willow branch=main
     #[arg(value_name = "KEY=VALUE", required_unless_present = "keys")]
     key_values: Vec<String>,
-    /// The same as KEY=VALUE; can be repeated
+    /// Same as KEY=VALUE; can be repeated
     #[arg(long = "key", value_name = "KEY=VALUE")]
     keys: Vec<String>,
-    /// The lease. If it cannot be renewed, the command is stopped before it ends
+    /// Lease duration. If renewal fails, the command is stopped before the lease expires
     #[arg(long, value_parser = duration, default_value = "30s")]
     ttl: Duration,
-    /// How long to wait in line
+    /// Timeout for waiting to acquire it
     #[arg(long, value_parser = duration, default_value = "0s")]
     wait: Duration,
-    /// The exit code if others hold it, and do not release it during --wait. The command does not run then
+    /// Exit code if it is held by others and not released within --wait. The command is then not run
     #[arg(long, short = 'E', value_name = "CODE", default_value_t = crate::output::failure::code::REFUSED)]
     conflict_exit_code: u8,
-    /// Say nothing if others hold it; the exit code says it
+    /// Print nothing if it is held by others; only the exit code reports it
     #[arg(long, short)]
     quiet: bool,
-    /// The command and its arguments
+    /// Command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

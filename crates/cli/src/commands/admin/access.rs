@@ -39,55 +39,55 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Show who may do what, and when their tokens were used
+    /// List identities, their grants, and when their tokens were last used
     List,
     /// Show one identity
     Get {
-        /// Its name
+        /// Identity name
         name: String,
     },
-    /// Add an identity, and print its token
+    /// Create an identity and print its token
     Create(Create),
-    /// Change an identity; what you do not mention stays as it is
+    /// Update an identity; omitted settings are unchanged
     Update(Update),
-    /// Allow an identity something more
+    /// Add a grant to an identity
     Grant {
-        /// Its name
+        /// Identity name
         name: String,
         #[command(flatten)]
         grant: NewGrant,
     },
-    /// End all tokens of an identity at once
+    /// Revoke all tokens of an identity immediately
     Revoke {
-        /// Its name
+        /// Identity name
         name: String,
     },
-    /// Give an identity a new token, and print it
+    /// Rotate the token of an identity, and print the new one
     Token {
-        /// Its name
+        /// Identity name
         name: String,
         #[command(flatten)]
         token: NewToken,
-        /// How long the old token stays valid, so that you can replace it everywhere
+        /// Grace period in which the old token stays valid, so that you can replace it everywhere
         #[arg(long, value_name = "DURATION", value_parser = args::duration, default_value = "1h")]
         keep_old: Duration,
     },
     /// Delete an identity
     Delete {
-        /// Its name
+        /// Identity name
         name: String,
     },
-    /// Ask whether you may do something, and why; if not, the exit code is 1
+    /// Check authorization for a permission, and explain the decision; exits with 1 if denied
     Can(Can),
     /// Issuers of signed tokens (JWT), such as CI systems
     #[command(subcommand)]
     Issuer(IssuerVerb),
-    /// Providers at which people log in with their accounts (OpenID Connect)
+    /// Identity providers for single sign-on (OpenID Connect)
     #[command(subcommand)]
     Provider(ProviderVerb),
-    /// If the last token is lost: create an administrator, on the machine of a server that is running
+    /// Create an administrator after the last token is lost; run it on the machine of a running server
     Recover {
-        /// The data directory of this server
+        /// Data directory of that server
         #[arg(long, env = "WILLOW_SERVER_DATA_DIR")]
         data_dir: PathBuf,
     },
@@ -95,7 +95,7 @@ pub(crate) enum Verb {
 
 #[derive(clap::Args)]
 pub(crate) struct Create {
-    /// Its name, such as ann@example.com or payments-worker
+    /// Identity name, such as ann@example.com or payments-worker
     name: String,
     #[command(flatten)]
     grant: NewGrant,
@@ -109,9 +109,9 @@ pub(crate) struct Create {
 
 #[derive(clap::Args)]
 pub(crate) struct Update {
-    /// Its name
+    /// Identity name
     name: String,
-    /// Permissions or roles; this replaces all grants, while `willow access grant` adds one
+    /// Permissions or roles; replaces all grants, whereas `willow access grant` adds one
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',')]
     allow: Vec<String>,
     #[command(flatten)]
@@ -134,17 +134,17 @@ pub(crate) struct NewGrant {
 /// What a grant is about.
 #[derive(clap::Args)]
 struct Only {
-    /// Only in this space [default: in all spaces]
+    /// Restrict the grant to this space [default: all spaces]
     // A grant does not depend on WILLOW_SPACE.
     #[arg(long = "space", id = "space", value_name = "NAME", requires = "allow")]
     space: Option<String>,
-    /// Only for this queue; can be given several times
+    /// Restrict the grant to this queue; can be repeated
     #[arg(long = "queue", value_name = "NAME", requires = "allow")]
     queues: Vec<String>,
-    /// Only for resources with these key values, such as 'team = "payments"'
+    /// Restrict the grant to resources with these key values, such as 'team = "payments"'
     #[arg(long = "where", value_name = "QUERY", requires = "allow")]
     condition: Option<String>,
-    /// With the permission reserved_keys.set: only keys that begin like this, such as _ci_; can be given several times
+    /// With the permission reserved_keys.set: only keys with this prefix, such as _ci_; can be repeated
     #[arg(long = "reserved-key", value_name = "BEGINNING", requires = "allow")]
     reserved_keys: Vec<String>,
 }
@@ -158,10 +158,10 @@ impl Only {
 
 #[derive(clap::Args)]
 struct NewQuotas {
-    /// The most calls per second at each server; or "unlimited"
+    /// Rate limit: maximum requests per second on each server; or "unlimited"
     #[arg(long, value_name = "NUMBER", value_parser = args::limit)]
     calls_per_second: Option<Limit>,
-    /// The most calls at the same time at each server, including those that wait; or "unlimited"
+    /// Concurrency limit: maximum concurrent requests on each server, including waiting ones; or "unlimited"
     #[arg(long, value_name = "NUMBER", value_parser = args::limit)]
     calls_at_once: Option<Limit>,
 }
@@ -183,10 +183,10 @@ impl NewQuotas {
 
 #[derive(clap::Args)]
 pub(crate) struct NewToken {
-    /// When the token ends, such as 30d; or "never" [default: never for administrators, 90d for others]
+    /// When the token expires, such as 30d; or "never" [default: never for administrators, 90d for others]
     #[arg(long, value_name = "DURATION", value_parser = expiry)]
     expires: Option<u64>,
-    /// Write the token into this new file, which only you can read, and not to stdout
+    /// Write the token to this new file, readable only by you, instead of stdout
     #[arg(long)]
     file: Option<PathBuf>,
 }
@@ -204,18 +204,18 @@ fn expiry(text: &str) -> Result<u64, String> {
 
 #[derive(clap::Args)]
 pub(crate) struct Can {
-    /// The permission, such as locks.use
+    /// Permission, such as locks.use
     permission: String,
-    /// The key values of a resource; without any, the question is whether there is something that you may do
+    /// Key values of a resource; if omitted, check whether the permission applies to any resource
     #[arg(value_name = "KEY=VALUE")]
     key_values: Vec<String>,
-    /// Ask about this identity, and not about yourself
+    /// Check this identity instead of your own
     #[arg(long, value_name = "NAME")]
     identity: Option<String>,
-    /// The queue
+    /// Queue name
     #[arg(long, value_name = "NAME")]
     queue: Option<String>,
-    /// The space [default: default]
+    /// Space name [default: default]
     #[arg(long = "space", id = "space", value_name = "NAME", env = "WILLOW_SPACE")]
     space: Option<String>,
 }

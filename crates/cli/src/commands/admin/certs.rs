@@ -15,14 +15,14 @@ use crate::{
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The folder with the CA of the cluster; if there is none, it is created
+    /// Directory with the cluster CA; the CA is created if it does not exist
     #[arg(long, default_value = "willow-certs")]
     dir: PathBuf,
-    /// The name of the node; its files are in the folder with this name in --dir
+    /// Node name; its files are written to the subdirectory of --dir with this name
     #[arg(long)]
     node: String,
-    /// Host names or IP addresses at which other nodes reach this one; `*.example` is possible, too. Without any, the
-    /// certificate is valid for every address
+    /// Host names or IP addresses at which peers reach this node; wildcards such as `*.example` are allowed. If
+    /// omitted, the certificate is valid for every address
     #[arg(long = "host", value_name = "HOST", num_args = 1..)]
     hosts: Vec<String>,
     #[command(flatten)]
@@ -31,10 +31,10 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Args)]
 pub(in crate::commands) struct Validity {
-    /// How long the certificate is valid
+    /// Validity period of the certificate
     #[arg(long, value_parser = args::duration, default_value = "2y")]
     pub(in crate::commands) validity: Duration,
-    /// How long a new CA is valid
+    /// Validity period of a new CA
     #[arg(long, value_parser = args::duration, default_value = "10y")]
     pub(in crate::commands) ca_validity: Duration,
 }

@@ -28,53 +28,54 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Show all nodes, and which of them lead
+    /// Show all nodes and the leaders
     Status,
-    /// Remove a node, even if it is down for good
+    /// Remove a node, even if it is permanently down
     Remove {
-        /// Its id, as in `willow cluster status`
+        /// Node id, as shown by `willow cluster status`
         node: u64,
     },
-    /// Make a node the leader
+    /// Transfer leadership to a node
     TransferLeader {
-        /// Its id, as in `willow cluster status`
+        /// Node id, as shown by `willow cluster status`
         node: u64,
-        /// The group, as in `willow cluster status`: 0 is the catalogue, 1 the data, and isolated spaces have others
+        /// Raft group, as shown by `willow cluster status`: 0 is the catalogue, 1 the data, and isolated spaces have
+        /// their own
         #[arg(long, default_value_t = 1)]
         group: u32,
     },
-    /// Write all spaces, or some, to a file; `willow server --restore` creates a new cluster from it
+    /// Back up all or selected spaces to a file; `willow server --restore` creates a new cluster from it
     Backup {
-        /// The file, or `-` for stdout; an existing file is replaced when the new one is complete
+        /// Output file, or `-` for stdout; an existing file is replaced only when the new one is complete
         #[arg(long)]
         file: PathBuf,
-        /// Only this space; can be given several times [default: all spaces]
+        /// Back up only this space; can be repeated [default: all spaces]
         // It has the id of the global option, and so replaces it.
         #[arg(long = "space", id = "space", value_name = "NAME")]
         spaces: Vec<String>,
-        /// Read the data of a server that is stopped, from its data directory; for a cluster that has lost most of its nodes
+        /// Read from the data directory of a stopped server; for a cluster that has lost its quorum
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
     },
-    /// Bring one space of a backup back into the cluster; run it on the machine of a node
+    /// Restore one space from a backup into the cluster; run it on the machine of a node
     Restore {
-        /// The backup
+        /// Backup file
         #[arg(long)]
         file: PathBuf,
-        /// The name of the space in the backup
+        /// Name of the space in the backup
         // It has the id of the global option, and so replaces it.
         #[arg(long = "space", id = "space", value_name = "NAME")]
         space: String,
-        /// The name that the space gets; it must be free [default: the same]
+        /// Name of the restored space; it must not be in use [default: the original name]
         #[arg(long = "as", value_name = "NAME")]
         name: Option<String>,
-        /// The data directory of the server that runs here
+        /// Data directory of the server on this machine
         #[arg(long, value_name = "DIR", env = "WILLOW_SERVER_DATA_DIR", default_value = "willow-data")]
         data_dir: PathBuf,
     },
-    /// Create the certificate of a node, and the CA of the cluster if there is none
+    /// Create a node certificate, and the cluster CA if it does not exist
     Certs(certs::Arguments),
-    /// Give the pods of a StatefulSet its newest version, one after the other; the Helm chart runs this in Kubernetes
+    /// Perform a rolling update of the pods of a StatefulSet; the Helm chart runs this in Kubernetes
     UpdatePods(update_pods::Arguments),
 }
 

@@ -14,15 +14,15 @@ use crate::{
 pub(crate) enum Verb {
     /// List all contexts, without their tokens
     List,
-    /// Use this context from now on
+    /// Switch to a context
     Use {
-        /// Its name
+        /// Context name
         #[arg(value_parser = contexts::name)]
         name: String,
     },
-    /// Delete a context with its token
+    /// Delete a context and its token
     Delete {
-        /// Its name
+        /// Context name
         #[arg(value_parser = contexts::name)]
         name: String,
     },

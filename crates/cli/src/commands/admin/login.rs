@@ -16,13 +16,13 @@ use crate::{
 
 #[derive(clap::Args)]
 pub(crate) struct Login {
-    /// The name of the context [default: the one in use, if it has this server, or else the host of the server]
+    /// Context name [default: the current context if it has this server, otherwise the server's host name]
     #[arg(long, value_parser = contexts::name)]
     name: Option<String>,
-    /// Ask for a token, even if people can log in there with their accounts
+    /// Prompt for a token, even if the server offers single sign-on
     #[arg(long, conflicts_with_all = ["provider", "no_browser", "other_account", "port", "localhost"])]
     with_token: bool,
-    /// Log in with your account at this provider [default: the only one that the server has]
+    /// Log in with your account at this identity provider [default: the server's only provider]
     #[arg(long, value_name = "NAME")]
     provider: Option<String>,
     #[command(flatten)]

@@ -13,28 +13,28 @@ use crate::output::{Columns, Output, failure::Failure};
 pub(crate) enum Verb {
     /// Create a space; use it with --space or WILLOW_SPACE
     Create {
-        /// Letters, digits, `-`, `_` and `.`
+        /// Space name: letters, digits, `-`, `_` and `.`
         name: String,
     },
     /// List all spaces
     List,
     /// Show one space
     Get {
-        /// Its name
+        /// Space name
         name: String,
     },
-    /// Give a space nodes of its own, so that its load does not affect others; it can be used meanwhile
+    /// Move a space to its own nodes to isolate its load; it stays available during the move
     Isolate {
-        /// Its name
+        /// Space name
         name: String,
         #[command(flatten)]
         place: Place,
     },
     /// Delete a space with all its locks, rules and queues
     Delete {
-        /// Its name
+        /// Space name
         name: String,
-        /// Also if the nodes of the space are lost for good
+        /// Delete it even if its nodes are permanently lost
         #[arg(long)]
         force: bool,
     },
@@ -43,10 +43,10 @@ pub(crate) enum Verb {
 /// Where something moves.
 #[derive(clap::Args)]
 pub(crate) struct Place {
-    /// The ids of the nodes, as in `willow cluster status`; by default, the three with the fewest groups
+    /// Node ids, as shown by `willow cluster status` [default: the three nodes with the fewest groups]
     #[arg(long, value_delimiter = ',')]
     pub(crate) nodes: Vec<u64>,
-    /// Return at once, and not at the end of the move
+    /// Return immediately instead of waiting for the move to finish
     #[arg(long)]
     pub(crate) no_wait: bool,
 }

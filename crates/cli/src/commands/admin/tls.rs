@@ -10,20 +10,20 @@ use crate::output::{Output, failure::Failure};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Verb {
-    /// Make the certificate of a server, for `willow server --tls-cert`
+    /// Create a server certificate, for `willow server --tls-cert`
     Server(ForServer),
-    /// Make the certificate of a client, for --client-cert
+    /// Create a client certificate, for --client-cert
     Client(ForClient),
 }
 
 #[derive(clap::Args)]
 pub(crate) struct ForServer {
-    /// The folder with the CA; if there is none, it is created
+    /// Directory with the CA; the CA is created if it does not exist
     dir: PathBuf,
-    /// Host names or IP addresses at which clients reach the server; `*.example` is possible, too
+    /// Host names or IP addresses at which clients reach the server; wildcards such as `*.example` are allowed
     #[arg(long = "host", value_name = "HOST", num_args = 1.., required = true)]
     hosts: Vec<String>,
-    /// The name of the folder in DIR for the files
+    /// Subdirectory of DIR for the files
     #[arg(long, default_value = "server")]
     name: String,
     #[command(flatten)]
@@ -32,9 +32,9 @@ pub(crate) struct ForServer {
 
 #[derive(clap::Args)]
 pub(crate) struct ForClient {
-    /// The folder with the CA; if there is none, it is created
+    /// Directory with the CA; the CA is created if it does not exist
     dir: PathBuf,
-    /// The name by which servers know the client; its files are in the folder with this name in DIR
+    /// Name with which the client authenticates; its files are written to the subdirectory of DIR with this name
     name: String,
     #[command(flatten)]
     validity: Validity,

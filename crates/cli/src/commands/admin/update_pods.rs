@@ -24,15 +24,15 @@ use step::{Step, next_step, too_few_nodes};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The StatefulSet with the nodes
+    /// StatefulSet that runs the nodes
     stateful_set: String,
-    /// Accept connections here while all pods are ready and have the newest version, for a readiness probe
+    /// Readiness probe address: accepts connections while all pods are ready and up to date
     #[arg(long, value_name = "ADDRESS")]
     listen_when_done: Option<SocketAddr>,
-    /// How often to look at the pods
+    /// Polling interval for the pods
     #[arg(long, value_parser = args::duration, default_value = "5s")]
     every: Duration,
-    /// The folder with the token and the CA that Kubernetes gives to each pod
+    /// Directory with the service account token and CA that Kubernetes mounts in each pod
     #[arg(long, value_name = "FOLDER", default_value = "/var/run/secrets/kubernetes.io/serviceaccount")]
     service_account: PathBuf,
 }

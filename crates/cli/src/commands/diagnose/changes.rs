@@ -15,19 +15,19 @@ use crate::{
 /// What to show.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Only changes of this rule and its overrides; its name or id
+    /// Only changes to this rule (name or id) and its overrides
     #[arg(long, group = "thing")]
     rule: Option<String>,
-    /// Only changes of this queue, its channels and its schedules; its name or id
+    /// Only changes to this queue (name or id), its channels and its schedules
     #[arg(long, group = "thing")]
     queue: Option<String>,
-    /// Only changes of this lock; its id or key values
+    /// Only changes to this lock (id or key values)
     #[arg(long, group = "thing", num_args = 1.., value_name = "KEY=VALUE")]
     lock: Vec<String>,
-    /// The most changes to show
+    /// Maximum number of changes to show
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     limit: u32,
-    /// Only changes before the one with this number
+    /// Only changes before this change number
     #[arg(long, value_name = "NUMBER")]
     before: Option<u64>,
 }

@@ -15,16 +15,16 @@ use crate::{
 /// Which keys to show, and whose.
 #[derive(clap::Args)]
 pub(crate) struct KeysArguments {
-    /// Only what matches this query, such as 'os = "linux"'; `-` reads standard input
+    /// Only resources that match this query, such as 'os = "linux"'; `-` reads standard input
     #[arg(default_value = "")]
     query: String,
     /// Only the values of this key, or of a field such as @reason
     #[arg(long)]
     key: Option<String>,
-    /// Only keys that start with this; with --key, only its values that do
+    /// Only keys with this prefix; with --key, only values with this prefix
     #[arg(long)]
     prefix: Option<String>,
-    /// The most values of each key [default: 3, and 20 with --key]
+    /// Maximum number of values per key [default: 3, or 20 with --key]
     #[arg(long)]
     limit: Option<u32>,
 }

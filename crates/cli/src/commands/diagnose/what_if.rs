@@ -17,56 +17,56 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Another limit of a rule, such as: willow whatif rule gpu --limit 6 --since 24h
+    /// Simulate a different limit for a rule, such as: willow whatif rule gpu --limit 6 --since 24h
     Rule {
         /// The rule's name or id
         rule: String,
-        /// The limit of each bucket: a number, or unlimited
+        /// Limit per bucket: a number, or unlimited
         #[arg(long, value_parser = limit)]
         limit: Limit,
         #[command(flatten)]
         of: OfRule,
     },
-    /// Another limit of an override
+    /// Simulate a different limit for an override
     Override {
         /// The rule's name or id
         rule: String,
         /// The override's name or id
         name: String,
-        /// The limit of each bucket: a number, or unlimited
+        /// Limit per bucket: a number, or unlimited
         #[arg(long, value_parser = limit)]
         limit: Limit,
         #[command(flatten)]
         of: OfRule,
     },
-    /// A new share or another guarantee, such as: willow whatif share gpu team=search --guarantee 2
+    /// Simulate a new share or a different guarantee, such as: willow whatif share gpu team=search --guarantee 2
     Share {
         /// The rule's name or id
         rule: String,
-        /// For whom it is
+        /// Key values of the tenant
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// How much of the limit is guaranteed; 0 removes the share
+        /// Guaranteed part of the limit; 0 removes the share
         #[arg(long)]
         guarantee: u64,
         #[command(flatten)]
         of: OfRule,
     },
-    /// More or fewer workers, such as: willow whatif workers builds --add 2
+    /// Simulate more or fewer workers, such as: willow whatif workers builds --add 2
     #[command(group(ArgGroup::new("how_many").required(true)))]
     Workers {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// So many more items can be worked on at once
+        /// Number of worker slots to add; a slot processes one item at a time
         #[arg(long, group = "how_many", value_parser = clap::value_parser!(i32).range(0..))]
         add: Option<i32>,
-        /// So many fewer
+        /// Number of worker slots to remove
         #[arg(long, group = "how_many", value_parser = clap::value_parser!(i32).range(0..))]
         remove: Option<i32>,
-        /// So many in all
+        /// Total number of worker slots
         #[arg(long, group = "how_many")]
         places: Option<u32>,
-        /// Only workers that ask for the same as this one, by its name in the history
+        /// Only workers that request the same work as this one, given by its name in the history
         #[arg(long, value_name = "CONSUMER")]
         like: Option<String>,
         #[command(flatten)]
@@ -77,7 +77,7 @@ pub(crate) enum Verb {
 /// What to play for a change of a rule.
 #[derive(clap::Args)]
 pub(crate) struct OfRule {
-    /// Play this queue [default: those that have work under the rule in their history]
+    /// Queue to simulate [default: all whose history has work under the rule]
     #[arg(long)]
     queue: Option<String>,
     #[command(flatten)]
@@ -87,7 +87,7 @@ pub(crate) struct OfRule {
 /// What an answer shows.
 #[derive(clap::Args)]
 pub(crate) struct Shown {
-    /// Begin so long ago, such as 24h [default: as far as the history reaches]
+    /// Start the simulation this long ago, such as 24h [default: the start of the history]
     #[arg(long, value_parser = duration)]
     since: Option<Duration>,
     /// Group the work by this key; can be repeated [default: the keys of the rule]

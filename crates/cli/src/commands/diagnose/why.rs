@@ -19,7 +19,7 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum DeadlockVerb {
-    /// List the calls that wait for each other in a circle
+    /// List deadlocks: cycles of requests that wait for each other
     #[command(visible_alias = "query")]
     List,
 }

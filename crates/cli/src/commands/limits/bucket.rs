@@ -12,7 +12,7 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// List what is used of each limit, the fullest first
+    /// List the usage of each limit, fullest first
     #[command(visible_alias = "list")]
     Query(QueryArguments),
 }

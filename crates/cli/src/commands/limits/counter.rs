@@ -23,42 +23,42 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add to a counter, if every limit allows it
+    /// Increment a counter if every limit allows it
     Increment {
-        /// The counter
+        /// Key values of the counter
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// The amount
+        /// Amount to add
         #[arg(long, default_value_t = 1)]
         amount: u64,
-        /// Create a hold: the amount is given back when this lease ends
+        /// Create a hold: the amount is released when this lease expires
         #[arg(long, value_parser = duration)]
         hold: Option<Duration>,
-        /// How long to wait for room
+        /// Timeout for waiting for capacity
         #[arg(long, value_parser = duration, default_value = "0s")]
         wait: Duration,
-        /// An id for the request: a repeat with the same id gets the recorded answer
+        /// Idempotency key: a retry with the same id returns the recorded response
         #[arg(long)]
         request_id: Option<String>,
     },
-    /// Subtract from a counter
+    /// Decrement a counter
     Decrement {
-        /// The counter
+        /// Key values of the counter
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// The amount
+        /// Amount to subtract
         #[arg(long, default_value_t = 1)]
         amount: u64,
     },
-    /// Set a counter without checking any limit, for repairs and to give a quota back
+    /// Set a counter without checking limits, to repair it or reset a quota
     Set {
-        /// The counter
+        /// Key values of the counter
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// The new amount; 0 removes the counter
+        /// New amount; 0 removes the counter
         #[arg(long, required_unless_present = "begun")]
         amount: Option<u64>,
-        /// Change only what has begun in its windows; 0 gives the whole quota back
+        /// Set only the usage in its rate limit windows; 0 resets the whole quota
         #[arg(long, value_name = "AMOUNT", conflicts_with = "amount")]
         begun: Option<u64>,
     },
@@ -71,28 +71,28 @@ pub(crate) enum Verb {
     /// List counters
     #[command(visible_alias = "list")]
     Query(QueryArguments),
-    /// Show which keys counters have, and the most frequent values of each key
+    /// Show the keys of counters, and the most frequent values of each key
     Keys(KeysArguments),
 }
 
 #[derive(Subcommand)]
 pub(crate) enum HoldVerb {
-    /// Run a command while it counts under the limits; the command is stopped before the lease can end
+    /// Run a command that counts against the limits; the command is stopped before the lease can expire
     Run(run_command::HoldArguments),
     /// List holds, without their secret ids
     #[command(visible_alias = "list")]
     Query(QueryArguments),
     /// Renew a hold's lease
     Heartbeat {
-        /// The hold's id
+        /// Hold id
         hold: Id,
-        /// The new lease
+        /// New lease duration
         #[arg(long, value_parser = duration)]
         ttl: Option<Duration>,
     },
     /// Release a hold
     Release {
-        /// The hold's id
+        /// Hold id
         hold: Id,
     },
 }

@@ -24,9 +24,9 @@ use crate::{
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Mode {
-    /// It refuses requests
+    /// Reject requests that exceed the limit
     Enforce,
-    /// It only counts the requests that it would refuse
+    /// Only count the requests that would be rejected
     Shadow,
 }
 
@@ -133,34 +133,35 @@ impl Which {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add a rule, such as: willow rule create one 'repo=*' branch=main --limit 1
+    /// Create a concurrency limit or rate limit, such as: willow rule create one 'repo=*' branch=main --limit 1
     #[command(after_help = MORE_RULES)]
     Create {
-        /// Its name
+        /// Rule name
         name: String,
-        /// The key values that it applies to; * stands for every value
+        /// Key values that it applies to; * matches any value
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// The limit for each combination of values: a number, or "unlimited"
+        /// Limit per combination of values, or "unlimited": a concurrency limit, or with --per a rate limit
         #[arg(long, value_parser = limit, required_unless_present = "waiting")]
         limit: Option<Limit>,
-        /// Limit how many items wait, and not what is in use: no more than this can be added
+        /// Limit the number of waiting items instead of concurrency (backpressure); further enqueues are rejected
         #[arg(long, value_name = "ITEMS", value_parser = limit, conflicts_with_all = ["limit", "per"])]
         waiting: Option<Limit>,
-        /// Count what begins within any time of this length, such as 1m, or in each hour, day, week or month of the calendar, and not
-        /// what is in use at the same time
+        /// Make it a rate limit: count starts in a sliding window, such as 1m, or per calendar hour, day, week or
+        /// month, instead of concurrent use
         #[arg(long, value_name = "WINDOW", value_parser = window)]
         per: Option<Window>,
-        /// Where the day, week or month begins at midnight, such as Europe/Berlin; otherwise UTC
+        /// Time zone in which a calendar day, week or month starts, such as Europe/Berlin [default: UTC]
         #[arg(long, requires = "per")]
         time_zone: Option<String>,
-        /// Whether it refuses requests
+        /// Whether the rule rejects requests
         #[arg(long, value_enum, default_value = "enforce")]
         mode: Mode,
-        /// If there is a rule for these key values already, only change its name, limit and mode
+        /// If a rule for these key values already exists, update only its name, limit and mode
         #[arg(long)]
         if_missing: bool,
-        /// With --if-missing: leave a rule with these key values alone if it has another window, or none
+        /// With --if-missing: keep an existing rule with these key values unchanged if it has a different window, or
+        /// none
         #[arg(long, requires = "if_missing")]
         beside: bool,
     },
@@ -169,26 +170,26 @@ pub(crate) enum Verb {
         #[command(flatten)]
         which: Which,
     },
-    /// Change the limit, window, mode or name of a rule
+    /// Update the limit, window, mode or name of a rule
     Update {
         #[command(flatten)]
         which: Which,
         /// New limit
         #[arg(long, value_parser = limit, required_unless_present_any = ["per", "time_zone", "mode", "name"])]
         limit: Option<Limit>,
-        /// New window, such as 1m or month; 0s takes it away
+        /// New rate limit window, such as 1m or month; 0s removes the window
         #[arg(long, value_name = "WINDOW", value_parser = window)]
         per: Option<Window>,
         /// New time zone of the day, week or month, such as Europe/Berlin
         #[arg(long)]
         time_zone: Option<String>,
-        /// Whether it refuses requests
+        /// Whether the rule rejects requests
         #[arg(long, value_enum)]
         mode: Option<Mode>,
         /// New name
         #[arg(long)]
         name: Option<String>,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
@@ -196,29 +197,29 @@ pub(crate) enum Verb {
     Delete {
         #[command(flatten)]
         which: Which,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
     /// List rules; `matching {repo="willow"}` finds those that apply to a counter
     #[command(visible_alias = "list")]
     Query(QueryArguments),
-    /// Show which keys rules have, and the most frequent values of each key
+    /// Show the keys of rules, and the most frequent values of each key
     Keys(KeysArguments),
 }
 
 #[derive(Subcommand)]
 pub(crate) enum OverrideVerb {
-    /// Add an override: another limit for a part of a rule
+    /// Create an override: a different limit for a subset of a rule
     Create {
         /// The rule's name or id
         rule: String,
-        /// Its name
+        /// Override name
         name: String,
-        /// The key values that it applies to; * stands for every value
+        /// Key values that it applies to; * matches any value
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// The limit for each combination of values: a number, or "unlimited"
+        /// Limit per combination of values: a number, or "unlimited"
         #[arg(long, value_parser = limit)]
         limit: Limit,
     },
@@ -229,7 +230,7 @@ pub(crate) enum OverrideVerb {
         #[command(flatten)]
         which: Which,
     },
-    /// Change an override's limit
+    /// Update an override's limit
     Update {
         /// The rule's name or id
         rule: String,
@@ -238,7 +239,7 @@ pub(crate) enum OverrideVerb {
         /// New limit
         #[arg(long, value_parser = limit)]
         limit: Limit,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
@@ -248,7 +249,7 @@ pub(crate) enum OverrideVerb {
         rule: String,
         #[command(flatten)]
         which: Which,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
@@ -264,18 +265,19 @@ pub(crate) enum OverrideVerb {
 
 #[derive(Subcommand)]
 pub(crate) enum LimitVerb {
-    /// Show whether an increment would succeed, or with --waiting an enqueue, and which rules apply
+    /// Show whether an increment (or with --waiting, an enqueue) would succeed, and which rules apply
     Explain {
-        /// The counter; for an item of a queue: _willow_queue_name=QUEUE and its channel
+        /// Key values of the counter; for an item, _willow_queue_name=QUEUE and the key values of its channel
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// The amount
+        /// Amount to check
         #[arg(long, default_value_t = 1)]
         amount: u64,
-        /// Ask whether so many items can be added, and not whether they can run
+        /// Check whether this many items can be enqueued, instead of whether they can run
         #[arg(long)]
         waiting: bool,
-        /// A rule to try out, as NAME:LIMIT:KEY=VALUE,KEY=VALUE; with a window, LIMIT is like 100/1m; can be repeated
+        /// Hypothetical rule, as NAME:LIMIT:KEY=VALUE,KEY=VALUE; for a rate limit, write LIMIT like 100/1m; can be
+        /// repeated
         #[arg(long)]
         what_if: Vec<String>,
     },

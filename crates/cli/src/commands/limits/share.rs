@@ -23,40 +23,40 @@ pub(crate) enum Verb {
     Create {
         /// The rule's name or id
         rule: String,
-        /// For whom it is. All shares of a rule have the same keys
+        /// Key values of the tenant. All shares of a rule have the same keys
         #[arg(required = true, value_name = "KEY=VALUE")]
         key_values: Vec<String>,
-        /// How much of the limit is guaranteed
+        /// Guaranteed part of the limit
         #[arg(long)]
         guarantee: u64,
-        /// Its name; otherwise it is made of the values, such as search
+        /// Share name [default: derived from the values, such as search]
         #[arg(long)]
         name: Option<String>,
     },
-    /// Change what a share guarantees
+    /// Update the guarantee of a share
     Update {
         /// The rule's name or id
         rule: String,
         #[command(flatten)]
         which: Which,
-        /// How much of the limit is guaranteed from now on
+        /// New guaranteed part of the limit
         #[arg(long)]
         guarantee: u64,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
-    /// Delete a share; the limit of the rule stays as it is
+    /// Delete a share; the rule's limit is unchanged
     Delete {
         /// The rule's name or id
         rule: String,
         #[command(flatten)]
         which: Which,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
-    /// List the shares of a rule: what is guaranteed, used and borrowed
+    /// List the shares of a rule with their guaranteed, used and borrowed capacity
     List {
         /// The rule's name or id
         rule: String,

@@ -24,63 +24,63 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Take a lock and print its fencing token
+    /// Acquire a lock and print its fencing token
     Acquire(Acquire),
     /// Release a lock
     Release(Held),
     /// Renew the lease of the session that holds a lock
     Heartbeat(Held),
-    /// Turn an exclusive lock into a shared one
+    /// Downgrade an exclusive lock to a shared lock
     Downgrade(Held),
     /// Check whether a fencing token is valid
     Validate {
         #[command(flatten)]
         lock: Which,
-        /// The token to check
+        /// Fencing token to check
         token: u64,
     },
-    /// Show who holds a lock, and who waits for it
+    /// Show the holders and waiters of a lock
     Get(Which),
-    /// Show who has a lock, what this one waits for, and so on
+    /// Show the wait chain of a lock: its holder, what that holder is waiting for, and so on
     Why(Which),
-    /// List who has had locks lately, the latest first
+    /// List recent lock holders, newest first
     History(super::lock_history::Arguments),
     /// List locks in use
     #[command(visible_alias = "list")]
     Query(QueryArguments),
-    /// Show which keys locks have, and the most frequent values of each key
+    /// Show the keys of locks, and the most frequent values of each key
     Keys(KeysArguments),
-    /// Print a line whenever a lock gets another holder or waiter, until you press Ctrl-C
+    /// Print a line whenever the holders or waiters of a lock change, until you press Ctrl-C
     Watch {
-        /// Which locks, such as 'election = "payments"'; `-` reads standard input
+        /// Query that selects locks, such as 'election = "payments"'; `-` reads standard input
         #[arg(default_value = "")]
         query: String,
     },
-    /// Take a lock away from its holders; this is written to the audit log
+    /// Revoke a lock from its holders; this is recorded in the audit log
     ForceRelease {
         #[command(flatten)]
         lock: Which,
-        /// Who takes it away, for the audit log
+        /// Operator name for the audit log
         #[arg(long)]
         by: Option<String>,
-        /// Why, for the audit log
+        /// Reason for the audit log
         #[arg(long)]
         reason: Option<String>,
     },
-    /// Run a command while holding a lock; the command is stopped before the lease can end
+    /// Run a command while holding a lock; the command is stopped before the lease can expire
     Run(run_command::LockArguments),
 }
 
 /// How to hold a lock.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Mode {
-    /// Share the lock with others
+    /// Acquire a shared (read) lock instead of an exclusive one (mutex)
     #[arg(long, conflicts_with = "permits")]
     shared: bool,
-    /// Take this many permits of a semaphore
+    /// Acquire this many permits of a semaphore
     #[arg(long, requires = "max_permits")]
     permits: Option<u32>,
-    /// How many permits the semaphore has
+    /// Total number of permits of the semaphore
     #[arg(long, requires = "permits")]
     max_permits: Option<u32>,
 }
@@ -101,26 +101,26 @@ impl Mode {
 
 #[derive(clap::Args)]
 pub(crate) struct Acquire {
-    /// What to lock, such as repo=willow branch=main
+    /// Key values to lock, such as repo=willow branch=main
     #[arg(required = true, value_name = "KEY=VALUE")]
     key_values: Vec<String>,
     #[command(flatten)]
     also: Also,
     #[command(flatten)]
     mode: Mode,
-    /// The session that is to hold it [default: a new one]
+    /// Session that will hold the lock [default: a new session]
     #[arg(long)]
     session: Option<SessionId>,
-    /// The lease of the session
+    /// Lease duration of the session
     #[arg(long, value_parser = duration)]
     ttl: Option<Duration>,
-    /// How long to wait in line
+    /// Timeout for waiting for the lock
     #[arg(long, value_parser = duration, default_value = "0s")]
     wait: Duration,
-    /// A name that others see [default: user@host:pid]
+    /// Owner name, visible to other clients [default: user@host:pid]
     #[arg(long)]
     owner: Option<String>,
-    /// An id for the request: a repeat with the same id gets the recorded answer
+    /// Idempotency key: a retry with the same id returns the recorded response
     #[arg(long)]
     request_id: Option<String>,
 }
@@ -128,7 +128,7 @@ pub(crate) struct Acquire {
 /// A lock that exists.
 #[derive(clap::Args)]
 pub(crate) struct Which {
-    /// What is locked, such as repo=willow branch=main, or the lock's id
+    /// The lock's key values, such as repo=willow branch=main, or its id
     #[arg(required = true, value_name = "KEY=VALUE")]
     lock: Vec<String>,
 }
@@ -144,10 +144,10 @@ impl Which {
 pub(crate) struct Held {
     #[command(flatten)]
     lock: Which,
-    /// The session that holds it, as `lock acquire` has printed it
+    /// Session that holds the lock, as printed by `lock acquire`
     #[arg(long)]
     session: SessionId,
-    /// The fencing token of the lock
+    /// Fencing token of the lock
     #[arg(long)]
     token: Option<u64>,
 }

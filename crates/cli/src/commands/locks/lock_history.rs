@@ -18,16 +18,16 @@ const COLUMNS: Columns = &["from", "to", "held_for_ms", "owner", "end", "mode", 
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Only locks that have these key values, such as deploy=prod; 'deploy=*' is for any value
+    /// Only locks with these key values, such as deploy=prod; 'deploy=*' matches any value
     #[arg(value_name = "KEY=VALUE")]
     key_values: Vec<String>,
-    /// Only those who had it at this time, such as 15:00, '2026-12-24 15:00:30' or '5m ago'; without seconds, in this minute
+    /// Only holders at this time, such as 15:00, '2026-12-24 15:00:30' or '5m ago'; without seconds, during that minute
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// The time zone of --at and of the table, such as Europe/Berlin [default: that of this machine]
+    /// Time zone of --at and of the table, such as Europe/Berlin [default: local time zone]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// A further condition, such as '@end = "expired"'
+    /// Additional filter, such as '@end = "expired"'
     #[arg(long, default_value = "")]
     query: String,
 }

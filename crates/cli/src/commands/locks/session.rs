@@ -17,10 +17,10 @@ use crate::{
 pub(crate) enum Verb {
     /// Start a session
     Create {
-        /// The length of its lease
+        /// Lease duration of the session
         #[arg(long, value_parser = duration)]
         ttl: Option<Duration>,
-        /// A name that others see
+        /// Owner name, visible to other clients
         #[arg(long)]
         owner: Option<String>,
     },
@@ -29,12 +29,12 @@ pub(crate) enum Verb {
     Query(QueryArguments),
     /// Renew the lease of a session
     Heartbeat {
-        /// The session
+        /// Session id
         session: SessionId,
     },
-    /// End a session, and release all its locks
+    /// End a session and release all its locks
     End {
-        /// The session
+        /// Session id
         session: SessionId,
     },
 }

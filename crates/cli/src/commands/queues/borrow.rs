@@ -37,27 +37,27 @@ const LISTED: u32 = 10;
 #[derive(clap::Args)]
 #[command(override_usage = "willow item borrow [OPTIONS] <QUEUE> [QUERY] -- <COMMAND>...")]
 pub(crate) struct Arguments {
-    /// The queue. Each of its items is a thing that one borrower can have
+    /// Queue that serves as the pool. Each item is a resource that one borrower can hold at a time
     queue: String,
-    /// Which of them, such as 'os = "android"'; `-` reads standard input
+    /// Query that selects resources, such as 'os = "android"'; `-` reads standard input
     #[arg(default_value = "")]
     query: String,
-    /// The lease. If it cannot be renewed, the command is stopped before it ends
+    /// Lease duration. If renewal fails, the command is stopped before the lease expires
     #[arg(long, value_parser = duration, default_value = "30s")]
     lease: Duration,
-    /// How long to wait until one is free
+    /// Timeout for waiting until a resource is free
     #[arg(long, value_parser = duration, default_value = "0s")]
     wait: Duration,
-    /// The exit code if none is free, and none becomes free during --wait. The command does not run then
+    /// Exit code if no resource becomes free within --wait. The command is then not run
     #[arg(long, short = 'E', value_name = "CODE", default_value_t = code::REFUSED)]
     conflict_exit_code: u8,
-    /// Say nothing if none is free; the exit code says it
+    /// Print nothing if no resource is free; only the exit code reports it
     #[arg(long, short)]
     quiet: bool,
-    /// A name that others see [default: user@host:pid]
+    /// Worker name, visible to other clients [default: user@host:pid]
     #[arg(long)]
     consumer: Option<String>,
-    /// The command and its arguments. It gets the key values as WILLOW_KEY_… variables
+    /// Command and its arguments. It receives the key values as WILLOW_KEY_… variables
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

@@ -22,15 +22,15 @@ use crate::{
 /// One item, or all that a query selects.
 #[derive(clap::Args)]
 pub(crate) struct SomeItems {
-    /// The queue
+    /// Queue name
     queue: String,
     /// One item: its key values, such as repo=willow branch=main, or its id
     #[arg(value_name = "KEY=VALUE", conflicts_with = "query")]
     item: Vec<String>,
-    /// All items that match this query, such as 'os = "linux" and @attempts > 3'; '' stands for the whole queue
+    /// All items that match this query, such as 'os = "linux" and @attempts > 3'; '' selects the whole queue
     #[arg(long)]
     query: Option<String>,
-    /// Change nothing, and say how many items this would affect
+    /// Print how many items would be affected, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -98,16 +98,16 @@ impl SomeItems {
 pub(crate) struct Change {
     #[command(flatten)]
     some: SomeItems,
-    /// They are due after this time
+    /// Make the items due after this delay
     #[arg(long, value_parser = duration, conflicts_with = "at")]
     delay: Option<Duration>,
-    /// They are due at this time, such as '2026-12-24 08:00'
+    /// Make the items due at this time, such as '2026-12-24 08:00'
     #[arg(long, value_name = "TIME")]
     at: Option<String>,
-    /// The time zone of --at, such as Europe/Berlin; the default is that of this machine
+    /// Time zone of --at, such as Europe/Berlin [default: local time zone]
     #[arg(long, requires = "at")]
     time_zone: Option<String>,
-    /// Their new priority
+    /// New priority
     #[arg(long, allow_hyphen_values = true)]
     priority: Option<i32>,
 }

@@ -28,14 +28,14 @@ pub(crate) enum Verb {
     /// List channels
     #[command(visible_alias = "list")]
     Query {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         query: QueryArguments,
     },
-    /// Show which keys channels have, and the most frequent values of each key
+    /// Show the keys of channels, and the most frequent values of each key
     Keys {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         keys: KeysArguments,
@@ -46,30 +46,30 @@ pub(crate) enum Verb {
     Metadata {
         #[command(flatten)]
         which: Which,
-        /// A pair to set, such as tier=1; can be repeated
+        /// Key value to set, such as tier=1; can be repeated
         #[arg(long = "set")]
         set: Vec<String>,
-        /// A key to remove; can be repeated
+        /// Key to remove; can be repeated
         #[arg(long = "remove")]
         remove: Vec<String>,
-        /// Do this only if the channel has this revision
+        /// Apply only if the channel has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
-    /// Replace the taints of a channel, which need not exist yet; only consumers that tolerate them get its items
+    /// Replace the taints of a channel, which need not exist yet; only workers that tolerate them receive its items
     Taint {
         #[command(flatten)]
         which: Which,
         #[command(flatten)]
         taints: Taints,
     },
-    /// Show why consumers get no items from a channel, who uses its limits, and how many items come before it
+    /// Explain why a channel delivers no items, what uses its limits, and how many items are ahead of it
     Explain(Which),
 }
 
 #[derive(clap::Args)]
 pub(crate) struct Taints {
-    /// A new taint, as KEY or KEY=VALUE; can be repeated
+    /// New taint, as KEY or KEY=VALUE; can be repeated
     #[arg(long = "with", value_name = "TAINT", required_unless_present = "none")]
     taints: Vec<String>,
     /// Remove all taints
@@ -86,7 +86,7 @@ impl Taints {
 
 #[derive(clap::Args)]
 pub(crate) struct Which {
-    /// The queue
+    /// Queue name
     queue: String,
     /// The channel's key values, such as repo=willow os=linux, or its id
     #[arg(required = true, value_name = "KEY=VALUE")]

@@ -19,22 +19,22 @@ pub(crate) enum Verb {
     /// List dead letters
     #[command(visible_alias = "list")]
     Query {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         query: QueryArguments,
-        /// Show their data, too
+        /// Include item data
         #[arg(long)]
         data: bool,
     },
-    /// Show which keys dead letters have, and the most frequent values of each key
+    /// Show the keys of dead letters, and the most frequent values of each key
     Keys {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         keys: KeysArguments,
     },
-    /// Try dead letters again: move them back to their channels, oldest first
+    /// Retry dead letters: move them back to their channels, oldest first
     #[command(visible_alias = "retry")]
     Redrive(Redrive),
     /// Delete dead letters
@@ -43,18 +43,18 @@ pub(crate) enum Verb {
 
 #[derive(clap::Args)]
 pub(crate) struct Part {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// Only this one: its key values, such as repo=willow branch=main, or its id
+    /// One dead letter: its key values, such as repo=willow branch=main, or its id
     #[arg(value_name = "KEY=VALUE", conflicts_with = "query")]
     item: Vec<String>,
     /// Only dead letters that match this query
     #[arg(long)]
     query: Option<String>,
-    /// At most this many
+    /// Maximum number of dead letters
     #[arg(long)]
     max_items: Option<u32>,
-    /// Change nothing, and say how many dead letters this would affect
+    /// Print how many dead letters would be affected, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Part {
 pub(crate) struct Redrive {
     #[command(flatten)]
     some: Part,
-    /// Give it this data instead, as JSON; only for one dead letter
+    /// Replace the data with this JSON; only for a single dead letter
     #[arg(long, conflicts_with_all = ["query", "max_items", "dry_run"], requires = "item")]
     data: Option<String>,
 }

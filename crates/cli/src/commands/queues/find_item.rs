@@ -22,7 +22,7 @@ const LISTED: usize = 10;
 /// One item.
 #[derive(clap::Args)]
 pub(crate) struct WhichItem {
-    /// The queue
+    /// Queue name
     pub(in crate::commands) queue: String,
     /// The item's key values, such as repo=willow branch=main, or its id
     #[arg(required = true, value_name = "KEY=VALUE")]

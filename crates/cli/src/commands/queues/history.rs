@@ -17,24 +17,24 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// List work that has ended lately, the newest first
+    /// List recently finished work, newest first
     #[command(visible_alias = "list")]
     Query {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         query: QueryArguments,
         #[command(flatten)]
         only: Only,
     },
-    /// Count this work by its result and reason, or by other keys
+    /// Count finished work by result and reason, or by other keys
     Count {
-        /// The queue
+        /// Queue name
         queue: String,
         /// Only work that matches this query
         #[arg(default_value = "")]
         query: String,
-        /// Count by this key; can be repeated [default: the result and the reason]
+        /// Group by this key; can be repeated [default: result and reason]
         #[arg(long)]
         by: Vec<String>,
         #[command(flatten)]
@@ -45,13 +45,13 @@ pub(crate) enum Verb {
 /// Which work to show, besides the query.
 #[derive(clap::Args)]
 pub(crate) struct Only {
-    /// Only work that ended like this; several results are separated by commas
+    /// Only work with these results, separated by commas
     #[arg(long, value_enum, value_delimiter = ',')]
     result: Vec<WorkResult>,
     /// Only work that failed for this reason
     #[arg(long)]
     reason: Option<String>,
-    /// Only work of this consumer
+    /// Only work of this worker
     #[arg(long)]
     consumer: Option<String>,
 }
@@ -59,13 +59,13 @@ pub(crate) struct Only {
 /// How the work on an item ended.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum WorkResult {
-    /// It was acknowledged
+    /// Acknowledged
     Done,
-    /// It failed, and the item is tried again
+    /// Failed; the item is retried
     Failed,
-    /// It failed for the last time, or the item had expired
+    /// Dead-lettered: the last attempt failed, or the item expired
     Dead,
-    /// It was cancelled
+    /// Cancelled
     Cancelled,
 }
 

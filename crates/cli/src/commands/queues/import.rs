@@ -55,33 +55,33 @@ In JSON, each line is an item as the API takes it, with `key_values`, or an obje
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Import {
-    /// The queue
+    /// Queue name
     queue: String,
     /// JSON lines, CSV, TSV or a spreadsheet; `-` reads standard input
     file: PathBuf,
-    /// The columns that are key values, separated by commas; by default, all that are not in --data
+    /// Columns to use as key values, separated by commas [default: all that are not in --data]
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     keys: Vec<String>,
-    /// The columns that are data, separated by commas; by default, all that are not in --keys
+    /// Columns to use as data, separated by commas [default: all that are not in --keys]
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     data: Vec<String>,
-    /// Columns whose values are text, even if some look like numbers
+    /// Columns to read as text, even if some values look like numbers
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     text: Vec<String>,
-    /// Add nothing, and show what the first rows become
+    /// Preview the items from the first rows, without enqueuing anything
     #[arg(long)]
     dry_run: bool,
-    /// Also add what was added in the last ten minutes, and exported items that are still in the queue; otherwise, you can repeat a
-    /// command that has failed
+    /// Skip deduplication: also enqueue rows imported in the last ten minutes, and exported items that are still in the
+    /// queue. Without this flag, a failed import is safe to retry
     #[arg(long)]
     again: bool,
-    /// The line of the header, if it is not found
+    /// Line number of the header, if it is not detected
     #[arg(long, value_name = "LINE")]
     header: Option<usize>,
-    /// The sheet of a spreadsheet
+    /// Sheet to read from a spreadsheet
     #[arg(long)]
     sheet: Option<String>,
-    /// The encoding of a text file, such as windows-1252, if it is not found
+    /// Encoding of a text file, such as windows-1252, if it is not detected
     #[arg(long)]
     encoding: Option<String>,
     #[command(flatten)]

@@ -38,100 +38,100 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add an item; if its channel has an updatable one that waits, update that
+    /// Enqueue an item; if its channel has a waiting updatable item, update that one instead
     Enqueue(Box<Enqueue>),
-    /// Add items from standard input: one JSON object on each line, in the format of the API
+    /// Enqueue items from standard input: one JSON object per line, in the format of the API
     EnqueueBatch {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// Add items from a file: JSON lines, CSV, TSV or a spreadsheet
+    /// Enqueue items from a file: JSON lines, CSV, TSV or a spreadsheet
     Import(Box<Import>),
-    /// Take items
+    /// Dequeue items under a lease
     Dequeue(Box<Dequeue>),
-    /// Take items, and run a command for each; its exit code says whether the item is done
+    /// Run a worker: dequeue items and run a command for each; its exit code decides whether the item is completed
     Work(Box<crate::commands::queues::work::Arguments>),
-    /// Borrow one of several things, such as test phones, for a command; it goes back when the command ends
+    /// Borrow a resource from a pool, such as a test phone, for a command; it is returned when the command exits
     Borrow(Box<crate::commands::queues::borrow::Arguments>),
-    /// Remove an item, or all that match a query; whoever works on one of them is told to stop
+    /// Cancel an item, or all that match a query; the worker of an item in flight is told to stop
     Cancel(SomeItems),
-    /// Move an item to the front of its queue, or all that match a query
+    /// Move an item, or all that match a query, to the front of the queue
     Front(SomeItems),
-    /// Make a delayed item due now, or all that match a query; also those that wait for their next attempt
+    /// Make a delayed item, or all that match a query, due now; includes items in retry backoff
     RunNow(SomeItems),
-    /// Change when waiting items are due, or their priority
+    /// Change the due time or priority of waiting items
     Change(Change),
-    /// Print what the work on an item has returned; the exit code says how it has ended
+    /// Print the result of an item; the exit code reports the outcome
     Result {
         #[command(flatten)]
         which: WhichItem,
-        /// Wait so long until the work has ended
+        /// Timeout for waiting until the item has finished
         #[arg(long, value_parser = duration, default_value = "0s")]
         wait: Duration,
     },
-    /// In a command of `willow item work`: say how far the work is, such as 40%
+    /// Report progress, such as 40%, from a command run by `willow item work`
     Progress {
-        /// A text for people, or a link to the log
+        /// Human-readable text, or a link to the log
         text: String,
     },
-    /// Report an item as done
+    /// Acknowledge an item as completed
     Ack(Delivered),
-    /// Report an item as failed; it is tried again, or becomes a dead letter
+    /// Report an item as failed; it is retried or dead-lettered
     Nack {
         #[command(flatten)]
         delivered: Delivered,
-        /// Try it again after this time; replaces the backoff
+        /// Retry after this delay instead of the backoff
         #[arg(long, value_parser = duration)]
         delay: Option<Duration>,
         /// Put it at the front of its channel
         #[arg(long)]
         front: bool,
-        /// Why it failed; stored with the item
+        /// Failure reason; stored with the item
         #[arg(long)]
         reason: Option<String>,
     },
-    /// Return an item; this does not count as an attempt
+    /// Return an item to the queue without counting an attempt
     Release(Delivered),
     /// Renew an item's lease
     Extend {
         #[command(flatten)]
         delivered: Delivered,
-        /// The new lease, from now on
+        /// New lease duration, counted from now
         #[arg(long, value_parser = duration)]
         lease: Option<Duration>,
     },
-    /// Show one item; it can be a dead letter, too
+    /// Show one item or dead letter
     Get(WhichItem),
-    /// Show why nobody works on an item, how many come before it, and who uses the limits
+    /// Explain why an item is not being delivered, how many are ahead of it, and what uses its limits
     Explain(WhichItem),
-    /// Estimate when an item begins
+    /// Estimate when an item will start
     When(WhichItem),
-    /// List items without taking them
+    /// List items without dequeuing them
     #[command(visible_alias = "list")]
     Query {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         query: QueryArguments,
         /// Only items in these states, separated by commas
         #[arg(long = "state", value_enum, value_delimiter = ',')]
         states: Vec<State>,
-        /// Show their data, too
+        /// Include item data
         #[arg(long)]
         data: bool,
     },
-    /// Show which keys items have, and the most frequent values of each key
+    /// Show the keys of items, and the most frequent values of each key
     Keys {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         keys: KeysArguments,
     },
-    /// Print a line whenever an item is added, delivered, changed or removed, until you press Ctrl-C
+    /// Print a line whenever an item is enqueued, delivered, changed or removed, until you press Ctrl-C
     Watch {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// Which items, such as 'os = "linux"'; `-` reads standard input
+        /// Query that selects items, such as 'os = "linux"'; `-` reads standard input
         #[arg(default_value = "")]
         query: String,
     },
@@ -161,46 +161,46 @@ impl From<State> for ItemState {
 
 #[derive(clap::Args)]
 pub(crate) struct Enqueue {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// The key values of its channel, such as repo=willow os=linux
+    /// Key values of the item's channel, such as repo=willow os=linux
     #[arg(required = true, value_name = "KEY=VALUE")]
     key_values: Vec<String>,
-    /// Its data as JSON; `-` reads standard input
+    /// Item data as JSON; `-` reads standard input
     #[arg(long)]
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
-    /// Do not deliver it before this time has passed
+    /// Delay delivery by this duration
     #[arg(long, value_parser = duration)]
     delay: Option<Duration>,
-    /// Do not deliver it before this time, such as '2026-12-24 08:00'
+    /// Schedule delivery for this time at the earliest, such as '2026-12-24 08:00'
     #[arg(long, value_name = "TIME", conflicts_with = "delay")]
     at: Option<String>,
-    /// Deliver only the last item of a burst: after this time without another one in its channel
+    /// Debounce: deliver only the last item of a burst, once its channel has had no new item for this long
     #[arg(long, value_parser = duration, conflicts_with_all = ["delay", "at"])]
     debounce: Option<Duration>,
-    /// Deliver it after this time at the latest, however many others come
+    /// Maximum debounce delay, even if new items keep arriving
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "debounce", default_value = "1h")]
     at_the_latest: Duration,
     #[command(flatten)]
     after: After,
-    /// What happens if the work fails for which it waits [default: give-up]
+    /// What happens if a dependency (--after) fails [default: give-up]
     #[arg(long, value_enum)]
     if_failed: Option<AfterFailure>,
-    /// If it is not done after this time, it becomes a dead letter
+    /// Time to live: dead-letter the item if it is not completed within this time
     #[arg(long, value_parser = duration)]
     expires_in: Option<Duration>,
-    /// Wait so long until the work is done, and print what it returns
+    /// Wait up to this long for the item to complete, and print its result
     #[arg(long, value_parser = duration)]
     wait: Option<Duration>,
-    /// If you enqueue with the same key again, nothing is added
+    /// Deduplication: enqueuing again with the same key adds nothing
     #[arg(long)]
     idempotency_key: Option<String>,
-    /// Add it only once in this hour, day, week or month, however many callers do this
+    /// Deduplicate per calendar period: enqueue only once in this hour, day, week or month, across all producers
     #[arg(long, value_enum, value_name = "PERIOD", conflicts_with = "idempotency_key")]
     once_per: Option<Period>,
-    /// The time zone of --at and --once-per, such as Europe/Berlin
+    /// Time zone of --at and --once-per, such as Europe/Berlin
     #[arg(long)]
     time_zone: Option<String>,
 }
@@ -215,9 +215,9 @@ pub(crate) enum Period {
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum AfterFailure {
-    /// It becomes a dead letter, too
+    /// Dead-letter this item too
     GiveUp,
-    /// It is delivered all the same
+    /// Deliver this item anyway
     Continue,
 }
 
@@ -243,32 +243,32 @@ impl From<Period> for CalendarPeriod {
 
 #[derive(clap::Args)]
 pub(crate) struct Dequeue {
-    /// The queue
+    /// Queue name
     queue: String,
     #[command(flatten)]
     which: Which,
-    /// At most this many items
+    /// Maximum number of items (batch size)
     #[arg(long, default_value_t = 1)]
     max_items: u32,
-    /// The lease of the delivery
+    /// Lease of the delivery (visibility timeout)
     #[arg(long, value_parser = duration)]
     lease: Option<Duration>,
-    /// How long to wait for the first item
+    /// Timeout for waiting for the first item (long polling)
     #[arg(long, value_parser = duration, default_value = "0s")]
     wait: Duration,
-    /// A name that others see
+    /// Worker name, visible to other clients
     #[arg(long)]
     consumer: Option<String>,
 }
 
 #[derive(clap::Args)]
 pub(crate) struct Delivered {
-    /// The queue
+    /// Queue name
     queue: String,
     /// The item's key values, such as repo=willow branch=main, or its id
     #[arg(required = true, value_name = "KEY=VALUE")]
     item: Vec<String>,
-    /// The delivery's lease token
+    /// Lease token of the delivery
     lease_token: LeaseToken,
 }
 

@@ -30,13 +30,13 @@ use crate::{
 /// Settings of a queue.
 #[derive(clap::Args)]
 pub(crate) struct Settings {
-    /// The most items that it may hold, or "unlimited"
+    /// Maximum number of items in the queue (backpressure), or "unlimited"
     #[arg(long, value_parser = limit)]
     max_items: Option<Limit>,
-    /// The most dead letters that it keeps
+    /// Maximum number of dead letters to retain
     #[arg(long)]
     max_dead_letters: Option<u64>,
-    /// The memory for its history, such as 1MiB; with 0, it has none
+    /// Memory for the queue's history, such as 1MiB; 0 disables the history
     #[arg(long, value_parser = bytes)]
     history_bytes: Option<u64>,
     #[command(flatten)]
@@ -45,14 +45,14 @@ pub(crate) struct Settings {
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add a queue
+    /// Create a queue
     Create {
-        /// Its name
+        /// Queue name
         name: String,
-        /// A label, such as team=ci, by which queries find it; can be repeated
+        /// Label for queries, such as team=ci; can be repeated
         #[arg(long = "label")]
         labels: Vec<String>,
-        /// If there is such a queue already, only change the settings that you give
+        /// If the queue already exists, update only the given settings
         #[arg(long)]
         if_missing: bool,
         #[command(flatten)]
@@ -60,76 +60,76 @@ pub(crate) enum Verb {
     },
     /// Show one queue
     Get {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
     },
-    /// Show what a queue did in each minute of the last hour
+    /// Show the activity of a queue per minute for the last hour
     Activity {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
     },
-    /// List the consumers that wait for items of a queue
+    /// List the workers that are waiting for items of a queue
     Consumers {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
         #[command(flatten)]
         query: QueryArguments,
     },
-    /// Change some settings of a queue; the others stay as they are
+    /// Update a queue; omitted settings are unchanged
     Update {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
         #[command(flatten)]
         settings: Settings,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
     /// Delete a queue and its contents
     Delete {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
-        /// Do this only if it has this revision
+        /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
     },
     /// List queues
     #[command(visible_alias = "list")]
     Query(QueryArguments),
-    /// Show which labels queues have, and the most frequent values of each
+    /// Show the labels of queues, and the most frequent values of each
     Keys(KeysArguments),
-    /// Stop deliveries, from the whole queue or from the channels that match
+    /// Pause deliveries from the whole queue or from matching channels
     Pause(Part),
-    /// Refuse new items, so that the queue gets empty
+    /// Reject new items, so that the queue drains
     Drain(Part),
-    /// End a pause or drain; use the same query
+    /// Resume after a pause or drain; use the same query
     Resume(Part),
-    /// Taint all channels that match, now and later; only consumers that tolerate this get their items
+    /// Taint all current and future matching channels; only workers that tolerate the taint receive their items
     Taint {
         #[command(flatten)]
         some: Part,
         #[command(flatten)]
         taints: Taints,
     },
-    /// List the taints that a queue has for queries
+    /// List the query-based taints of a queue
     Taints {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
     },
     /// Remove waiting and delayed items
     Purge(Removed),
-    /// Remove all items, and stop the work on those that somebody has
+    /// Cancel all items, including those in flight
     Cancel(Removed),
-    /// Give a queue nodes of its own, so that its load does not affect others; everybody can use it as before
+    /// Move a queue to its own nodes to isolate its load; clients use it as before
     Isolate {
-        /// Its name or id
+        /// Queue name or id
         queue: String,
-        /// The name of its new space; by default, that of the queue
+        /// Name of its new space [default: the queue name]
         #[arg(long = "as", value_name = "SPACE")]
         new_space: Option<String>,
         #[command(flatten)]
         place: Place,
-        /// Give the queue its own copies of rules that count it together with others
+        /// Give the queue its own copies of the rules that it shares with others
         #[arg(long)]
         copy_rules: bool,
     },
@@ -137,7 +137,7 @@ pub(crate) enum Verb {
 
 #[derive(clap::Args)]
 pub(crate) struct Part {
-    /// Its name or id
+    /// Queue name or id
     queue: String,
     /// Only channels that match this query
     #[arg(long)]
@@ -146,12 +146,12 @@ pub(crate) struct Part {
 
 #[derive(clap::Args)]
 pub(crate) struct Removed {
-    /// Its name or id
+    /// Queue name or id
     queue: String,
     /// Only items that match this query, such as 'os = "linux" and @attempts > 3'
     #[arg(long)]
     query: Option<String>,
-    /// Change nothing, and say how many items this would remove
+    /// Print how many items would be removed, without changing anything
     #[arg(long)]
     dry_run: bool,
 }

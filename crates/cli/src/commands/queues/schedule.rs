@@ -19,29 +19,29 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Add an item again and again; replaces the schedule for the same key values
+    /// Enqueue an item on a cron schedule; replaces the schedule with the same key values
     Set(Box<Set>),
     /// Show one schedule
     Get(Which),
     /// List schedules
     #[command(visible_alias = "list")]
     Query {
-        /// The queue
+        /// Queue name
         queue: String,
         #[command(flatten)]
         query: QueryArguments,
     },
-    /// Add the item now; it is still due as before
+    /// Enqueue the item now; the next scheduled time is unchanged
     Run(Which),
-    /// Delete a schedule; items that were added already stay
+    /// Delete a schedule; items that it already enqueued remain
     Delete(Which),
 }
 
 #[derive(clap::Args)]
 pub(crate) struct Which {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// The key values of the item, such as repo=willow kind=nightly
+    /// Key values of the item, such as repo=willow kind=nightly
     #[arg(required = true, value_name = "KEY=VALUE")]
     key_values: Vec<String>,
 }
@@ -56,32 +56,32 @@ impl Which {
 pub(crate) struct Set {
     #[command(flatten)]
     which: Which,
-    /// When: minute, hour, day of the month, month and day of the week, such as '0 2 * * MON-FRI'; can be repeated
+    /// Cron expression (minute, hour, day of month, month, day of week), such as '0 2 * * MON-FRI'; can be repeated
     #[arg(long, required = true)]
     cron: Vec<String>,
-    /// The time zone of these times, such as Europe/Berlin [default: UTC]
+    /// Time zone of the cron expressions, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// What happens if the cluster was not there at a due time
+    /// Catch-up policy for runs that were missed while the cluster was unavailable
     #[arg(long, value_enum, default_value = "add-one")]
     if_missed: IfMissed,
-    /// Its data as JSON; `-` reads standard input
+    /// Item data as JSON; `-` reads standard input
     #[arg(long)]
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
-    /// If an item is not done after this time, it becomes a dead letter
+    /// Time to live: dead-letter an item if it is not completed within this time
     #[arg(long, value_parser = duration)]
     expires_in: Option<Duration>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum IfMissed {
-    /// Add the item once for all missed times
+    /// Enqueue one item for all missed runs
     AddOne,
-    /// Add the item for each missed time of the last day
+    /// Enqueue one item for each run missed in the last day
     AddEach,
-    /// Skip missed times
+    /// Skip missed runs
     Skip,
 }
 

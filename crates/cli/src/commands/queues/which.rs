@@ -10,15 +10,15 @@ use crate::{
 
 #[derive(Clone, Copy, ValueEnum)]
 pub(crate) enum Order {
-    /// The highest priority first, and then the oldest item
+    /// Highest priority first, then oldest first
     Priority,
-    /// The oldest item first, whatever its priority
+    /// FIFO: oldest item first, regardless of priority
     Oldest,
-    /// One channel after the other
+    /// Round robin across channels
     RoundRobin,
-    /// Random
+    /// Random order
     Random,
-    /// The channel that had no delivery for the longest time
+    /// The channel that has gone longest without a delivery
     LongestIdle,
 }
 
@@ -28,19 +28,20 @@ pub(crate) struct Which {
     /// Only channels that match this query, in its order
     #[arg(long, default_value = "")]
     pub(crate) query: String,
-    /// Which channel goes first
+    /// Order in which channels are served
     #[arg(long, value_enum, default_value = "priority")]
     order: Order,
-    /// Let the values of this key take turns, such as one item for each namespace, however many a namespace has queued
+    /// Fair queuing: round robin across the values of this key, such as one item per namespace, regardless of its
+    /// backlog
     #[arg(long, value_name = "KEY", conflicts_with = "order")]
     fair: Option<String>,
-    /// Give a value of the --fair key this many turns in a row, such as prod=3; can be repeated
+    /// Weight of a value of the --fair key, in consecutive turns, such as prod=3; can be repeated
     #[arg(long = "fair-weight", value_name = "VALUE=TURNS", requires = "fair")]
     fair_weights: Vec<String>,
-    /// The cursor of --order round-robin, which remembers whose turn it is
+    /// Cursor that stores the position of --order round-robin
     #[arg(long, default_value = "cli")]
     cursor: String,
-    /// Also take items from channels with this taint: KEY or KEY=VALUE; can be repeated
+    /// Also dequeue from channels with this taint: KEY or KEY=VALUE; can be repeated
     #[arg(long = "tolerate")]
     tolerations: Vec<String>,
 }

@@ -66,27 +66,27 @@ const STDERR_BYTES: usize = 230;
 #[derive(clap::Args)]
 #[command(override_usage = "willow item work [OPTIONS] <QUEUE> -- <COMMAND>...")]
 pub(crate) struct Arguments {
-    /// The queue
+    /// Queue name
     queue: String,
     #[command(flatten)]
     which: Which,
-    /// How many commands run at the same time
+    /// Number of slots: how many commands run concurrently
     #[arg(long, short = 'c', default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
     concurrency: u16,
-    /// The lease of each item. If it cannot be renewed, the command is stopped before it ends
+    /// Lease of each item. If renewal fails, the command is stopped before the lease expires
     #[arg(long, value_parser = duration)]
     lease: Option<Duration>,
-    /// Exit codes that mean that an item can never succeed, such as 65 or 1-255, separated by commas; it becomes a dead letter at once
+    /// Non-retryable exit codes, such as 65 or 1-255, separated by commas; the item is dead-lettered immediately
     #[arg(long, value_name = "CODES", value_delimiter = ',', value_parser = codes)]
     give_up_on: Vec<RangeInclusive<u8>>,
-    /// End when there is nothing to take, and no command runs any more
+    /// Exit when no item is available and no command is running
     #[arg(long)]
     until_empty: bool,
-    /// A name that others see [default: user@host:pid]
+    /// Worker name, visible to other clients [default: user@host:pid]
     #[arg(long)]
     consumer: Option<String>,
-    /// The command and its arguments. It gets the data on standard input, and the rest as WILLOW_… variables. What it writes to the
-    /// file $WILLOW_OUTPUT is its result
+    /// Command and its arguments. It receives the item's data on standard input, and the rest as WILLOW_… variables.
+    /// What it writes to the file $WILLOW_OUTPUT is the result
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

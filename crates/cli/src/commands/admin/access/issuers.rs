@@ -17,67 +17,68 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum IssuerVerb {
-    /// Add an issuer, or replace it
+    /// Create or replace an issuer
     Put {
-        /// A name for it, such as github
+        /// Issuer name, such as github
         name: String,
-        /// The claim `iss` of its tokens
+        /// The `iss` claim of its tokens
         #[arg(long)]
         url: String,
-        /// The claim `aud` that tokens for this cluster have
+        /// The `aud` claim that tokens for this cluster must have
         #[arg(long)]
         audience: String,
-        /// Where the servers can read its public keys
+        /// URL from which the servers fetch its public keys (JWKS)
         #[arg(long, value_name = "URL", required_unless_present = "keys_file", conflicts_with = "keys_file")]
         keys_url: Option<String>,
-        /// A file with its public keys (a JSON Web Key Set), if the servers cannot reach them. When it gets new keys, repeat this
+        /// File with its public keys (a JSON Web Key Set), if the servers cannot fetch them. Run the command again
+        /// after each key rotation
         #[arg(long, value_name = "FILE")]
         keys_file: Option<PathBuf>,
     },
-    /// Delete an issuer; its tokens then prove nothing any more
+    /// Delete an issuer; its tokens are no longer accepted
     Delete {
-        /// Its name
+        /// Issuer name
         name: String,
     },
 }
 
 #[derive(Subcommand)]
 pub(crate) enum ProviderVerb {
-    /// Add a provider, or replace it with all its settings
+    /// Create a provider, or replace all its settings
     Put(Box<NewProvider>),
-    /// Delete a provider; all logins from there end at once
+    /// Delete a provider; all its logins end immediately
     Delete {
-        /// Its name
+        /// Provider name
         name: String,
     },
 }
 
 #[derive(clap::Args)]
 pub(crate) struct NewProvider {
-    /// A name for it, such as acme
+    /// Provider name, such as acme
     name: String,
-    /// The URL of its issuer; the server reads everything else there
+    /// Issuer URL; the server discovers the remaining configuration from it
     #[arg(long)]
     url: String,
-    /// The id under which the provider knows this cluster
+    /// Client id of this cluster at the provider
     #[arg(long, value_name = "ID")]
     client_id: String,
-    /// A file with the secret for this id, if the provider wants one
+    /// File with the client secret, if the provider requires one
     #[arg(long, value_name = "FILE")]
     client_secret_file: Option<PathBuf>,
-    /// What people call the provider, for the button "Log in with …" [default: its name]
+    /// Display name for the "Log in with …" button [default: the provider name]
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
-    /// What a login asks for, besides openid [default: email,profile, and groups if the provider offers it]
+    /// Scopes to request in addition to openid [default: email,profile, and groups if the provider offers it]
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     scopes: Vec<String>,
-    /// The claim with the name of a person [default: email]
+    /// Claim that contains the user's name [default: email]
     #[arg(long, value_name = "CLAIM")]
     name_claim: Option<String>,
-    /// The claim with their groups, such as realm_access.roles [default: groups]
+    /// Claim that contains the user's groups, such as realm_access.roles [default: groups]
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
-    /// How long a login lasts [default: 12h]
+    /// Lifetime of a login [default: 12h]
     #[arg(long, value_name = "DURATION", value_parser = args::duration)]
     lifetime: Option<Duration>,
 }

@@ -12,16 +12,17 @@ use crate::output::failure::Failure;
 #[derive(clap::Args)]
 #[command(group = clap::ArgGroup::new("vouched").args(["claims", "groups"]).multiple(true))]
 pub(super) struct Proofs {
-    /// The name in a client certificate that proves this identity; can be given several times
+    /// Name in a client certificate that authenticates this identity (mutual TLS); can be repeated
     #[arg(long = "certificate", value_name = "NAME")]
     pub(super) certificates: Vec<String>,
-    /// People who log in get these grants if they are in this group at their provider; can be given several times
+    /// Users in this group at their provider receive these grants when they log in; can be repeated
     #[arg(long = "group", id = "groups", value_name = "GROUP")]
     groups: Vec<String>,
-    /// Signed tokens of this issuer prove the identity, if they have each --claim; or the provider of --group and --claim
+    /// Issuer whose signed tokens authenticate this identity if they match every --claim; or the provider for --group
+    /// and --claim
     #[arg(long, visible_alias = "provider", value_name = "NAME", requires = "vouched")]
     issuer: Option<String>,
-    /// A claim that the signed token or the person must have; a `*` at the end stands for anything
+    /// Claim that the signed token or the user must have; a trailing `*` is a wildcard
     #[arg(long = "claim", id = "claims", value_name = "CLAIM=VALUE", value_parser = claim, requires = "issuer")]
     claims: Vec<(String, String)>,
 }

@@ -34,13 +34,13 @@ const REQUEST_BYTES: u64 = 128 * 1024;
 #[derive(clap::Args)]
 #[group(id = "browser")]
 pub(super) struct Arguments {
-    /// Only print the address at which you log in, for a browser on another machine
+    /// Only print the login URL, for a browser on another machine
     #[arg(long)]
     no_browser: bool,
-    /// Let the provider ask who you are, even if it remembers you
+    /// Make the provider prompt for an account, even if you are already signed in there
     #[arg(long)]
     other_account: bool,
-    /// The port of this machine to which the browser comes back; 0 for any [default: 7077]
+    /// Local port for the browser redirect; 0 picks a free port [default: 7077]
     #[arg(long)]
     port: Option<u16>,
     /// Use localhost instead of 127.0.0.1 in the redirect URI, for providers that accept only this name
