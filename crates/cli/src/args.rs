@@ -53,9 +53,9 @@ pub(crate) fn window(text: &str) -> Result<Window, String> {
         return Ok(Window::Each(period));
     }
     if text.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == ' ').starts_with("month") {
-        return Err("months differ in length; write month for one of the calendar, or 30days".to_owned());
+        return Err("months differ in length; write month for a calendar month, or 30days".to_owned());
     }
-    let wrong = |error| format!("{error}; or write hour, day, week or month for one of the calendar");
+    let wrong = |error| format!("{error}; or write hour, day, week or month for a calendar period");
     duration(text).map(Window::Sliding).map_err(wrong)
 }
 
@@ -215,12 +215,12 @@ pub(crate) fn pattern(pairs: &[String]) -> Result<KeyValues, Failure> {
         // and nobody would notice.
         if let Some(key) = pair.strip_suffix("=any").filter(|key| !key.contains([':', '='])) {
             let hint = format!("write '{key}=*' for any value, or '{key}=\"any\"' for the text");
-            return Err(Failure::usage(format!("{pair} is not clear: {hint}")));
+            return Err(Failure::usage(format!("{pair} is ambiguous: {hint}")));
         }
         if let Some((key, value)) = pair.split_once('=').filter(|(_, value)| value.contains('*') && *value != "*")
             && !value.starts_with('"')
         {
-            eprintln!("note: {pair} is only for the text {value:?}; only {key}='*' stands for other values");
+            eprintln!("note: {pair} matches only the text {value:?}; only {key}='*' is a wildcard");
         }
     }
     read_pairs(Origin::Pattern, pairs)
@@ -357,7 +357,7 @@ mod tests {
     fn the_word_any_is_refused_where_it_may_be_meant_for_the_wildcard() {
         let read = |pair: &str| pattern(&[pair.to_owned()]);
         let Err(Failure::Usage(text)) = read("branch=any") else { panic!("it is taken") };
-        assert_eq!(text, r#"branch=any is not clear: write 'branch=*' for any value, or 'branch="any"' for the text"#);
+        assert_eq!(text, r#"branch=any is ambiguous: write 'branch=*' for any value, or 'branch="any"' for the text"#);
         for text in ["branch=\"any\"", "branch:string=any", "branch=many", "rule=branch=any"] {
             assert!(!read(text).unwrap().contains_any(), "{text}");
         }

@@ -242,7 +242,7 @@ impl Worker {
             ..DequeueRequest::default()
         };
         let taken = queue.dequeue(&request).await?.items;
-        anyhow::ensure!(taken.len() == items as usize, "{} items came back of {items}", taken.len());
+        anyhow::ensure!(taken.len() == items as usize, "{} of {items} items were dequeued", taken.len());
         if let [delivery] = &*taken {
             let request = LeaseRequest { lease_token: delivery.lease_token, request_id: None };
             queue.ack(delivery.item, &request).await?;

@@ -91,7 +91,7 @@ impl Connection {
                 Some(ClientCertificate { certificate: Pem::File(certificate), key: Pem::File(key) })
             }
             (None, None) => None,
-            _ => return Err(Failure::usage("--client-cert and --client-key belong together; give both")),
+            _ => return Err(Failure::usage("--client-cert and --client-key must be given together")),
         };
         let of_environment = if self.context.is_none() { variable(TOKEN)? } else { None };
         // A server looks at the token first. So a certificate that was chosen for this command needs to go without.

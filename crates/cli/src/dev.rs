@@ -103,7 +103,7 @@ fn welcome(url: &str) {
     let is_default = url == DEFAULT_SERVER && !has_context;
     let elsewhere = if is_default { String::new() } else { format!("  export WILLOW_SERVER={url}\n") };
     eprintln!(
-        "Willow runs, with sample data. Open {url} in a browser to see what goes on. Or try, in another shell:
+        "Willow runs with sample data. Open {url} in a browser to see the console. Or try, in another shell:
 
 {elsewhere}  willow overview
   willow queue list

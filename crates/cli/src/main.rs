@@ -44,7 +44,7 @@ use output::failure::Failure;
 use output::{Format, Output};
 
 /// The heading in the help for options that every command has. Only commands that call a server use them.
-const CALLS: &str = "Options of calls";
+const CALLS: &str = "Client options";
 
 #[derive(Parser)]
 #[command(
@@ -111,16 +111,16 @@ enum Command {
     #[command(subcommand)]
     Queue(queues::queue::Verb),
     /// Items (jobs, tasks) of a queue
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "job", aliases = ["jobs", "task"])]
     Item(queues::item::Verb),
     /// Channels of a queue
     #[command(subcommand)]
     Channel(queues::channel::Verb),
     /// Dead-letter queue: items that exhausted their attempts or expired
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "dlq")]
     DeadLetter(queues::dead_letter::Verb),
     /// Schedules: recurring items (cron jobs)
-    #[command(subcommand)]
+    #[command(subcommand, visible_alias = "cron")]
     Schedule(queues::schedule::Verb),
     /// Recently finished work of a queue
     #[command(subcommand)]
@@ -212,6 +212,14 @@ fn parse() -> Args {
             let hint = format!("to choose only some, use --query '{}'", args::as_query(argument));
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
         }
+        if let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand)
+            && verb == "retry"
+            && command.get_name() == "item"
+        {
+            let hint = "`willow dead-letter retry` retries dead letters; `willow item run-now` skips a retry's backoff";
+            error.remove(ContextKind::SuggestedSubcommand);
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
+        }
         error.exit()
     })
 }
@@ -281,7 +289,7 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
             return commands::run_command::with_hold(client, run).await;
         }
         Command::Item(queues::item::Verb::Borrow(arguments)) => {
-            return commands::queues::borrow::run(client, *arguments).await;
+            return queues::borrow::run(client, *arguments).await;
         }
         Command::Overview => diagnose::overview::run(client, output).await?,
         Command::Why(which) => diagnose::why::of_item(client, &which, output).await?,

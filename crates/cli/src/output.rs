@@ -280,7 +280,7 @@ fn print(text: &str) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
     writeln!(stdout, "{text}").and_then(|()| stdout.flush()).map_err(|error| match error.kind() {
         std::io::ErrorKind::BrokenPipe => Failure::Interrupted(SIGPIPE),
-        _ => Failure::Other(anyhow::Error::new(error).context("the answer cannot be written to stdout")),
+        _ => Failure::Other(anyhow::Error::new(error).context("the output cannot be written to stdout")),
     })
 }
 

@@ -63,7 +63,7 @@ impl Arguments {
         let database: Database = address.ok_or_else(missing)?.parse().map_err(Failure::usage)?;
         if self.database.is_some() && database.has_password() {
             eprintln!(
-                "everybody on this machine can see the password in the arguments; the variable {DATABASE} and --database-file keep \
+                "all local users can see the password in the arguments; the variable {DATABASE} and --database-file keep \
                  it secret"
             );
         }

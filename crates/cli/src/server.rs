@@ -22,8 +22,9 @@ use crate::output::{BACKUP, table_of};
 use settings::{PREFIX, defaults};
 
 /// What an operator must know after `--accept-data-loss`.
-const AFTER_LOSS: &str = "Later changes are lost, and all fencing tokens have moved ahead. Access control has gone back, too, and \
-                          may be off: check `willow access list`. Remove --accept-data-loss before the next start.";
+const AFTER_LOSS: &str = "Later changes are lost, and all fencing tokens have advanced. Access control was rolled \
+                          back, too, and may be off: check `willow access list`. Remove --accept-data-loss before the \
+                          next start.";
 
 #[derive(clap::Args, Serialize)]
 #[command(after_help = settings())]
@@ -117,7 +118,7 @@ struct Access {
 }
 
 /// The heading in the help for the options of a node in a cluster.
-const PEERS: &str = "Options of a node in a cluster";
+const PEERS: &str = "Cluster node options";
 
 #[derive(clap::Args, Serialize)]
 struct Peers {
@@ -162,7 +163,7 @@ const THREE_NODES: &str = "Three nodes on this machine, in three shells:
 
 On different machines, each node needs two certificates: one for the other nodes (willow cluster certs), with --peer-certs
 instead of --peer-insecure, and one for clients (willow tls server), with --tls-cert and --tls-key. The first node creates
-the cluster, after the others have said that they know of none. If it ever starts with an empty disk again, it joins them
+the cluster, after the others confirm that they know of none. If it ever starts with an empty disk again, it joins them
 instead. Later, --bootstrap does nothing, and --join helps the nodes to find each other if they have new addresses.
 ";
 
@@ -242,12 +243,12 @@ async fn reload(mut hangups: Signal, server: Control, arguments: Arguments, log_
         let log = log_file.as_ref().map_or(Ok(()), |file| file.reopen());
         let audit_log = server.reopen_audit_log();
         match log.and(audit_log) {
-            Ok(()) => tracing::info!("the logs were opened again"),
-            Err(error) => tracing::error!(%error, "a log cannot be opened again, so the old file stays in use"),
+            Ok(()) => tracing::info!("the logs were reopened"),
+            Err(error) => tracing::error!(%error, "a log cannot be reopened, so the old file stays in use"),
         }
         match settings::read(&arguments).and_then(|config| Ok(server.reload(&config)?)) {
-            Ok(need_restart) if need_restart.is_empty() => tracing::info!("the settings were read again"),
-            Ok(need_restart) => tracing::warn!(?need_restart, "the settings were read again; some need a restart"),
+            Ok(need_restart) if need_restart.is_empty() => tracing::info!("the settings were reloaded"),
+            Ok(need_restart) => tracing::warn!(?need_restart, "the settings were reloaded; some need a restart"),
             Err(error) => tracing::error!(error = %format!("{error:#}"), "the old settings stay in use"),
         }
         let _told = sd_notify::notify(&[NotifyState::Ready]);

@@ -39,13 +39,13 @@ macro_rules! groups {
 
 groups! {
     /// Further locks, which are acquired together with the first one.
-    Also, "also", "KEY=VALUE", "Another lock; you get all of them or none; can be repeated"
+    Also, "also", "KEY=VALUE", "Additional lock; all are acquired atomically, or none; can be repeated"
 }
 
 groups! {
     /// What a new item waits for.
     After, "after", "KEY=VALUE",
-    "Deliver it when the present items of this channel have ended, or the item with this id; can be repeated"
+    "Dependency: deliver after the current items of this channel, or the item with this id, finish; can be repeated"
 }
 
 impl Also {

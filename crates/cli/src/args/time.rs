@@ -46,7 +46,7 @@ fn read_past_at(text: &str, now: &ZonedDateTime) -> Result<(u64, u64), Failure> 
         None if text.len() == "2026-12-24".len() && text.contains('-') => 24 * 60 * 60 * 1000,
         None => {
             return Err(Failure::usage(format!(
-                "{text:?} is no time; write it like 15:00, '2026-12-24 15:00' or '5m ago'"
+                "{text:?} is not a valid time; write it like 15:00, '2026-12-24 15:00' or '5m ago'"
             )));
         }
         Some(1) => 60 * 1000,
@@ -55,7 +55,7 @@ fn read_past_at(text: &str, now: &ZonedDateTime) -> Result<(u64, u64), Failure> 
     let first = read_at(text, &now.checked_sub(1.day()).map_err(Failure::usage)?)?;
     let first: Timestamp = first.parse().map_err(Failure::usage)?;
     let ago_ms = u64::try_from(now.timestamp().as_millisecond() - first.as_millisecond())
-        .map_err(|_later| Failure::usage(format!("{text:?} is still to come; name a time that has passed")))?;
+        .map_err(|_later| Failure::usage(format!("{text:?} is in the future; give a time in the past")))?;
     Ok((ago_ms, ago_ms.saturating_sub(length_ms)))
 }
 
@@ -72,7 +72,7 @@ fn read_at(text: &str, now: &ZonedDateTime) -> Result<String, Failure> {
         let today = now.date().to_datetime(time).to_zoned_datetime(zone.clone()).map_err(Failure::usage)?;
         if today > *now { today } else { today.checked_add(1.day()).map_err(Failure::usage)? }
     } else {
-        return Err(Failure::usage(format!("{text:?} is no time; write it like '2026-12-24 08:00' or 08:00")));
+        return Err(Failure::usage(format!("{text:?} is not a valid time; write it like '2026-12-24 08:00' or 08:00")));
     };
     Ok(time.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string())
 }

@@ -55,7 +55,7 @@ pub(crate) async fn wait_with<T>(
         never = patience.say(reason) => never,
     };
     if timeout(GOODBYE, client.settled()).await.is_err() {
-        eprintln!("note: the server could not be told in time; it will notice within some seconds");
+        eprintln!("note: the server could not be notified in time; it will notice within a few seconds");
     }
     Err(Failure::Interrupted(signal.as_raw()))
 }
@@ -111,7 +111,7 @@ impl Patience {
         let is_passing = failure.code() == code::UNAVAILABLE;
         if is_passing && !self.is_troubled.replace(true) {
             let left = self.end.saturating_duration_since(Instant::now());
-            eprintln!("note: {error}; trying again for {}", human_ms(ms(left)));
+            eprintln!("note: {error}; retrying for {}", human_ms(ms(left)));
         }
         is_passing
     }
@@ -141,7 +141,7 @@ pub(crate) async fn limits(client: &Client, key_values: KeyValues, amount: u64) 
         String::new()
     } else {
         let (limits, holders) = (table_of(&denied_by, BLOCKING), holders_of(&denied_by));
-        format!("waiting for room under:\n{limits}{holders}{}", never_fits.unwrap_or_default())
+        format!("waiting for capacity under:\n{limits}{holders}{}", never_fits.unwrap_or_default())
     })
 }
 
@@ -149,7 +149,7 @@ pub(crate) async fn limits(client: &Client, key_values: KeyValues, amount: u64) 
 /// Returns `failure`.
 pub(crate) async fn give_back(failure: Failure, call: impl Future<Output = Result<(), Error>>) -> Failure {
     if let Err(error) = call.await {
-        eprintln!("note: it could not be given back ({error}); it is free when its lease ends");
+        eprintln!("note: it could not be released ({error}); it is free when its lease expires");
     }
     failure
 }

@@ -137,7 +137,7 @@ pub(crate) async fn id_of<T: Serialize>(
     let detail = match missing {
         ErrorCode::ChannelNotFound => none("channel", "willow channel list QUEUE"),
         ErrorCode::CounterNotFound => none("counter", "willow counter list"),
-        _ => format!("nobody holds the lock {key_values}; `willow lock list` shows all locks that somebody holds"),
+        _ => format!("the lock {key_values} is not held; `willow lock list` shows all held locks"),
     };
     let problem = Problem::new(missing, detail + &diagnose::twins::hint(&key_values, pages).await);
     Err(Error::Refused(Box::new(problem)).into())

@@ -271,7 +271,7 @@ pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Resu
     let key_values = arguments.key_values(args::counter)?;
     let (mut signals, mut outer) = (before_command()?, Outer::read());
     if let Some(rule) = outer.fills_limit(client, &key_values, amount).await {
-        return Err(Failure::HeldByCaller(format!("the room under {rule:?}"), arguments.conflict_exit_code));
+        return Err(Failure::HeldByCaller(format!("the capacity under {rule:?}"), arguments.conflict_exit_code));
     }
     let owner = named.unwrap_or_else(|| owner(std::process::id()));
     let options = HoldOptions { amount, ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
@@ -338,7 +338,7 @@ async fn give_back(client: &Client, held: Guard, signals: &mut Signals) {
         _ = signals.next_ending() => Some("interrupted".to_owned()),
     };
     if let Some(why) = why {
-        eprintln!("note: the {noun} was not released ({why}); it is free when its lease ends");
+        eprintln!("note: the {noun} was not released ({why}); it is free when its lease expires");
     }
 }
 
@@ -360,7 +360,7 @@ pub(crate) async fn watch(
                 Change::Ended => return is_held,
                 Change::Ending => {
                     if std::mem::take(&mut is_held) {
-                        eprintln!("the {noun} cannot be renewed: stopping the command before its lease ends");
+                        eprintln!("the {noun} cannot be renewed: stopping the command before its lease expires");
                     }
                 }
                 Change::Stopped(signal) => {
@@ -377,7 +377,7 @@ pub(crate) async fn watch(
             }
             () = lease.wanted_back(), if is_held && !is_wanted_back => {
                 is_wanted_back = true;
-                eprintln!("others need the room that this {noun} has borrowed: stopping the command, which has time to save its work");
+                eprintln!("others need the capacity that this {noun} has borrowed: stopping the command, which has time to save its work");
                 if let Some(end) = lease.valid_until() {
                     lease_end = end;
                     job.end(Deadline::before(end, margin));
@@ -391,7 +391,7 @@ pub(crate) async fn watch(
                 }
                 None => {
                     is_held = false;
-                    eprintln!("the {noun} was taken away, or its lease has ended: stopping the command");
+                    eprintln!("the {noun} was revoked, or its lease has expired: stopping the command");
                     // Somebody else may have it already. So the command does not get more time than at the end of a lease.
                     job.end_now(margin / 2);
                 }

@@ -80,7 +80,7 @@ impl Contexts {
 
     /// Writes the file.
     pub(crate) fn save(&self) -> Result<(), Failure> {
-        let path = path().context("there is no place for contexts; set HOME or XDG_CONFIG_HOME")?;
+        let path = path().context("there is no directory for contexts; set HOME or XDG_CONFIG_HOME")?;
         let save = || {
             let folder = path.parent().context("it needs a folder")?;
             DirBuilder::new().recursive(true).mode(0o700).create(folder)?;

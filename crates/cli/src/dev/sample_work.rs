@@ -86,7 +86,7 @@ async fn work(client: Client, runner: u64) -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_millis(1000 + (number * 1700 + runner * 900) % 6000)).await;
         let data = work.delivery().data.as_ref();
         let commit: Commit = data.map(|data| serde_json::from_str(data.0.get())).transpose()?.unwrap_or_default();
-        let accident = (number % 7 == 3).then(|| "the test server was away".to_owned());
+        let accident = (number % 7 == 3).then(|| "the test server was unreachable".to_owned());
         let end = match commit.mistake.or(accident) {
             Some(reason) => WorkEnd::Failed { delay: Some(RETRY_AFTER), reason: Some(reason) },
             None => WorkEnd::Done,

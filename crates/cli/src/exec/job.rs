@@ -87,7 +87,7 @@ impl Job {
             Some(Event::NotStarted(error)) => return Err(io::Error::from_raw_os_error(error)),
             _ => None,
         };
-        let group = group.ok_or_else(|| io::Error::other("the process that looks after the command has ended"))?;
+        let group = group.ok_or_else(|| io::Error::other("the supervisor of the command has exited"))?;
         Ok(Self { supervisor, channel, group, terminal: None, adopts_orphans: false, deadline })
     }
 
@@ -180,8 +180,8 @@ impl Job {
             match self.channel.receive().await {
                 Some(Event::Finished(status)) => break status,
                 Some(Event::Leftover) => eprintln!(
-                    "note: ending the processes that the command has left running, because its lock, hold or \
-                     item is given back (start them with `WILLOW_WITHIN= setsid` to keep them)"
+                    "note: terminating the processes that the command has left running, because its lock, hold or \
+                     item is released (start them with `WILLOW_WITHIN= setsid` to keep them)"
                 ),
                 Some(_) => {}
                 None => {

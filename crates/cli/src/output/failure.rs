@@ -108,8 +108,8 @@ impl Failure {
             Self::Usage(text) | Self::NoneFree(text, _) => eprintln!("error: {text}"),
             Self::Lost(what) => eprintln!("error: the {what} was lost; its command was stopped"),
             Self::HeldByCaller(what, _) => eprintln!(
-                "error: this runs inside of a command that has {what}, and would wait for it for ever; call the inner command \
-                 without `willow`, or after the outer one; if it goes on in the background, start it with `WILLOW_WITHIN= setsid`"
+                "error: this runs inside a command that holds {what}, and would deadlock; call the inner command \
+                 without `willow`, or after the outer one; if it runs in the background, start it with `WILLOW_WITHIN= setsid`"
             ),
             Self::NotStarted(program, error) => eprintln!("error: {} cannot be started: {error}", program.display()),
             // There is no message, because the sender of the signal knows. End by the same signal, because otherwise a
@@ -184,9 +184,9 @@ fn explain(problem: &Problem) -> String {
         let time = output::human_ms(retry_after_ms);
         let has_leases = facts.denied_by.iter().flatten().any(|limit| !limit.has_window());
         text += &match problem.status {
-            409 if facts.denied_by.is_some() && !has_leases => format!("\n  there is room again in {time}"),
+            409 if facts.denied_by.is_some() && !has_leases => format!("\n  there is capacity again in {time}"),
             409 => format!("\n  free in {time}, unless a lease is renewed"),
-            _ => format!("\n  try again in: {time}"),
+            _ => format!("\n  retry in: {time}"),
         };
     }
     text
@@ -268,7 +268,7 @@ mod tests {
             error: the limit is reached; the table below lists every rule that refuses (LIMIT_REACHED)
             rule_name  bucket  used  requested  limit  per  waiting  retry_after
             mail       team=a  100   1          100    1m   0        12.3s
-              there is room again in 12.3s"#]]
+              there is capacity again in 12.3s"#]]
         .assert_eq(&explain(&problem));
     }
 

@@ -24,7 +24,7 @@ pub(crate) fn detail(problem: &Problem) -> String {
         // The client has already repeated it with the same id, which nobody else knows.
         (ErrorCode::OutcomeUnknown, ..) => {
             let reason = facts.reason.as_ref().unwrap_or(&problem.detail);
-            format!("{reason}; look whether the change was made before you repeat it")
+            format!("{reason}; check whether the change was applied before you retry")
         }
         _ => problem.explain(|name| {
             let command = COMMANDS.iter().find(|(call, _)| *call == name);
@@ -107,7 +107,7 @@ mod tests {
         let missing = said(ErrorCode::QueueNotFound, "no such queue", "create it with `POST /v1/queues`");
         assert_eq!(missing, "no such queue; create it with `willow queue create`");
         let unknown = said(ErrorCode::OutcomeUnknown, "the outcome is unknown", "retry with the same `request_id`");
-        assert_eq!(unknown, "the outcome is unknown; look whether the change was made before you repeat it");
+        assert_eq!(unknown, "the outcome is unknown; check whether the change was applied before you retry");
         assert_eq!(detail(&Problem::new(ErrorCode::RuleNotFound, "no such rule")), "no such rule");
     }
 

@@ -215,7 +215,7 @@ fn a_worker_may_do_what_it_was_granted_until_its_token_is_revoked() {
     let Output { status, stdout, .. } = command.output().expect("the program runs");
     assert!(status.success() && stdout.is_empty(), "the token is only in the file");
     assert_eq!(std::fs::metadata(&token).expect("a file").permissions().mode() & 0o777, 0o600);
-    user.fails("access create other --allow worker --file pay.token", Some(2), "exists already");
+    user.fails("access create other --allow worker --file pay.token", Some(2), "already exists");
 
     user.ok("--token-file pay.token lock acquire team=payments a=b");
     user.fails("--token-file pay.token lock acquire team=web", NOT_ALLOWED, "team = \"payments\"");
@@ -227,7 +227,7 @@ fn a_worker_may_do_what_it_was_granted_until_its_token_is_revoked() {
     user.ok("access grant pay --allow items.add --queue builds");
     assert!(user.ok("access can items.add --queue builds --identity pay").starts_with("yes: "));
     user.ok("access update pay --calls-per-second 100");
-    assert!(user.ok("access get pay").contains("token, ends in 89 days"));
+    assert!(user.ok("access get pay").contains("token, expires in 89 days"));
     user.fails("access get nobody", Some(4), "nobody");
     let listed = user.ok("access list");
     assert!(listed.contains("items.add for queue builds") && listed.contains("100"), "{listed}");

@@ -92,7 +92,7 @@ async fn watch_prints_a_line_for_each_change() {
     };
     let first = elect(&client, 1).await;
     let (mut locks, mut line) = watch(&["lock", "watch", "election = 1"]);
-    assert_eq!(line(), format!("election=1: held by somebody with token {}", first.locks[0].token));
+    assert_eq!(line(), format!("election=1: held by an unnamed client with token {}", first.locks[0].token));
     client.sessions().end(first.session).await.expect("it leads");
     assert_eq!(line(), "election=1: free");
     locks.kill().expect("it runs");

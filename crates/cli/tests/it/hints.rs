@@ -49,7 +49,10 @@ fn a_command_that_waits_says_for_whom() {
     willow.ok(&["item", "enqueue", "q", "os=linux"]);
     let waits: [(&[&str], &[&str]); 3] = [
         (&["lock", "run", "a=b", "--wait", "3s", "--", "true"], &["waiting for the lock, held by:", "ann"]),
-        (&["hold", "run", "z=1", "--amount", "3", "--wait", "3s", "--", "true"], &["waiting for room under:", "few"]),
+        (
+            &["hold", "run", "z=1", "--amount", "3", "--wait", "3s", "--", "true"],
+            &["waiting for capacity under:", "few"],
+        ),
         (&["item", "dequeue", "q", "--query", "so = 1", "--wait", "3s"], &["no channel has the key \"so\""]),
     ];
     let programs = waits.map(|(arguments, _)| {
@@ -73,7 +76,7 @@ fn what_is_not_found_is_found_another_way() {
         false,
         "give all its key values, as `willow channel list QUEUE` shows them",
     );
-    willow.says(&["lock", "get", "cron=nightly"], false, "nobody holds the lock cron=nightly");
+    willow.says(&["lock", "get", "cron=nightly"], false, "the lock cron=nightly is not held");
     willow.says(&["lock", "list", "--json", "a = 1"], false, "leave out --json");
     willow.says(
         &["item", "list", "q", "state = \"dead\""],
@@ -261,7 +264,7 @@ fn a_rule_with_a_window_says_when_it_has_room_again() {
     };
     shows(&["rule", "create", "mail", "team=*", "--limit", "1", "--per", "1h"], &["per", "1h"]);
     shows(&["counter", "increment", "team=a", "--hold", "1s"], &["team=a"]);
-    willow.says(&["counter", "increment", "team=a"], false, "there is room again in 59m");
+    willow.says(&["counter", "increment", "team=a"], false, "there is capacity again in 59m");
     shows(&["rule", "list"], &["per ", "1h"]);
     shows(&["limit", "explain", "team=a"], &["per ", "1h"]);
     willow.says(&["limit", "explain", "team=a"], true, "59m");
@@ -271,7 +274,7 @@ fn a_rule_with_a_window_says_when_it_has_room_again() {
     shows(&["counter", "increment", "team=a", "--hold", "1s"], &["team=a"]);
     shows(&["rule", "update", "mail", "--per", "2h"], &["limit ", "per", "2h"]);
     willow.says(&["rule", "update", "mail", "--per", "1ms"], false, "--per is out of bounds: 100ms to 1year 18h");
-    willow.says(&["counter", "increment", "team=a"], false, "there is room again in 1h 59m");
+    willow.says(&["counter", "increment", "team=a"], false, "there is capacity again in 1h 59m");
 }
 
 #[test]
@@ -282,8 +285,21 @@ fn a_quota_that_is_given_back_is_named() {
     willow.ok(&["counter", "increment", "customer=shop", "--amount", "7"]);
     let give_back = |customer| ["counter", "set", customer, "--begun", "0"];
     willow.says(&give_back("customer=shpo"), true, "this has changed nothing");
-    willow.says(&give_back("team=shop"), true, "no limit with a window applies");
+    willow.says(&give_back("team=shop"), true, "no rate limit applies");
     willow.says(&give_back("customer=shop"), true, "quota from 7 to 0, and rate from 7 to 0");
+}
+
+#[test]
+fn names_from_other_systems_lead_to_the_right_command() {
+    let willow = Willow::start();
+    willow.ok(&["queue", "create", "q"]);
+    willow.ok(&["job", "enqueue", "q", "os=linux"]);
+    for noun in ["item", "job", "jobs", "task"] {
+        assert!(willow.ok(&[noun, "list", "q"]).contains("os=linux"), "{noun}");
+        willow.says(&[noun, "retry", "q", "os=linux"], false, "`willow dead-letter retry` retries dead letters");
+    }
+    assert_eq!(willow.ok(&["cron", "list", "q"]), willow.ok(&["schedule", "list", "q"]));
+    assert_eq!(willow.ok(&["dlq", "list", "q"]), willow.ok(&["dead-letter", "list", "q"]));
 }
 
 #[test]
@@ -292,10 +308,10 @@ fn a_star_within_a_value_is_no_wildcard() {
     willow.says(
         &["rule", "create", "releases", "branch=release-*", "--limit", "1"],
         true,
-        "only branch='*' stands for",
+        "only branch='*' is a wildcard",
     );
     willow.ok(&["queue", "create", "q"]);
     willow.ok(&["item", "enqueue", "q", "a=b"]);
     willow.ok(&["item", "dequeue", "q"]);
-    willow.says(&["item", "change", "q", "a=b", "--priority", "3"], false, "somebody works on the item a=b");
+    willow.says(&["item", "change", "q", "a=b", "--priority", "3"], false, "the item a=b is in flight");
 }

@@ -59,7 +59,7 @@ fn a_refusal_by_the_server_names_the_line_of_the_file() {
     rows[1101] = r#"{"key_values":{"n":1},"due_at":"tomorrow"}"#.to_owned();
     let file = write(folder.path(), "items.jsonl", &rows.join("\n"));
     let (succeeds, _, stderr) = call(&server, &["item", "import", "q", &file]);
-    assert!(!succeeds && stderr.contains("everything up to line 1000 was added; if you repeat"), "{stderr}");
+    assert!(!succeeds && stderr.contains("everything up to line 1000 was added; if you retry"), "{stderr}");
     assert!(stderr.contains("error: line 1102: ") && !stderr.contains("items["), "{stderr}");
     rows[1101] = r#"{"key_values":{"n":1},"delay_ms":99999999999999}"#.to_owned();
     let file = write(folder.path(), "items.jsonl", &rows.join("\n"));
@@ -176,12 +176,12 @@ fn failure_57_a_value_is_what_was_typed() {
     let server = Server::willow(PROGRAM).expect("the server starts");
     for version in ["3.1", "3.10"] {
         let taken = ok(&server, &["lock", "acquire", &format!("version={version}")]);
-        assert!(!taken.1.contains("another one"), "{}", taken.1);
+        assert!(!taken.1.contains("is different from"), "{}", taken.1);
     }
     // Somebody's program has sent the text.
     ok(&server, &["lock", "acquire", r#"pr="123""#]);
     let hint = ok(&server, &["lock", "acquire", "pr=123"]).1;
-    assert!(hint.contains(r#"somebody has the lock 'pr="123"', which is another one than pr=123"#), "{hint}");
+    assert!(hint.contains(r#"a client holds the lock 'pr="123"', which is different from pr=123"#), "{hint}");
     ok(&server, &["lock", "acquire", "build=7"]);
     let hint = ok(&server, &["lock", "list", r#"build = "7""#]).1;
     assert!(hint.contains("there is a lock with build = 7"), "{hint}");
@@ -197,7 +197,7 @@ fn who_is_not_limited_learns_why() {
     for (pair, says) in [
         ("job=b", ""),
         ("jbo=b", "no rule limits jbo=b, and none has the key jbo"),
-        ("pr=7", r#"there is one for 'pr="7"', which is another value"#),
+        ("pr=7", r#"there is one for 'pr="7"', which is a different value"#),
     ] {
         let (_, stderr) = ok(&server, &["hold", "run", pair, "--", "true"]);
         assert!(stderr.contains(says) && stderr.is_empty() == says.is_empty(), "{pair}: {stderr}");
@@ -217,11 +217,11 @@ fn whoever_names_the_other_type_hears_so_everywhere() {
     ok(&server, &["schedule", "set", "q", r#"pr="7""#, "--cron", "0 2 * * *"]);
     ok(&server, &["item", "enqueue", "q", r#"pr="7""#]);
     ok(&server, &["counter", "increment", r#"pr="7""#]);
-    let counts = r#"note: somebody counts 'pr="7"', which is another value"#;
+    let counts = r#"note: there is a counter for 'pr="7"', which is a different value"#;
     says(&["limit", "explain", "pr=7"], counts);
     says(&["limit", "explain", "build=7"], r#"there is one for 'build="7"'"#);
     says(&["counter", "increment", "pr=7"], counts);
-    let other = r#"there is one with 'pr="7"', which is another value"#;
+    let other = r#"there is one with 'pr="7"', which is a different value"#;
     for command in ["get", "run", "delete"] {
         says(&["schedule", command, "q", "pr=7"], other);
     }
@@ -241,7 +241,7 @@ fn values_that_look_alike_are_named() {
         ("town=K\u{f6}ln", "town=Ko\u{308}ln", same),
     ] {
         let get = call(&server, &["lock", "get", wanted]).2;
-        assert!(get.contains("nobody holds") && !get.contains("there is one"), "{get}");
+        assert!(get.contains("is not held") && !get.contains("there is one"), "{get}");
         ok(&server, &["lock", "acquire", held]);
         for command in ["get", "acquire"] {
             let stderr = call(&server, &["lock", command, wanted]).2;

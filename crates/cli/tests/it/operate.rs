@@ -77,7 +77,7 @@ fn failure_46_a_hangup_opens_the_logs_again_and_reads_the_settings() {
     let hangup = Command::new("kill").args(["-HUP", &server.id().to_string()]).status();
     assert!(hangup.expect("kill runs").success());
     // The options override the file, so nothing needs a restart.
-    wait_until("the new log says so", || read(&log).contains("the settings were read again"));
+    wait_until("the new log says so", || read(&log).contains("the settings were reloaded"));
     assert_eq!(metric(&server, "willow_http_connections_limit"), 400);
     create_queue(&mut calls, "second");
     wait_until("the new audit log has the next line", || read(&audit).contains("\"detail\":\"second\""));

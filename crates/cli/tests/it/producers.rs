@@ -85,10 +85,10 @@ fn a_command_reports_how_far_it_is() {
     let willow = Willow::start();
     willow.ok(&["item", "enqueue", "q", "job=a"]);
     let (code, _, stderr) = willow.run(&["item", "result", "q", "job=a"]);
-    assert!(code == 3 && stderr.contains("nobody has begun the work yet"), "{stderr}");
+    assert!(code == 3 && stderr.contains("no worker has started it yet"), "{stderr}");
     let report = format!("{PROGRAM} item progress 'step 2 of 5' && {PROGRAM} item result q job=a");
     let said = willow.work(&format!("({report}) >&2 || true"));
-    assert!(said.contains("somebody works on it, step 2 of 5"), "{said}");
+    assert!(said.contains("it is in flight, step 2 of 5"), "{said}");
     let (code, _, stderr) = willow.run(&["item", "progress", "half"]);
     assert!(code == 2 && stderr.contains("`willow item work`"), "{stderr}");
 }
@@ -99,7 +99,7 @@ fn work_begins_later_or_after_other_work() {
     willow.ok(&["item", "enqueue", "q", "build=main"]);
     willow.ok(&["item", "enqueue", "q", "deploy=main", "--priority", "9", "--after", "build=main"]);
     let explained = willow.ok(&["item", "explain", "q", "deploy=main"]);
-    assert!(explained.contains("build=main must end first; it is waiting"), "{explained}");
+    assert!(explained.contains("build=main must finish first; it is waiting"), "{explained}");
     let (code, _, stderr) = willow.run(&["item", "enqueue", "q", "a=b", "--at", "tomorrow"]);
     assert!(code == 2 && stderr.contains("08:00"), "{stderr}");
     willow.ok(&["item", "enqueue", "q", "late=1", "--delay", "3h"]);

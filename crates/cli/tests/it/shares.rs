@@ -66,7 +66,7 @@ fn a_command_that_has_borrowed_room_is_asked_to_stop() {
     let ended = borrower.wait_with_output().expect("it ends");
     assert_eq!((ended.status.code(), String::from_utf8_lossy(&ended.stdout).as_ref()), (Some(3), "began\nsaved\n"));
     let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(said.contains("others need the room that this hold has borrowed"), "{said}");
+    assert!(said.contains("others need the capacity that this hold has borrowed"), "{said}");
     let shares = ok(&server, &["share", "list", "llm"]);
     assert!(shares.contains("search  service=llm team=search  1"), "{shares}");
 }

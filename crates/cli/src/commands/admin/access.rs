@@ -245,7 +245,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 eprintln!("{name} is logged out everywhere, but can log in again while the provider allows it");
             } else if !identity.claims.is_empty() || !identity.certificates.is_empty() {
                 eprintln!(
-                    "its signed tokens and certificates still count; to shut it out, use `willow access delete {name}`"
+                    "its signed tokens and certificates remain valid; to block it, use `willow access delete {name}`"
                 );
             }
         }
@@ -279,7 +279,7 @@ async fn list(client: &Client, output: &Output) -> Result<(), Failure> {
         output.list(&access.providers, PROVIDERS)?;
     }
     if !access.is_on {
-        eprintln!("access control is off: everybody may do everything, until you create an administrator:");
+        eprintln!("access control is off: every client has full access until you create an administrator:");
         eprintln!("  willow access create NAME --allow admin");
     }
     Ok(())
@@ -299,13 +299,13 @@ async fn add(client: &Client, create: Create, output: &Output) -> Result<(), Fai
     let is_of_people = |claims: &Claims| access.providers.iter().any(|provider| provider.name == claims.issuer);
     if request.claims.iter().any(is_of_people) && expires.is_none() {
         client.create_identity(&request).await?;
-        eprintln!("the members of {} get its grants when they log in next", request.name);
+        eprintln!("the members of {} get its grants at their next login", request.name);
     } else {
         deliver(client.create_identity(&request), file.as_deref(), output).await?;
     }
     if !access.is_on {
         let from = file.map(|file| format!(" < {}", file.display())).unwrap_or_default();
-        eprintln!("access control is on from now on: every call needs a token. To use this one for your commands:");
+        eprintln!("access control is now on: every request needs a token. To use this one for your commands:");
         eprintln!("  willow login{from}");
     }
     Ok(())
@@ -351,7 +351,7 @@ async fn deliver(
     let reply = call.await?;
     let IdentityWithToken { name, token } = &reply;
     let Some(token) = token else {
-        eprintln!("{name} has no token, because it has other proofs; `willow access token {name}` makes one");
+        eprintln!("{name} has no token, because it uses other credentials; `willow access token {name}` creates one");
         return Ok(());
     };
     if let (Some(mut new), Some(path)) = (prepared, file) {
@@ -360,17 +360,17 @@ async fn deliver(
         let advice =
             || format!("{}: the token is lost; make another with `willow access token {name}`", path.display());
         kept.with_context(advice)?;
-        eprintln!("the token of {name} is in {}; nobody can read it again from the server", path.display());
+        eprintln!("the token of {name} is in {}; the server cannot show it again", path.display());
         return Ok(());
     }
-    eprintln!("the token of {name}; nobody can read it again:");
+    eprintln!("the token of {name}; it cannot be shown again:");
     if output.format() != Format::Table { output.one(&reply) } else { output.line(token) }
 }
 
 /// A file that gets its name later. Only its owner can read it.
 fn prepare(path: &Path) -> Result<tempfile::NamedTempFile, Failure> {
     if path.exists() {
-        return Err(Failure::usage(format!("{} exists already; choose another file for the token", path.display())));
+        return Err(Failure::usage(format!("{} already exists; choose another file for the token", path.display())));
     }
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     Ok(tempfile::NamedTempFile::new_in(folder).with_context(|| path.display().to_string())?)
@@ -449,7 +449,7 @@ fn note_pending(groups: &[u32]) {
     if !groups.is_empty() {
         let groups: Vec<String> = groups.iter().map(u32::to_string).collect();
         eprintln!("note: these groups cannot be reached now: {}", groups.join(", "));
-        eprintln!("a server that is cut off from the others may still allow there what was taken away");
+        eprintln!("a partitioned server may still honour the revoked permissions in these groups");
     }
 }
 
@@ -491,8 +491,8 @@ fn token_text(token: &TokenInfo) -> String {
     const DAY_MS: u64 = 24 * 3600 * 1000;
     const HOUR_MS: u64 = 3600 * 1000;
     let end = match token.expires_in_ms {
-        Some(ms @ DAY_MS..) => format!("token, ends in {} days", ms / DAY_MS),
-        Some(ms) => format!("token, ends in {}", human_ms(ms)),
+        Some(ms @ DAY_MS..) => format!("token, expires in {} days", ms / DAY_MS),
+        Some(ms) => format!("token, expires in {}", human_ms(ms)),
         None => "token".to_owned(),
     };
     match token.last_used_ago_ms {
@@ -500,7 +500,7 @@ fn token_text(token: &TokenInfo) -> String {
         Some(ms @ DAY_MS..) => format!("{end}, last used {} days ago", ms / DAY_MS),
         Some(ms) if ms >= 2 * HOUR_MS => format!("{end}, last used {}h ago", ms / HOUR_MS),
         // The cluster remembers one use an hour.
-        Some(_) => format!("{end}, used lately"),
+        Some(_) => format!("{end}, used recently"),
     }
 }
 
@@ -545,8 +545,8 @@ mod tests {
             name  may                                                           proofs                                             calls_per_second  changed_by  changed_ago
             ci    items.add for queue builds                                    ref=refs/heads/* repository=acme/shop from github  50                ops         1m
                   locks.use, reserved_keys.set with reserved keys _ci_*, _run*
-            pay   locks.use in space ci where team = "payments"                 token, ends in 89 days, used lately                -                             1s
-                                                                                token, ends in 1m 30s, never used
+            pay   locks.use in space ci where team = "payments"                 token, expires in 89 days, used recently           -                             1s
+                                                                                token, expires in 1m 30s, never used
                                                                                 token, last used 2 days ago
                                                                                 certificate pay.example"#]].assert_eq(&table_of(&identities.iter().map(Line::of).collect::<Vec<_>>(), IDENTITIES));
     }

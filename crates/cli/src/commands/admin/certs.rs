@@ -53,7 +53,7 @@ pub(crate) fn run(arguments: &Arguments, output: &Output) -> Result<(), Failure>
     let made = make(arguments)?;
     output.one(&made)?;
     eprintln!("copy {} to the node, and nothing else from {}:", made.folder.display(), arguments.dir.display());
-    eprintln!("whoever has ca.key can add nodes, and a node can do everything");
+    eprintln!("ca.key allows its holder to add nodes, and a node has full access");
     Ok(())
 }
 

@@ -171,7 +171,7 @@ async fn restore(file: PathBuf, space: String, name: String, data_dir: PathBuf) 
         restored = &mut restored => return Ok(restored.context("it has failed")?.context(failed)?),
         signal = signals.next_ending() => signal,
     };
-    eprintln!("stopping the restore; once more ends this command at once");
+    eprintln!("stopping the restore; a second signal exits immediately");
     is_stopped.store(true, Ordering::Relaxed);
     tokio::select! {
         restored = restored => match restored.context("it has failed")? {

@@ -68,7 +68,7 @@ pub(crate) fn run(verb: Verb, output: &Output) -> Result<(), Failure> {
         }
         Verb::Delete { name } => {
             if !contexts.get(&name)?.token.is_empty() {
-                eprintln!("its token is still valid; `willow access revoke` ends the tokens of an identity");
+                eprintln!("its token is still valid; `willow access revoke` revokes the tokens of an identity");
             }
             contexts.contexts.remove(&name);
             contexts.in_use = contexts.in_use.filter(|in_use| *in_use != name);

@@ -85,7 +85,7 @@ async fn read_token(server: &str, options: Options) -> Result<String, Failure> {
     let reply = client.can(&CanRequest { permission: ANY_PERMISSION.to_owned(), ..CanRequest::default() }).await?;
     // An identity is allowed something only by a grant.
     if reply.allowed && reply.grants.is_empty() {
-        eprintln!("note: access control is off there, so nobody has checked the token");
+        eprintln!("note: access control is off there, so the token was not verified");
     }
     Ok(token)
 }
@@ -116,7 +116,7 @@ pub(crate) async fn logout(server: String, options: Options, context: Option<Str
     eprintln!("logged out of {name}");
     if !has_ended {
         eprintln!(
-            "note: its token is forgotten here, but still valid; `willow access revoke` ends the tokens of an identity"
+            "note: its token is removed here, but still valid; `willow access revoke` revokes an identity's tokens"
         );
     }
     Ok(())

@@ -43,7 +43,7 @@ pub(crate) async fn run(client: &Client, arguments: &Arguments) -> Result<(), Fa
     let mut listener: Option<JoinHandle<()>> = None;
     loop {
         let (is_done, news) =
-            update(client, arguments).await.unwrap_or_else(|error| (false, format!("trying again: {error:#}")));
+            update(client, arguments).await.unwrap_or_else(|error| (false, format!("retrying: {error:#}")));
         if news != last_news {
             eprintln!("{news}");
             last_news = news;
@@ -70,7 +70,8 @@ async fn update(client: &Client, arguments: &Arguments) -> anyhow::Result<(bool,
         }
         Step::Evict(pod) => {
             let cluster = client.cluster().await;
-            let cluster = cluster.with_context(|| format!("ask Willow whether it can go on without {}", pod.name))?;
+            let cluster =
+                cluster.with_context(|| format!("ask Willow whether it can continue without {}", pod.name))?;
             match too_few_nodes(&cluster, pod) {
                 Some(reason) => format!("{} has to stay: {reason}", pod.name),
                 None => {

@@ -38,7 +38,7 @@ pub(in crate::commands) fn row(cause: &Cause) -> Row {
             let taints: Vec<String> = cause.taints.iter().map(output::taint).collect();
             (format!("no worker tolerates {}", taints.join(", ")), Vec::new())
         }
-        CauseKind::EarlierItem => ("earlier items of the same channels must end first".to_owned(), Vec::new()),
+        CauseKind::EarlierItem => ("earlier items of the same channels must finish first".to_owned(), Vec::new()),
         CauseKind::NoWorker => (no_worker(cause), Vec::new()),
     };
     let queues = cause.queues.iter().map(|QueueOfCause { queue, waiting }| format!("{queue} {waiting}"));
@@ -53,7 +53,7 @@ fn full(Bucket { rule_name, key_values, used, limit, .. }: &Bucket) -> String {
     let values = if *key_values == KeyValues::none() { String::new() } else { format!(" {key_values}") };
     match limit {
         Limit::At(0) => format!("{rule_name}{values} allows nothing"),
-        Limit::At(limit) if used < limit => format!("{rule_name}{values} has too little room, {used}/{limit}"),
+        Limit::At(limit) if used < limit => format!("{rule_name}{values} lacks capacity, {used}/{limit}"),
         Limit::At(limit) => format!("{rule_name}{values} is full, {used}/{limit}"),
         Limit::Unlimited => format!("{rule_name}{values}"),
     }
@@ -76,5 +76,5 @@ fn user(holder: &LimitHolder) -> String {
 }
 
 fn holder(holder: &Holder) -> String {
-    format!("{} for {}", holder.owner.as_deref().unwrap_or("somebody"), human_ms(holder.held_for_ms))
+    format!("{} for {}", holder.owner.as_deref().unwrap_or("an unnamed client"), human_ms(holder.held_for_ms))
 }

@@ -42,18 +42,18 @@ fn row(reason: &Reason, queue: &str) -> Row {
         }
         Reason::Limited { denied_by } => ("limited", denied_by.iter().flat_map(limit).collect()),
         Reason::NoConsumerMatches { waiting: 0 } => {
-            ("no consumer", vec!["no consumer waits for an item of this queue".to_owned()])
+            ("no consumer", vec!["no worker waits for an item of this queue".to_owned()])
         }
         Reason::NoConsumerMatches { waiting: 1 } => {
-            ("no consumer", vec!["1 consumer waits, but for other channels".to_owned()])
+            ("no consumer", vec!["1 worker waits, but for other channels".to_owned()])
         }
         Reason::NoConsumerMatches { waiting } => {
-            ("no consumer", vec![format!("{waiting} consumers wait, but for other channels")])
+            ("no consumer", vec![format!("{waiting} workers wait, but for other channels")])
         }
         Reason::InFlight { .. } => {
             ("in flight", vec!["an item is in flight, and the next one waits until it is done".to_owned()])
         }
-        Reason::After { items } if items.is_empty() => ("after", vec!["it is to begin after other items".to_owned()]),
+        Reason::After { items } if items.is_empty() => ("after", vec!["it depends on other items".to_owned()]),
         Reason::After { items } => ("after", items.iter().map(other).collect()),
     };
     Row { reason, details }
@@ -67,7 +67,7 @@ fn other(item: &Item) -> String {
         _ => "waiting",
     };
     let consumer = item.consumer.as_ref().map_or_else(String::new, |consumer| format!(" at {consumer}"));
-    format!("{} must end first; it is {state}{consumer}", item.key_values)
+    format!("{} must finish first; it is {state}{consumer}", item.key_values)
 }
 
 /// Prints the reasons, and whether a consumer can get an item.
@@ -107,7 +107,9 @@ pub(in crate::commands) fn print_more<'a>(
 /// What the workers of a queue do if none of them waits.
 fn workers(in_flight: u64, queue: &str) -> String {
     match in_flight {
-        0 => format!("nobody works on this queue now; `willow item work {} -- COMMAND` starts a worker", word(queue)),
+        0 => {
+            format!("no worker is processing this queue; `willow item work {} -- COMMAND` starts a worker", word(queue))
+        }
         1 => "1 item of this queue is in flight, so its workers may be busy, or want something else".to_owned(),
         _ => {
             format!("{in_flight} items of this queue are in flight, so its workers may be busy, or want something else")
@@ -118,12 +120,12 @@ fn workers(in_flight: u64, queue: &str) -> String {
 /// Whether a consumer gets the next item now.
 fn verdict(explanation: &ChannelExplanation) -> String {
     if !explanation.eligible {
-        return "no consumer can get an item now".to_owned();
+        return "no worker can get an item now".to_owned();
     }
     let waiting = match explanation.matching_consumers {
-        0 => "no consumer waits for one".to_owned(),
-        1 => "1 consumer waits for one".to_owned(),
-        waiting => format!("{waiting} consumers wait for one"),
+        0 => "no worker waits for one".to_owned(),
+        1 => "1 worker waits for one".to_owned(),
+        waiting => format!("{waiting} workers wait for one"),
     };
     let taints = explanation.reasons.iter().flat_map(|reason| match reason {
         Reason::Tainted { taints, .. } => taints.as_slice(),
@@ -131,9 +133,9 @@ fn verdict(explanation: &ChannelExplanation) -> String {
     });
     let taints = taints.map(|taint| format!(" --tolerate {}", output::taint(taint)));
     match taints.collect::<String>() {
-        none if none.is_empty() => format!("a consumer that asks for this channel gets an item now; {waiting}"),
+        none if none.is_empty() => format!("a worker that asks for this channel gets an item now; {waiting}"),
         tolerate => format!(
-            "only a consumer that tolerates the taints gets an item now (`willow item dequeue{tolerate}`); {waiting}"
+            "only a worker that tolerates the taints gets an item now (`willow item dequeue{tolerate}`); {waiting}"
         ),
     }
 }
@@ -215,21 +217,22 @@ fn holder(holder: &LimitHolder) -> String {
     };
     let consumer = consumer.as_ref().map(|consumer| format!(", at {consumer}")).unwrap_or_default();
     let since = held_for_ms.map(|ms| format!(" for {}", human_ms(ms))).unwrap_or_default();
-    let lease = expires_in_ms.map(|ms| format!(", lease ends in {}", human_ms(ms))).unwrap_or_default();
+    let lease = expires_in_ms.map(|ms| format!(", lease expires in {}", human_ms(ms))).unwrap_or_default();
     format!("{amount} used by {what}{consumer}{since}{lease}")
 }
 
 fn shortage(blocking: &Blocking) -> String {
     let Blocking { rule_name, override_name, bucket, used, requested, limit, per_ms, each, retry_after_ms, .. } =
         blocking;
-    let line = if blocking.waiting > 0 { format!(", {} in line before it", blocking.waiting) } else { String::new() };
+    let line = if blocking.waiting > 0 { format!(", {} waiting ahead of it", blocking.waiting) } else { String::new() };
     let name = override_name.as_ref().map_or_else(|| rule_name.clone(), |name| format!("{rule_name}, {name}"));
     let bucket = bucket.as_ref().map(|bucket| format!(" for {bucket}")).unwrap_or_default();
     let hint = blocking.never_fits().map(|hint| format!("; {hint}")).unwrap_or_default();
     let length = each.map(|period| period.as_str().to_owned()).or_else(|| per_ms.map(human_ms));
     let window = length.map(|length| format!(" per {length}")).unwrap_or_default();
-    let room =
-        retry_after_ms.filter(|_| blocking.has_window()).map(|after_ms| format!(", room in {}", human_ms(after_ms)));
+    let room = retry_after_ms
+        .filter(|_| blocking.has_window())
+        .map(|after_ms| format!(", capacity in {}", human_ms(after_ms)));
     let room = room.unwrap_or_default();
     let lent = blocking.share.as_ref().zip(blocking.lent);
     let lent = lent.map(|(share, lent)| format!(", {lent} of them lent by its share {share}")).unwrap_or_default();
@@ -263,8 +266,8 @@ mod tests {
             reason       details
             tainted      gpu=a100, effect NoSchedule
                          slow, effect NoSchedule
-            no consumer  2 consumers wait, but for other channels
-            only a consumer that tolerates the taints gets an item now (`willow item dequeue --tolerate gpu=a100 --tolerate slow`); no consumer waits for one"#]]
+            no consumer  2 workers wait, but for other channels
+            only a worker that tolerates the taints gets an item now (`willow item dequeue --tolerate gpu=a100 --tolerate slow`); no worker waits for one"#]]
         .assert_eq(&explained(true, &taints, &reasons));
     }
 
@@ -278,7 +281,7 @@ mod tests {
             tainted  frozen, effect NoSchedule
                      frozen for channels with os = "linux"; end this with `willow queue taint builds --query 'os = "linux"' --none`
                      frozen for the whole queue; end this with `willow queue taint builds --none`
-            only a consumer that tolerates the taints gets an item now (`willow item dequeue --tolerate frozen`); no consumer waits for one"#]]
+            only a worker that tolerates the taints gets an item now (`willow item dequeue --tolerate frozen`); no worker waits for one"#]]
         .assert_eq(&explained(true, &json!([]), &reasons));
     }
 
@@ -287,7 +290,7 @@ mod tests {
         let reasons = json!([{"reason": "no_consumer_matches", "waiting": 0}]);
         expect![[r#"
             reason  details
-            a consumer that asks for this channel gets an item now; no consumer waits for one"#]]
+            a worker that asks for this channel gets an item now; no worker waits for one"#]]
         .assert_eq(&explained(true, &json!([]), &reasons));
     }
 
@@ -318,14 +321,14 @@ mod tests {
             not due  the next item is due in 1.5s
             paused   the whole queue; end this with `willow queue resume builds`
                      channels with os = "linux"; end this with `willow queue resume builds --query 'os = "linux"'`
-            limited  one-per-os for os=linux: 7 used, 1 more needed, limit 1, 2 in line before it
-                       1 used by item 0190163d-8694-739b-aea5-966c26f8ad99 of builds, job=7 os=linux, at worker-3 for 1m 35s, lease ends in 25s
-                       2 used by a hold of os=linux, lease ends in 3s
+            limited  one-per-os for os=linux: 7 used, 1 more needed, limit 1, 2 waiting ahead of it
+                       1 used by item 0190163d-8694-739b-aea5-966c26f8ad99 of builds, job=7 os=linux, at worker-3 for 1m 35s, lease expires in 25s
+                       2 used by a hold of os=linux, lease expires in 3s
                        1 used by the counter os=linux
                        3 more are used by others
                      few for os=linux: 1 used, 1 more needed, limit 1
-                     mail for os=linux: 1 used, 1 more needed, limit 1 per 1m, room in 12.3s
-            no consumer can get an item now"#]]
+                     mail for os=linux: 1 used, 1 more needed, limit 1 per 1m, capacity in 12.3s
+            no worker can get an item now"#]]
         .assert_eq(&explained(false, &json!([]), &reasons));
     }
 }

@@ -16,7 +16,7 @@ pub(crate) async fn run(client: &Client, output: &Output) -> Result<(), Failure>
     }
     output.line(&page(&overview))?;
     if !overview.deadlocks.circles.is_empty() {
-        eprintln!("\nwarning: some calls wait for each other in a circle; `willow deadlock list` shows them");
+        eprintln!("\nwarning: some requests are deadlocked; `willow deadlock list` shows them");
     }
     Ok(())
 }
@@ -26,7 +26,7 @@ fn page(overview: &Overview) -> String {
     let mut parts = Vec::new();
     if !overview.causes.is_empty() {
         let causes: Vec<_> = overview.causes.iter().map(causes::row).collect();
-        parts.push(format!("What is in the way\n{}", indented(&table_of(&causes, CAUSES))));
+        parts.push(format!("Bottlenecks\n{}", indented(&table_of(&causes, CAUSES))));
     }
     parts.push(totals(overview));
     if !overview.oldest_waiting.is_empty() {
@@ -39,7 +39,7 @@ fn page(overview: &Overview) -> String {
         parts.push("There are no queues yet. Create one with `willow queue create builds`.".to_owned());
     }
     if overview.is_restricted {
-        parts.push("This is only what you may see.".to_owned());
+        parts.push("This shows only what you have permission to see.".to_owned());
     }
     parts.join("\n\n")
 }
@@ -56,7 +56,7 @@ fn totals(overview: &Overview) -> String {
         lines.push(format!(
             "Items      {in_flight} in flight, {waiting} waiting, {delayed} delayed, {dead_letters} dead letters"
         ));
-        lines.push(format!("Consumers  {consumers_waiting} waiting"));
+        lines.push(format!("Workers    {consumers_waiting} waiting"));
     }
     if let Some(LockTotals { held, waiting }) = overview.locks {
         lines.push(format!("Locks      {held} held, {waiting} waiting"));
@@ -113,7 +113,7 @@ mod tests {
         .unwrap();
         overview.minutes = vec![minute(0, 0), minute(1, 0), minute(40, 2), minute(80, 0)];
         expect![[r#"
-            What is in the way
+            Bottlenecks
               waiting  because                                  queues             who_has_it
               30       one-per-branch branch=main is full, 1/1  builds 29          ci-3 for 1m 35s
               11       all workers are busy, with 8 items       builds 6, tests 5  -
@@ -121,7 +121,7 @@ mod tests {
 
             Queues     2
             Items      8 in flight, 40 waiting, 1 delayed, 3 dead letters
-            Consumers  0 waiting
+            Workers    0 waiting
             Locks      5 held, 1 waiting
             Last hour  121 done, 2 failed
                        ▁▂▅█
@@ -138,7 +138,7 @@ mod tests {
         expect![[r#"
             Queues     0
             Items      0 in flight, 0 waiting, 0 delayed, 0 dead letters
-            Consumers  0 waiting
+            Workers    0 waiting
 
             There are no queues yet. Create one with `willow queue create builds`."#]]
         .assert_eq(&page(&empty));

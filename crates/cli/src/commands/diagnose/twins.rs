@@ -73,7 +73,7 @@ impl Meant {
         if self.looks_same {
             "which looks the same, but is written with other characters"
         } else {
-            "which is another value"
+            "which is a different value"
         }
     }
 }
@@ -121,7 +121,7 @@ pub(crate) async fn note_other_locks(client: &Client, locks: &[KeyValues]) {
     let look = async {
         for lock in locks {
             if let Some(meant) = meant_by_name(lock, |query| client.locks().query_all(query)).await {
-                eprintln!("note: somebody has the lock {}, which is another one than {lock}", arguments(&meant.pairs));
+                eprintln!("note: a client holds the lock {}, which is different from {lock}", arguments(&meant.pairs));
                 if meant.looks_same {
                     eprintln!("note: it looks the same, but is written with other characters");
                 }
@@ -150,7 +150,7 @@ pub(crate) async fn note_other_counter(client: &Client, counted: &KeyValues) {
     let look = async {
         let meant = meant(&query_of(counted)?, |query| client.counters().query_all(query)).await?;
         let (pairs, how) = (arguments(&meant.pairs), meant.how());
-        eprintln!("note: somebody counts {pairs}, {how} and has limits of its own");
+        eprintln!("note: there is a counter for {pairs}, {how} and has limits of its own");
         Some(())
     };
     let _in_time = timeout(LONGEST, look).await;
@@ -217,7 +217,7 @@ mod tests {
     fn what_looks_the_same_is_said_to_do_so() {
         let how = |query: &str, has: &str| Meant::by(&query.parse().unwrap(), has.parse().unwrap()).how();
         assert!(how("city = \"Ko\u{308}ln\"", "city=K\u{f6}ln").contains("looks the same"));
-        assert_eq!(how("city = \"koeln\"", "city=Koeln"), "which is another value");
-        assert_eq!(how("pr = 7", "pr=\"7\""), "which is another value");
+        assert_eq!(how("city = \"koeln\"", "city=Koeln"), "which is a different value");
+        assert_eq!(how("pr = 7", "pr=\"7\""), "which is a different value");
     }
 }

@@ -24,10 +24,10 @@ impl Line for Lock {
         let mut line = self.key_values.to_string();
         match self.holders.first() {
             Some(holder) => {
-                let owner = holder.owner.as_deref().unwrap_or("somebody");
+                let owner = holder.owner.as_deref().unwrap_or("an unnamed client");
                 let _ = write!(line, ": held by {owner} with token {}", holder.token);
             }
-            None => line += ": held by nobody",
+            None => line += ": not held",
         }
         if self.holding > 1 {
             let _ = write!(line, " and {} others", self.holding - 1);
@@ -72,7 +72,7 @@ pub(crate) async fn watch<T: Line + Serialize + DeserializeOwned>(
             Err(error)
                 if has_begun && (error.retryable() || matches!(error, Error::Connection(_) | Error::TimedOut)) =>
             {
-                eprintln!("note: {error}; trying again");
+                eprintln!("note: {error}; retrying");
                 sleep(PAUSE).await;
                 continue;
             }
@@ -84,7 +84,7 @@ pub(crate) async fn watch<T: Line + Serialize + DeserializeOwned>(
             match &event {
                 Event::Changed { resource } => output.line(&resource.line())?,
                 Event::Removed { id, key_values } => output.line(&T::gone(*id, key_values))?,
-                Event::Reset if has_begun => eprintln!("note: some changes were missed; this is the present state:"),
+                Event::Reset if has_begun => eprintln!("note: some changes were missed; this is the current state:"),
                 Event::Ready if !is_anything_there => eprintln!("note: nothing matches now; waiting for it"),
                 Event::Reset | Event::Ready => {}
             }

@@ -138,13 +138,13 @@ fn summary(reply: &WhatIfReply) -> String {
     let queues = reply.queues.iter().map(|queue| {
         let name = printable(&queue.name);
         match (queue.places, queue.changed_places) {
-            (1, 1) => format!("{name} (1 place)"),
-            (before, after) if before == after => format!("{name} ({before} places)"),
-            (before, after) => format!("{name} ({before} → {after} places)"),
+            (1, 1) => format!("{name} (1 slot)"),
+            (before, after) if before == after => format!("{name} ({before} slots)"),
+            (before, after) => format!("{name} ({before} → {after} slots)"),
         }
     });
     format!(
-        "The last {} of {}: waits as they were → with the change.\nPlayed without it, the average is {}.\n",
+        "The last {} of {}: waits as they were → with the change.\nSimulated without it, the average is {}.\n",
         rough(reply.since_ms),
         queues.collect::<Vec<_>>().join(", "),
         rough(reply.total.unchanged.mean_ms),
@@ -211,8 +211,8 @@ mod tests {
         let (headings, rows) = table(&reply);
         let lines: Vec<String> = std::iter::once(headings).chain(rows).map(|row| row.join(" | ")).collect();
         expect![[r"
-            The last 24h of builds (4 → 6 places): waits as they were → with the change.
-            Played without it, the average is 1m 34s.
+            The last 24h of builds (4 → 6 slots): waits as they were → with the change.
+            Simulated without it, the average is 1m 34s.
             repo | attempts | average | median | 90% | longest | still_waiting
             shop | 31 | 1m 35s → 1.2s | 48s → 617ms | 4m 46s → 3.7s | 14m → 11s | 0 → 0
             (all) | 31 | 1m 35s → 1.2s | 48s → 617ms | 4m 46s → 3.7s | 14m → 11s | 0 → 0"]]

@@ -48,7 +48,7 @@ pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output)
         (ItemState::InFlight, Some(consumer)) => format!("{consumer} has {}, and", item.key_values),
         (ItemState::InFlight, None) => format!("a worker has {}, and", item.key_values),
         _ if chain.links.is_empty() && chain.end == ChainEnd::Works => {
-            eprintln!("no lock and no limit is in its way");
+            eprintln!("it is not blocked by a lock or limit");
             return explain_found(client, &which.queue, id, output).await;
         }
         _ if item.weight > 1 => format!("{}, with the weight {},", item.key_values, item.weight),
@@ -70,7 +70,7 @@ pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output)
 /// `willow lock why`
 pub(crate) async fn of_lock(client: &Client, lock: Id, output: &Output) -> Result<(), Failure> {
     let chain = client.locks().chain(lock).await?;
-    if output.format() == Format::Table { output.line(&text("whoever comes now", &chain)) } else { output.one(&chain) }
+    if output.format() == Format::Table { output.line(&text("a new request", &chain)) } else { output.one(&chain) }
 }
 
 /// `willow deadlock list`
@@ -82,14 +82,14 @@ pub(crate) async fn deadlocks(client: &Client, output: &Output) -> Result<(), Fa
     if output.format() != Format::Table {
         output.list(&found.circles, &["end", "back_to", "links"])?;
     } else if found.circles.is_empty() {
-        eprintln!("no calls wait for each other, as far as they say within which work they run");
+        eprintln!("no deadlocks among the requests that declare the work they belong to");
     } else {
         let last = |circle: &Chain| circle.links.last().and_then(|link| Some(link.party.as_ref()?.to_string()));
         let texts = found.circles.iter().map(|circle| text(&last(circle).unwrap_or_default(), circle));
         output.line(&texts.collect::<Vec<_>>().join("\n\n"))?;
     }
     if found.is_cut_short {
-        eprintln!("note: there may be more; end these circles, and ask again");
+        eprintln!("note: there may be more; resolve these deadlocks, and check again");
     }
     Ok(())
 }
@@ -105,21 +105,21 @@ fn text(who: &str, chain: &Chain) -> String {
     }
     let mut say = |text: &str| lines.push(format!("{who}{text}"));
     match chain.end {
-        ChainEnd::Works => say("waits for no lock and no limit"),
-        ChainEnd::Unnamed => say("does not say who it is, so nobody knows whether it waits for something"),
+        ChainEnd::Works => say("is not waiting for a lock or limit"),
+        ChainEnd::Unnamed => say("is anonymous, so it is unknown whether it waits for anything"),
         ChainEnd::Unlinked => {
-            say("may wait, too: a call with this name does, but does not say within which work it runs");
+            say("may wait, too: a request with this name waits, but does not declare the work it belongs to");
         }
-        ChainEnd::Nobody => say("nobody has it who could give it back"),
-        ChainEnd::TooLong => say("waits for more than one answer can show"),
+        ChainEnd::Nobody => say("there is no holder that could release it"),
+        ChainEnd::TooLong => say("waits for more than one response can show"),
         ChainEnd::Hidden if chain.links.last().is_some_and(|link| link.party.is_none()) => {
-            say("you may not see who is in the way");
+            say("you do not have permission to see what blocks it");
         }
-        ChainEnd::Hidden => say("waits for something that you may not see"),
+        ChainEnd::Hidden => say("waits for something that you do not have permission to see"),
         ChainEnd::Circle => {
             let circle = chain.links.get(chain.back_to.unwrap_or(0) as usize..).unwrap_or_default();
-            say(&format!("waits for {}: a circle", circle.first().map(ChainLink::awaited).unwrap_or_default()));
-            lines.push("Nobody in it can go on. One of these ends it:".to_owned());
+            say(&format!("waits for {}: deadlock", circle.first().map(ChainLink::awaited).unwrap_or_default()));
+            lines.push("None of them can proceed. Any one of these resolves the deadlock:".to_owned());
             lines.extend(circle.iter().flat_map(cures).map(|cure| format!("  {cure}")));
         }
     }
@@ -176,8 +176,8 @@ mod tests {
               ← worker-3 with the item pool=a100 of builds, for 1m 35s, and 1 other that is stuck, too
                 waits for the lock deploy=prod
               ← ci-7\u{1b}[31m, for 1.2s
-                waits for the limit gpu for pool=a100: a circle
-            Nobody in it can go on. One of these ends it:
+                waits for the limit gpu for pool=a100: deadlock
+            None of them can proceed. Any one of these resolves the deadlock:
               willow item cancel builds 0190163d-8694-739b-aea5-966c26f8ad99
               willow lock force-release deploy=prod"#]]
         .assert_eq(&text("job=train", &chain("circle")));
@@ -186,7 +186,7 @@ mod tests {
               ← worker-3 with the item pool=a100 of builds, for 1m 35s, and 1 other that is stuck, too
                 waits for the lock deploy=prod
               ← ci-7\u{1b}[31m, for 1.2s
-                may wait, too: a call with this name does, but does not say within which work it runs"#]]
+                may wait, too: a request with this name waits, but does not declare the work it belongs to"#]]
         .assert_eq(&text("job=train", &chain("unlinked")));
     }
 }

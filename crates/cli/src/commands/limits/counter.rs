@@ -167,7 +167,7 @@ fn note_change(key_values: &KeyValues, before: &[(String, u64)], after: &[(Strin
     let changed = before.iter().zip(after).filter(|(before, after)| before != after);
     let changed: Vec<_> = changed.map(|((name, from), (_, to))| format!("{name} from {from} to {to}")).collect();
     if before.is_empty() {
-        eprintln!("note: this changes nothing, because no limit with a window applies to {key_values}");
+        eprintln!("note: this changes nothing, because no rate limit applies to {key_values}");
     } else if changed.is_empty() {
         eprintln!("note: this has changed nothing; give all key values with which the work was counted");
     } else {

@@ -42,11 +42,11 @@ impl From<Mode> for RuleMode {
 const MORE_RULES: &str = "\
 To limit a whole queue:
   willow rule create ten-tests _willow_queue_name=tests --limit 10
-To limit what begins, whatever has ended since:
+To set a rate limit:
   willow rule create mail 'team=*' --limit 100 --per 1m
-To give each customer a quota for a month:
+To give each customer a monthly quota:
   willow rule create quota 'customer=*' --limit 10000 --per month
-To limit how many items wait, and refuse further ones:
+To limit how many items wait, and reject further ones (backpressure):
   willow rule create backlog 'team=*' --waiting 1000";
 
 /// A rule or an override that exists.

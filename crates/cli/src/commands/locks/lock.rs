@@ -179,7 +179,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Watch { query } => watch(locks.follow(&read_query(&query)?), output).await,
         Verb::ForceRelease { lock, by, reason } => {
             output.one(&locks.force_release(lock.id(client).await?, by.as_deref(), reason.as_deref()).await?)?;
-            eprintln!("note: the old holder notices this at its next heartbeat; its work may go on until then");
+            eprintln!("note: the old holder notices this at its next heartbeat; its work may continue until then");
             Ok(())
         }
         Verb::Run(_) => unreachable!("the caller handles it, because it has its own exit codes"),
@@ -238,9 +238,9 @@ async fn take(client: &Client, acquire: Acquire, output: &Output) -> Result<(), 
     }
     twins::note_other_locks(client, &wanted).await;
     if output.format() == Format::Table {
-        eprintln!("session {}, lease ends in {}", reply.session, human_ms(reply.expires_in_ms));
+        eprintln!("session {}, lease expires in {}", reply.session, human_ms(reply.expires_in_ms));
         for grant in &reply.locks {
-            eprintln!("to give it back: willow lock release {} --session {}", grant.lock, reply.session);
+            eprintln!("to release it: willow lock release {} --session {}", grant.lock, reply.session);
         }
     }
     Ok(())

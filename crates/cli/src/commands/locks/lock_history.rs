@@ -62,11 +62,9 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
         match oldest.and_then(|page| page.items.into_iter().next()) {
             Some(oldest) => {
                 let since = clock(now, oldest.began_ago_ms, &zone);
-                eprintln!(
-                    "nobody had it at {then}, as far as is known; the oldest grant that is remembered began at {since}"
-                );
+                eprintln!("no holder is recorded at {then}; the oldest recorded grant started at {since}");
             }
-            None => eprintln!("no such lock was held lately"),
+            None => eprintln!("no such lock was held recently"),
         }
         return Ok(());
     }

@@ -88,7 +88,7 @@ pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<ExitCod
             return Err(Failure::Silent(conflict_exit_code));
         }
         let why = match borrowers(client, &queue, &wanted).await {
-            Ok(Some(list)) => format!("none is free; others have:\n{list}"),
+            Ok(Some(list)) => format!("none is free; in use by others:\n{list}"),
             _ => {
                 if !is_noted.get() {
                     let _only_a_note = note_misspelt_query(client, &queue, &wanted).await;
@@ -117,7 +117,7 @@ fn danger(item: &Item, queue: &str) -> Option<String> {
     let (name, queue) = (&item.key_values, word(queue));
     let (how, cure) = match (item.max_attempts, item.expires_in_ms) {
         (Limit::At(most), _) => (
-            format!("{name} would be lost after {most} borrowers that crash"),
+            format!("{name} would be lost after {most} borrower crashes"),
             format!(
                 "use `willow queue update {queue} --max-attempts unlimited`, then cancel this item and add it again"
             ),

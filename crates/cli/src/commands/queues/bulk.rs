@@ -173,7 +173,7 @@ pub(in crate::commands) fn report(
     if dry_run {
         eprintln!("note: this is what would happen; nothing has changed");
     } else if continuing {
-        eprintln!("note: the rest follows in the background; the same command with --dry-run says how many are left");
+        eprintln!("note: the rest continues in the background; the same command with --dry-run shows how many remain");
     }
     Ok(())
 }

@@ -164,7 +164,7 @@ fn taint(text: &str) -> Result<Taint, Failure> {
     let text = text.strip_suffix(":NoSchedule").unwrap_or(text);
     if let Some(effect) = [":NoExecute", ":PreferNoSchedule"].iter().find(|effect| text.ends_with(**effect)) {
         let detail =
-            format!("--with {text}: Willow has no {}; its taints keep consumers from getting new items", &effect[1..]);
+            format!("--with {text}: Willow has no {}; its taints keep workers from getting new items", &effect[1..]);
         return Err(Failure::usage(detail));
     }
     let (key, value) = text.split_once('=').unwrap_or((text, ""));

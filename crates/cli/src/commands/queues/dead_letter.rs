@@ -117,7 +117,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             report(&redriven, redriven.items, (false, some.dry_run), output)?;
             some.note_nothing(client, redriven.items).await?;
             if redriven.more && !some.dry_run {
-                eprintln!("note: there are more; repeat the command for them");
+                eprintln!("note: there are more; run the command again for them");
             }
             Ok(())
         }

@@ -69,8 +69,10 @@ impl WhichItem {
             [] => {
                 let Ok(Some(ended)) = queue.history().query_all(query).next().await else { return Ok(None) };
                 let pairs = printable(&ended.key_values.to_string());
-                let detail =
-                    format!("the item {pairs} has ended; `willow history list {}` says how", word(&self.queue));
+                let detail = format!(
+                    "the item {pairs} has finished; `willow history list {}` shows the result",
+                    word(&self.queue)
+                );
                 return Err(Error::Refused(Box::new(Problem::new(ErrorCode::ItemNotFound, detail))).into());
             }
             several => {
@@ -139,7 +141,7 @@ pub(in crate::commands) async fn find_live(
         && let [other] = &*find_all(&key_values, |query| all.query_all(query), |item| &item.key_values, 1).await?
         && other.state == ItemState::InFlight
     {
-        let detail = format!("somebody works on the item {key_values}, so this cannot be done with it now");
+        let detail = format!("the item {key_values} is in flight, so this cannot be done now");
         return Err(Error::Refused(Box::new(Problem::new(ErrorCode::ItemNotFound, detail))).into());
     }
     found

@@ -45,9 +45,9 @@ const CALL_BYTES: usize = 2 * 1024 * 1024;
 const SHOWN: usize = 3;
 
 const EXAMPLES: &str = "\
-Look first at what the file becomes:
+Preview the items first:
   willow item import tests plan.xlsx --keys suite,branch --dry-run
-Columns that are no keys become the data of the items. To use only some of them:
+Columns that are not keys become the data of the items. To use only some of them:
   willow item import tests plan.csv --keys suite,branch --data commit
 
 In JSON, each line is an item as the API takes it, with `key_values`, or an object with columns.";
@@ -138,11 +138,10 @@ struct Advice {
 }
 
 const REPEATABLE: Advice = Advice {
-    if_stopped: "if you repeat the command in the next ten minutes, it goes on from there",
-    if_repeated: " (--again adds them once more)",
+    if_stopped: "if you retry the command within ten minutes, it resumes from there",
+    if_repeated: " (--again adds them again)",
 };
-const AGAIN: Advice =
-    Advice { if_stopped: "a repeat adds everything once more, so leave these lines out", if_repeated: "" };
+const AGAIN: Advice = Advice { if_stopped: "a retry adds everything again, so leave these lines out", if_repeated: "" };
 
 /// What a row becomes.
 #[derive(Serialize)]
@@ -210,7 +209,7 @@ fn next_part(rest: &mut Peekable<IntoIter<Found>>, copies: &mut Copies, done: &m
         part.items.is_empty() || has_room && !copies.must_wait(&next.item)
     }) {
         if let Err(refused) = copies.rename(&mut item) {
-            let error = format!("it waits for the item in line {refused}, which was refused");
+            let error = format!("it depends on the item in line {refused}, which was refused");
             copies.note(id, line, None);
             done.push(Done { line, item: None, status: None, error: Some(error) });
             continue;

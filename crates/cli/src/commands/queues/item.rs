@@ -401,15 +401,14 @@ async fn note_missing_others(queue: &QueueHandle, item: Id, others: &[Earlier]) 
                 hint += &format!("; {other} has failed before, and is a dead letter");
             }
         }
-        eprintln!("note: this item waits for no other one; what --after names has ended, or was never there{hint}");
+        eprintln!("note: this item has no dependency; what --after names has finished or never existed{hint}");
     }
 }
 
 /// Reports how far the work is, for the command that a worker runs.
 async fn progress(client: &Client, text: String) -> Result<(), Failure> {
     let variable = |name: &str| {
-        let hint =
-            || Failure::usage("this belongs into a command that `willow item work` runs; it knows its item there");
+        let hint = || Failure::usage("this works only inside a command that `willow item work` runs for an item");
         std::env::var(name).map_err(|_missing| hint())
     };
     let (queue, item) = (variable("WILLOW_QUEUE")?, variable("WILLOW_ITEM")?);
@@ -420,7 +419,7 @@ async fn progress(client: &Client, text: String) -> Result<(), Failure> {
     let reply = match client.queue(&queue).items().settle(&request).await {
         // This must not end the work, which may go on without a server for a while.
         Err(error) if error.retryable() => {
-            eprintln!("note: nobody sees this progress: {error}");
+            eprintln!("note: the progress was not reported: {error}");
             return Ok(());
         }
         reply => reply?,
@@ -445,11 +444,7 @@ pub(in crate::commands) async fn explain_found(
     let ItemExplanation { item, ahead, channel } = explanation;
     match (item.state, channel) {
         (ItemState::Dead, _) => {
-            eprintln!(
-                "it is a dead letter; to try it again, use `willow dead-letter redrive {} {}`",
-                word(queue),
-                item.id
-            );
+            eprintln!("it is a dead letter; to retry it, use `willow dead-letter redrive {} {}`", word(queue), item.id);
         }
         (ItemState::InFlight, _) if item.cancelled => {
             eprintln!("it was cancelled; the worker that has it is told so when it renews the lease");
@@ -466,7 +461,7 @@ pub(in crate::commands) async fn explain_found(
 
 fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
     if enqueue.time_zone.is_some() && enqueue.at.is_none() && enqueue.once_per.is_none() {
-        return Err(Failure::usage("--time-zone belongs to --at or --once-per"));
+        return Err(Failure::usage("--time-zone requires --at or --once-per"));
     }
     let mut item = NewItem::new(key_values(&enqueue.key_values)?);
     item.data = enqueue.data.as_deref().map(json).transpose()?;
@@ -492,7 +487,7 @@ pub(in crate::commands) fn json(data: &str) -> Result<RawJson, Failure> {
     }
     serde_json::from_str(&text).map(RawJson).map_err(|error| {
         let is_text = !text.trim_start().starts_with(['{', '[', '"']);
-        let cure = if is_text { "; a text has double quotes, as in --data '\"hello\"'" } else { "" };
+        let cure = if is_text { "; a string needs double quotes, as in --data '\"hello\"'" } else { "" };
         Failure::usage(format!("--data is not JSON: {error}{cure}"))
     })
 }

@@ -207,7 +207,7 @@ async fn note_nothing_there(client: &Client, some: &Part) -> Result<(), Failure>
     if let Ok(Some(page)) = channels.query_all(Query { limit: 1, ..query.clone() }).next_page().await
         && page.items.is_empty()
     {
-        eprintln!("note: nothing matches now; this counts for what comes later");
+        eprintln!("note: nothing matches now; this applies to future matches");
         note_other_value("channel", &query, |query| channels.query_all(query)).await;
     }
     Ok(())

@@ -69,9 +69,9 @@ async fn result(
 /// How far the work is, for people.
 fn so_far(result: &ItemResult) -> String {
     let state = match result.state {
-        Some(ItemState::Waiting) => "nobody has begun the work yet",
+        Some(ItemState::Waiting) => "no worker has started it yet",
         Some(ItemState::Delayed) => "the item is not due yet",
-        _ => "somebody works on it",
+        _ => "it is in flight",
     };
     let progress = result.progress.as_ref().map_or_else(String::new, |progress| format!(", {progress}"));
     format!("{state}{progress}")

@@ -264,7 +264,7 @@ impl Work {
             match settled {
                 Ok(result) => match (result.status, result.error) {
                     (Some(SettleStatus::DeadLetter), _) => {
-                        eprintln!("item {item} is not tried again, and is a dead letter")
+                        eprintln!("item {item} is dead-lettered and will not be retried")
                     }
                     (_, Some(error)) => eprintln!("note: item {item}: {error}"),
                     _ => {}
@@ -373,7 +373,7 @@ impl Work {
                     work.set_output(output);
                 }
                 let exit_code = status.and_then(|code| u8::try_from(code).ok());
-                let how = exit_code.map_or_else(|| "ended by a signal".to_owned(), |code| ExitCode(code).to_string());
+                let how = exit_code.map_or_else(|| "terminated by a signal".into(), |code| ExitCode(code).to_string());
                 match exit_code {
                     Some(code) if self.give_up_on.iter().any(|codes| codes.contains(&code)) => {
                         WorkEnd::GivenUp(reason(&how, &stderr))
@@ -425,7 +425,7 @@ impl Trouble {
             return Err(failure);
         }
         if !std::mem::replace(&mut self.is_said, true) {
-            eprintln!("note: {text}; trying again until the server answers");
+            eprintln!("note: {text}; retrying until the server answers");
         }
         sleep(PAUSE).await;
         Ok(())

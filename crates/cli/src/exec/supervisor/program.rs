@@ -200,7 +200,7 @@ impl Supervisor {
             if self.willow.has_gone && !is_alone {
                 is_alone = true;
                 if !has_ended {
-                    eprintln!("`willow` has ended without a word: stopping its command");
+                    eprintln!("`willow` has exited unexpectedly: stopping its command");
                 }
                 self.deadline.term_at = boot_clock::now();
             }

@@ -56,7 +56,7 @@ fn a_thing_is_borrowed_for_a_command_and_comes_back() {
         format!("{add} >/dev/null && \"$0\" item borrow phones 'os = \"android\"' {options} -- true")
     };
     let program = env!("CARGO_BIN_EXE_willow");
-    for (options, code, says) in [("", 3, "none is free; others have:"), ("--quiet -E 75", 75, "")] {
+    for (options, code, says) in [("", 3, "none is free; in use by others:"), ("--quiet -E 75", 75, "")] {
         let words = ["--consumer", "runner-3", "--", "sh", "-c", &inner(options), program];
         let mut outer = willow(&server);
         let ended = outer.env("WILLOW_SERVER", server.url()).args(android).args(words).output().expect("it runs");

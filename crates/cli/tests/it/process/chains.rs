@@ -102,7 +102,7 @@ fn the_history_of_locks_takes_what_people_type() {
         ("'db=*'", "anna"),
         ("@owner=anna", r#"write --query '@owner = "anna"'"#),
         ("--at 2020-12-24 15:00", "--at '2020-12-24 15:00'"),
-        ("--at '2020-12-24 9:00' --time-zone UTC", "nobody had it at 2020-12-24 09:0"),
+        ("--at '2020-12-24 9:00' --time-zone UTC", "no holder is recorded at 2020-12-24 09:0"),
     ] {
         let said = said(&server, &format!("$willow lock history {arguments} 2>&1"));
         assert!(said.contains(answer), "{arguments}: {said}");
@@ -120,5 +120,5 @@ fn a_question_about_several_items_or_an_ended_one_says_so() {
     assert!(several.contains("several items") && several.contains("branch=main commit=2  (waiting)"), "{several}");
     said(&server, "$willow item work builds --until-empty -- true");
     let ended = said(&server, "$willow item when builds commit=1 2>&1");
-    assert!(ended.contains("the item branch=main commit=1 has ended"), "{ended}");
+    assert!(ended.contains("the item branch=main commit=1 has finished"), "{ended}");
 }

@@ -208,7 +208,7 @@ fn failure_34_whoever_would_wait_for_itself_hears_so_at_once() {
     ];
     for (outer, inner) in refused {
         let (code, said) = nested(outer, inner);
-        assert!(code == Some(3) && said.contains("inside of a command"), "{outer:?}, {inner:?}: {said}");
+        assert!(code == Some(3) && said.contains("inside a command"), "{outer:?}, {inner:?}: {said}");
     }
     let allowed: [(&[&str], &[&str]); 3] = [
         (&["lock", "run", "a=1"], &["lock", "run", "a=2"]),

@@ -242,7 +242,7 @@ fn channels_and_counters_go_by_their_key_values() {
     let channel = ok(&["channel", "get", "q", "os=linux"]);
     assert!(channel.contains("tier=1") && !channel.contains("cpu"), "{channel}");
     let explained = ok(&["channel", "explain", "q", "os=linux"]);
-    assert!(explained.contains("gpu=a100, effect NoSchedule") && explained.contains("only a consumer"), "{explained}");
+    assert!(explained.contains("gpu=a100, effect NoSchedule") && explained.contains("only a worker"), "{explained}");
     ok(&["queue", "taint", "q", "--query", "os = \"linux\"", "--with", "frozen"]);
     assert!(ok(&["queue", "taints", "q"]).contains("frozen: channels with os = \"linux\""));
     let explained = ok(&["channel", "explain", "q", "os=linux", "cpu=4"]);
@@ -496,7 +496,7 @@ fn a_call_that_waits_outlasts_a_restart_of_its_server() {
     // The client itself gives up before that.
     let mut talk = String::new();
     BufReader::new(dequeue.stderr.take().expect("piped")).read_line(&mut talk).expect("text");
-    assert!(talk.contains("trying again"), "{talk}");
+    assert!(talk.contains("retrying"), "{talk}");
     server.restart().expect("it starts again");
     let added = willow(&server).args(["item", "enqueue", "q", "a=b"]).status().expect("the program runs");
     assert!(added.success());

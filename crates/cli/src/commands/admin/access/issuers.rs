@@ -98,7 +98,7 @@ pub(super) async fn change_provider(client: &Client, verb: ProviderVerb, output:
     eprintln!(
         "the provider must accept two redirect URIs: the address of the console, and http://127.0.0.1:7077/callback"
     );
-    eprintln!("to give a group of people some rights: willow access create NAME --group GROUP --allow reader");
+    eprintln!("to grant permissions to a group: willow access create NAME --group GROUP --allow reader");
     Ok(())
 }
 

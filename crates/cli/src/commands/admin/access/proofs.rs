@@ -62,7 +62,7 @@ impl Proofs {
                 Err(Failure::usage("groups need a provider; add it with `willow access provider put`"))
             }
             _ => Err(Failure::usage(format!(
-                "say whose group it is, with --provider and one of these: {}",
+                "specify the group's provider with --provider, one of: {}",
                 names.join(", ")
             ))),
         }

@@ -86,7 +86,7 @@ pub(super) async fn log_in(client: &Client, provider: ProviderName, arguments: A
     }
     read_pasted(begun.state, request.redirect_uri, answers);
     let Ok(Some(Answer { query, browser })) = timeout(PATIENCE, answered.recv()).await else {
-        return Err(anyhow::anyhow!("nobody has logged in for 10 minutes; run `willow login` again").into());
+        return Err(anyhow::anyhow!("the login timed out after 10 minutes; run `willow login` again").into());
     };
     let login = client.finish_login(&FinishLoginRequest { attempt: begun.attempt, answer: query }).await;
     if let Some(browser) = browser {
@@ -100,7 +100,7 @@ pub(super) async fn log_in(client: &Client, provider: ProviderName, arguments: A
     let login = login?;
     // The server has counted some milliseconds already.
     let lasts = human_ms(login.expires_in_ms.div_ceil(60_000) * 60_000);
-    eprintln!("you are {}, with the grants of {}; the login ends in {lasts}", login.name, login.groups.join(", "));
+    eprintln!("you are {}, with the grants of {}; the login expires in {lasts}", login.name, login.groups.join(", "));
     Ok(login.token)
 }
 
@@ -131,7 +131,7 @@ async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
         }
         listener => listener,
     };
-    listener.with_context(|| format!("the browser cannot come back to the port {wanted}; choose another with --port"))
+    listener.with_context(|| format!("the browser cannot be redirected to port {wanted}; choose another with --port"))
 }
 
 /// Starts a browser, if there is one.
@@ -161,7 +161,7 @@ fn read_pasted(state: String, redirect_uri: String, answers: mpsc::UnboundedSend
             match query(&line, &state).filter(|query| !query.contains("code_challenge=")) {
                 Some(query) => return drop(answers.send(Answer { query: query.to_owned(), browser: None })),
                 None => eprintln!(
-                    "this is not the end of this login; paste the whole address that begins with {redirect_uri}"
+                    "this address does not complete this login; paste the whole address that starts with {redirect_uri}"
                 ),
             }
         }
@@ -178,7 +178,7 @@ async fn serve(listener: TcpListener, state: String, answers: mpsc::UnboundedSen
                 Some(query) => drop(answers.send(Answer { query: query.to_owned(), browser: Some(browser) })),
                 None => {
                     let text = "It belongs to another login. Open the address that the terminal shows.";
-                    show(browser, "404 Not Found", "This address does not fit", text).await;
+                    show(browser, "404 Not Found", "This address does not match", text).await;
                 }
             }
         });

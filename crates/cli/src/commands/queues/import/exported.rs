@@ -11,7 +11,7 @@ use super::read::Before;
 use crate::output::{DEAD_LETTERS, EXPORTED_ITEMS, cells};
 
 pub(super) const WITHOUT_DATA: &str =
-    "the data of this item are not in the file; export it with `willow item list --data`";
+    "the data of this item is not in the file; export it with `willow item list --data`";
 
 /// Columns that only such a table has together. Somebody may have removed one of them in a spreadsheet, as others.
 const USUAL: [&str; 5] = ["id", "attempts", "priority", "age_ms", "data_bytes"];
@@ -40,8 +40,10 @@ pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), S
         match column {
             "id" => before.id = text.parse().ok(),
             "revision" => before.revision = text.parse().unwrap_or(0),
-            "priority" => item.priority = Some(text.parse().map_err(|_| wrong(format!("{text:?} is no priority")))?),
-            "due_in_ms" => item.delay_ms = Some(text.parse().map_err(|_| wrong(format!("{text:?} is no time in ms")))?),
+            "priority" => item.priority = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a priority")))?),
+            "due_in_ms" => {
+                item.delay_ms = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a time in ms")))?)
+            }
             "data" => {
                 let data = serde_json::from_str(&cells::read_data(cell)).map_err(|error| wrong(error.to_string()))?;
                 item.data = Some(RawJson(data));

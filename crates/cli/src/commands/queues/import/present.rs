@@ -25,7 +25,7 @@ pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<Found>) -
         eprintln!("{} items are still in the queue, so they are left out (--again adds copies)", still_there.len());
     }
     if changed > 0 {
-        eprintln!("note: {changed} of them differ from the file; to use the file, cancel them and import it once more");
+        eprintln!("note: {changed} of them differ from the file; to use the file, cancel them and import it again");
     }
     if !still_there.is_empty() && !others.is_empty() {
         eprintln!(

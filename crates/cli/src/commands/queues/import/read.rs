@@ -124,7 +124,7 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
 pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<Found>, String> {
     let (text, _) = decode_any(bytes, None)?;
     if !text.trim().is_empty() && !text.trim_start().starts_with(['{', '[']) {
-        return Err("this is no JSON; `willow item import` reads tables, too".to_owned());
+        return Err("this is not JSON; `willow item import` reads tables, too".to_owned());
     }
     of_json(&text, None)
 }
@@ -134,7 +134,7 @@ fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<Found
         item.key_values.check(Origin::User).map_err(|error| error.to_string())?;
         let bytes = item.data.as_ref().map_or(0, |data| data.get().len());
         if bytes > ITEM_DATA_BYTES {
-            return Err(format!("the data have {bytes} bytes; at most {ITEM_DATA_BYTES} are possible"));
+            return Err(format!("the data has {bytes} bytes; the maximum is {ITEM_DATA_BYTES}"));
         }
         Ok(Found { line, item, bytes, id, revision })
     });
