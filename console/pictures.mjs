@@ -23,12 +23,12 @@ const SCREENS = {
   empty: [
     ['empty', ''],
     ['access', '#/access'],
-    ['first-identity', '#/access', form('Turn access control on')],
+    ['first-identity', '#/access', form('Enable access control')],
     ['new-queue', '', async (page) => (await form('New queue', { Name: 'builds' })(page)).getByText('More settings').click()],
   ],
   company: [
     ['crowded', ''],
-    ['allow-more', '', form('Allow more')],
+    ['allow-more', '', form('Raise limit')],
     ['queues', '#/queues'],
     ['many-keys', '#/queues/builds/items'],
     ['locks', '#/locks'],
@@ -37,7 +37,7 @@ const SCREENS = {
     ['schedules', async (url) => (await call(url, '/v1/queues/mails/schedules', { cron: ['0 2 * * *'], time_zone: 'Europe/Berlin', item: { key_values: { kind: 'digest' } } }, 'PUT')) && '#/queues/mails/schedules'],
   ],
   circle: [
-    ['circle', '', (page) => page.getByRole('button', { name: 'Show the circle' }).click()],
+    ['circle', '', (page) => page.getByRole('button', { name: 'Show the deadlock' }).click()],
     ['running-item', async (url) => `#/queues/smoke-tests/item/${(await first(url, '/queues/smoke-tests/items', { where: { _willow_state: { eq: 'in_flight' } } })).id}`],
   ],
   dev: [

@@ -64,7 +64,7 @@
 
 <svelte:head><title>{name}</title></svelte:head>
 
-<button class="skip" onclick={() => main.focus()}>Skip to the content</button>
+<button class="skip" onclick={() => main.focus()}>Skip to content</button>
 <header>
   <a class="name" href={route.to([])}>
     <svg viewBox="0 0 24 24" aria-hidden="true"><path d="M20 3C9 3 4 9 4 16c0 1.500.3 3 .8 4.300C8 13 12 9.500 16 8c-4 3-7.500 7-9 12.500C16 21 20 14 20 3Z" /></svg>
@@ -88,7 +88,7 @@
       </label>
     {/if}
     {#if login.token}<Account />
-    {:else if access.value?.is_on === false}<span class="quiet open" title="Whoever reaches this server may see and change everything">open to all</span>{/if}
+    {:else if access.value?.is_on === false}<span class="quiet open" title="Access control is off: every client can read and change everything">no authentication</span>{/if}
     <Display />
   </div>
 </header>

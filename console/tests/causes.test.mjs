@@ -41,7 +41,7 @@ test('the causes stand in order, with bands as wide as their numbers', async () 
     const { y, height } = await rows(page).nth(index).boundingBox()
     assert.ok(y <= top && bottom <= y + height, `the band of cause ${index} ends at its row`)
   }
-  const labels = await page.getByRole('list', { name: 'What waits' }).locator('li').evaluateAll((all) => all.map((label) => label.getBoundingClientRect().toJSON()))
+  const labels = await page.getByRole('list', { name: 'Waiting' }).locator('li').evaluateAll((all) => all.map((label) => label.getBoundingClientRect().toJSON()))
   assert.ok(labels.slice(1).every(({ top }, index) => top >= labels[index].bottom), 'no label covers another')
   await page.getByText('1 more waits for another cause.').waitFor()
   await page.getByText('holds back 166').waitFor()
@@ -78,10 +78,10 @@ test('each waiting item names its cause', async () => {
 
 test('queues are found by the beginning of their names, and ordered by a count', async () => {
   const page = await open()
-  await page.getByRole('link', { name: /\d+ running$/ }).click()
-  await page.getByRole('link', { name: 'Running ↓' }).waitFor()
+  await page.getByRole('link', { name: /\d+ in flight$/ }).click()
+  await page.getByRole('link', { name: 'In flight ↓' }).waitFor()
   await page.locator('tbody tr:first-child', { hasText: 'trainings' }).waitFor()
-  await page.getByLabel('The name begins with').pressSequentially('webh')
+  await page.getByLabel('Name starts with').pressSequentially('webh')
   await page.getByText('3 queues').waitFor()
   await page.close()
 })
@@ -95,14 +95,14 @@ test('the button of each cause helps', async () => {
     await form.waitFor({ state: 'hidden' })
     return said
   }
-  assert.match(await press('A lock', 'Take it away', 'Take it away', { 'Why?': 'it hangs' }), /away from deployer-7/)
-  assert.match(await press('gpus', 'Allow more', 'Allow', { Limit: '6' }), /Allows 6 at once for pool=a100, instead of 4\./)
+  assert.match(await press('A lock', 'Force release', 'Force release', { Reason: 'it hangs' }), /held by deployer-7/)
+  assert.match(await press('gpus', 'Raise limit', 'Raise', { Limit: '6' }), /Allows 6 at once for pool=a100, instead of 4\./)
   assert.deepEqual((await call(server.url, '/v1/limiter/rules/gpus/overrides/a100')).key_values, { pool: 'a100' })
   assert.equal((await call(server.url, '/v1/limiter/rules/gpus')).limit, 4)
-  assert.match(await press('no-windows', 'Allow more', 'Allow'), /willow rule update no-windows --limit 1/)
+  assert.match(await press('no-windows', 'Raise limit', 'Raise'), /willow rule update no-windows --limit 1/)
   await press('A pause', 'Resume', 'Resume')
   await press('A taint', 'Remove it', 'Remove it')
-  assert.match(await press('work of thumbnails', 'Start a worker', 'Back'), /willow item work thumbnails -- /)
+  assert.match(await press('polling thumbnails', 'Start a worker', 'Back'), /willow item work thumbnails -- /)
   for (const queue of ['trainings', 'builds', 'mails', 'deployments']) {
     await until(`${queue} delivers`, async () => (await call(server.url, `/v1/queues/${queue}/dequeue`, {})).items.length)
   }

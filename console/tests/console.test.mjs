@@ -19,13 +19,13 @@ after(async () => {
 })
 
 const SCREENS = {
-  '': 'This is in their way',
+  '': 'This is what blocks them',
   '#/queues/builds': 'Lanes by',
   '#/queues/checks': 'Click a bar',
   '#/queues/builds/items': 'the oldest first',
   '#/queues/builds/channels': 'A channel is',
-  '#/queues/builds/given-up': 'No item was given up.',
-  '#/queues/builds/schedules': 'Nothing is added by itself',
+  '#/queues/builds/given-up': 'There are no dead letters.',
+  '#/queues/builds/schedules': 'There are no schedules yet',
   '#/queues': 'Free workers',
   '#/failures': 'Failures',
   '#/access': 'This server is open',
@@ -88,7 +88,7 @@ test('all items that match are cancelled, after the page has said how many', asy
   await page.getByRole('link', { name: 'os mac' }).first().click()
   await page.getByText('3 items', { exact: true }).waitFor()
   await page.getByRole('button', { name: 'Cancel these' }).click()
-  await page.getByText('This is about 3 items.').waitFor()
+  await page.getByText('This affects 3 items.').waitFor()
   await page.getByRole('dialog').getByRole('button', { name: 'Cancel items' }).click()
   await page.getByText('Cancelled: 3 items.').waitFor()
   await page.getByText('Nothing matches.').waitFor()
@@ -151,9 +151,9 @@ test('the page outlives its server', async () => {
   const page = await open()
   await page.getByRole('cell', { name: 'builds' }).waitFor()
   await server.stop()
-  await page.getByText('You see the data of').waitFor()
+  await page.getByText('This data is from').waitFor()
   server = await start('dev', '--listen', new URL(server.url).host)
-  await page.waitForFunction(() => !document.body.innerText.includes('You see the data of'))
+  await page.waitForFunction(() => !document.body.innerText.includes('This data is from'))
   await page.close()
 })
 
@@ -172,14 +172,14 @@ test('a new rule holds work back at once', async () => {
   await page.getByLabel('Limit', { exact: true }).fill('0')
   await page.getByText("willow rule create no-team 'team=*' --limit 0").waitFor()
   await page.getByRole('button', { name: 'Create' }).click()
-  await page.getByText('The rule no-team is in force.').waitFor()
+  await page.getByText('The rule no-team is active.').waitFor()
   await page.getByText('No.', { exact: true }).waitFor()
   // A value is what was typed.
   await page.getByRole('button', { name: 'New rule' }).click()
   await page.getByLabel('Name', { exact: true }).fill('typed')
   await page.getByLabel('For each', { exact: true }).fill('version=1.10 id=9007199254740993 title="two words" size=2.0')
   await page.getByRole('button', { name: 'Create' }).click()
-  await page.getByText('The rule typed is in force.').waitFor()
+  await page.getByText('The rule typed is active.').waitFor()
   const rule = await (await fetch(`${server.url}/v1/limiter/rules/typed`)).text()
   for (const pair of ['"version":"1.10"', '"id":9007199254740993', '"title":"two words"', '"size":2.0']) assert.ok(rule.includes(pair), rule)
   await page.close()
@@ -190,15 +190,15 @@ test('a rule shows its shares beside its overrides', async () => {
   const increment = { key_values: { model: 'large', tenant: 'search' }, amount: 30, hold: { ttl_ms: 60_000 } }
   await call(server.url, '/v1/limiter/counters/increment', increment)
   const page = await open('#/limits/llm')
-  await page.getByText('Nothing is guaranteed to anybody.').waitFor()
+  await page.getByText('There are no shares.').waitFor()
   await page.getByRole('button', { name: 'New share' }).click()
   await page.getByLabel('For', { exact: true }).fill('model=* tenant=search')
-  await page.getByLabel('How much is guaranteed').fill('200')
+  await page.getByLabel('Guaranteed amount').fill('200')
   await page.getByText("willow share create llm 'model=*' tenant=search --guarantee 200").waitFor()
   await page.getByRole('button', { name: 'Create' }).click()
   await page.getByRole('row', { name: 'search' }).getByText('200').waitFor()
   await page.getByText('200 of llm are guaranteed to search.').waitFor()
-  await page.getByText('The limit is the same for everybody.').waitFor()
+  await page.getByText('The same limit applies to all values.').waitFor()
   await page.close()
 })
 
@@ -215,7 +215,7 @@ test('the query bar completes keys and values, and keeps queries', async () => {
   await page.getByText('1 item', { exact: true }).waitFor()
   await page.getByRole('button', { name: 'Save this query' }).click()
   await page.reload()
-  await page.getByRole('button', { name: 'Forget this query' }).click()
+  await page.getByRole('button', { name: 'Remove this saved query' }).click()
   await page.getByRole('button', { name: 'Save this query' }).waitFor()
   await page.close()
 })

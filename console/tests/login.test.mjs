@@ -149,7 +149,7 @@ test('the console logs a person in, shows the page that they wanted, and logs th
 test('the console says why somebody is not let in, and lets them try another account', async () => {
   const page = await visitor()
   await page.goto(`${site}?code=of-somebody-else&state=theirs`)
-  await page.getByText('This login was not begun in this tab').waitFor()
+  await page.getByText('This login was not started in this tab').waitFor()
   await page.goto(`${site}#/queues/builds`)
   for (const [account, reason] of [['nobody', 'access_denied'], ['bob', 'none of your groups (football) has a grant']]) {
     await page.getByRole('button', { name: 'Log in with Acme' }).click()
@@ -173,7 +173,7 @@ test('`willow login` opens the browser, and changes name the person', async () =
   await page.goto(await until('the browser is opened', async () => readFileSync(`${opener}.url`, 'utf8').trim()))
   await logInAs(page, 'ann')
   await page.getByText('Willow knows you as ann@example.com').waitFor()
-  assert.match((await login.ended).said, /you are ann@example.com, with the grants of platform, readers; the login ends in 12h\nlogged in/)
+  assert.match((await login.ended).said, /you are ann@example.com, with the grants of platform, readers; the login expires in 12h\nlogged in/)
   await page.context().close()
 
   await willow('ann', 'rule create gpus gpu=* --limit 4')
@@ -198,6 +198,6 @@ test('`willow login` works with a browser on another machine', async () => {
   login.stdin.write(`${url}\n${answer.headers().location}\n`)
   const { code, said } = await login.ended
   assert.equal(code, 0, said)
-  assert.match(said, /this is not the end of this login.*you are ann@example.com/s)
+  assert.match(said, /this address does not complete this login.*you are ann@example.com/s)
   assert.match(await willow('remote', 'queue list'), /builds/)
 })

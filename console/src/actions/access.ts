@@ -5,11 +5,11 @@ import { login } from '../lib/login.svelte'
 import { command } from '../lib/shell'
 
 const ROLES: [string, string][] = [
-  ['reader', 'reader: sees everything'],
-  ['producer', 'producer: adds items'],
-  ['worker', 'worker: takes items, locks and places under limits'],
+  ['reader', 'reader: read-only access'],
+  ['producer', 'producer: enqueues items'],
+  ['worker', 'worker: dequeues items, acquires locks and holds'],
   ['operator', 'operator: also changes queues and limits'],
-  ['admin', 'admin: may do everything'],
+  ['admin', 'admin: full access'],
 ]
 
 async function create(name: string, role: string): Promise<string> {
@@ -19,19 +19,19 @@ async function create(name: string, role: string): Promise<string> {
 /** Makes the first identity. It is an admin, and this tab goes on with its token. */
 export function turnOnAccess(after: After) {
   ask({
-    title: 'Turn access control on',
-    text: 'This makes the first identity, an admin. From then on, the server refuses every call without a token, also those of workers that run now. You stay logged in here, and can make their tokens next.',
-    verb: 'Turn it on',
+    title: 'Enable access control',
+    text: 'This creates the first identity, an admin. From then on, the server rejects every request without a token, including those of running workers. You stay logged in here, and can create their tokens next.',
+    verb: 'Enable',
     isDangerous: true,
     fields: [
-      { label: 'Name of the admin', example: 'ann@example.com' },
-      { label: 'All programs without a token may be refused from now on.', kind: 'box' },
+      { label: 'Admin name', example: 'ann@example.com' },
+      { label: 'Clients without a token may be rejected from now on.', kind: 'box' },
     ],
     command: (name) => command('access create', [name], { allow: 'admin' }),
     run: async (name) => {
       const token = await create(name, 'admin')
       login.begin(token)
-      return { text: `You are logged in as ${name}, until you close this tab. This token is the only key to the server.`, token }
+      return { text: `You are logged in as ${name} until you close this tab. This token is the only credential for the server.`, token }
     },
     after,
   })
@@ -39,25 +39,25 @@ export function turnOnAccess(after: After) {
 
 export function createIdentity(after: After) {
   ask({
-    title: 'A new identity',
-    text: 'A person or a program that may call the server.',
+    title: 'New identity',
+    text: 'A user or service that can access the server.',
     verb: 'Create',
     fields: [{ label: 'Name', example: 'payments-worker' }, { label: 'Role', choices: ROLES }],
     command: (name, role) => command('access create', [name], { allow: role }),
-    run: async (name, role) => ({ text: `${name} can call the server with this token.`, token: await create(name, role) }),
+    run: async (name, role) => ({ text: `${name} can authenticate with this token.`, token: await create(name, role) }),
     after,
   })
 }
 
 export function newToken({ name }: Identity, after: After) {
   ask({
-    title: `A new token for ${name}`,
-    text: 'The old one is valid for another hour.',
-    verb: 'Make a token',
+    title: `New token for ${name}`,
+    text: 'The old token stays valid for one hour.',
+    verb: 'Create token',
     command: () => command('access token', [name]),
     run: async () => {
       const { token } = await change<{ token: string }>('POST', `/access/identities/${encodeURIComponent(name)}/tokens`, {})
-      return { text: `${name} can call the server with this token.`, token }
+      return { text: `${name} can authenticate with this token.`, token }
     },
     after,
   })
@@ -66,7 +66,7 @@ export function newToken({ name }: Identity, after: After) {
 export function deleteIdentity({ name }: Identity, after: After) {
   ask({
     title: `Delete ${name}`,
-    text: 'It loses its rights at once, and its locks and items with them.',
+    text: 'It immediately loses its permissions, and with them its locks and items.',
     verb: 'Delete',
     isDangerous: true,
     command: () => command('access delete', [name]),

@@ -33,17 +33,17 @@ function bulk(queue: string, text: string, after: After, action: Bulk) {
     const query = await parseQuery(text)
     // The list may show a part of what the conditions find. The action would be for all of it.
     const other = Object.keys(query).find((part) => !CONDITIONS.includes(part))
-    if (other) throw new Error(`This is for all items that match conditions. Remove “${other.replace('_', ' ')}” from the query.`)
+    if (other) throw new Error(`This action applies to all matching items. Remove “${other.replace('_', ' ')}” from the query.`)
     const body = { ...action.body, query: text.trim() ? query : undefined, dry_run: isTrial }
     return change<Removed>('POST', `${pathOf(queue)}/${action.path}`, body)
   }
   ask({
     ...action,
-    preview: async () => `This is about ${items((await send(true)).items)}.`,
+    preview: async () => `This affects ${items((await send(true)).items)}.`,
     command: () => command(action.command, [queue], { query: text.trim() }),
     run: async () => {
       const { items: number, continuing, more } = await send(false)
-      return `${action.done}: ${items(number)}.${continuing || more ? ' The rest follows.' : ''}`
+      return `${action.done}: ${items(number)}.${continuing || more ? ' The rest is still being processed.' : ''}`
     },
     after,
   })
@@ -54,7 +54,7 @@ const which = (text: string) => (text.trim() ? `all that match ${text.trim()}` :
 export const cancelItems = (queue: string, text: string, after: After) =>
   bulk(queue, text, after, {
     title: 'Cancel items',
-    text: `Cancels ${which(text)}. Work that runs is told to stop.`,
+    text: `Cancels ${which(text)}. Workers of items in flight are told to stop.`,
     verb: 'Cancel items',
     path: 'cancel',
     command: 'item cancel',
@@ -65,7 +65,7 @@ export const cancelItems = (queue: string, text: string, after: After) =>
 export const runItemsNow = (queue: string, text: string, after: After) =>
   bulk(queue, text, after, {
     title: 'Run delayed items now',
-    text: `Delayed items are due at once: ${which(text)}.`,
+    text: `Delayed items become due immediately: ${which(text)}.`,
     verb: 'Run now',
     path: 'reschedule',
     body: { to: 'now' },
@@ -75,17 +75,17 @@ export const runItemsNow = (queue: string, text: string, after: After) =>
 
 export const redrive = (queue: string, text: string, after: After) =>
   bulk(queue, text, after, {
-    title: 'Retry items that were given up',
-    text: `They wait in the queue again, as if they were new: ${which(text)}.`,
+    title: 'Retry dead letters',
+    text: `They are requeued as if they were new: ${which(text)}.`,
     verb: 'Retry',
     path: 'dead-letters/redrive',
     command: 'dead-letter redrive',
-    done: 'Waiting again',
+    done: 'Requeued',
   })
 
 export const purgeFailures = (queue: string, text: string, after: After) =>
   bulk(queue, text, after, {
-    title: 'Delete items that were given up',
+    title: 'Delete dead letters',
     text: `Deletes ${which(text)}, with their data.`,
     verb: 'Delete',
     path: 'dead-letters/purge',
@@ -97,12 +97,12 @@ export const purgeFailures = (queue: string, text: string, after: After) =>
 export function redriveItem(queue: string, item: Item, after: After) {
   ask({
     title: 'Retry this item',
-    text: 'It waits in the queue again, as if it was new.',
+    text: 'It is requeued as if it were new.',
     verb: 'Retry',
     command: () => command('dead-letter redrive', [queue], { query: `ids [${item.id}]` }),
     run: async () => {
       await change('POST', `${pathOf(queue)}/dead-letters/redrive`, { query: { ids: [item.id] } })
-      return 'The item waits again.'
+      return 'The item is requeued.'
     },
     after,
   })
@@ -112,7 +112,7 @@ export function cancelItem(queue: string, item: Pick<Item, 'id' | 'state'>, afte
   const isRunning = item.state === 'in_flight'
   ask({
     title: 'Cancel this item',
-    text: isRunning ? 'Its worker is told to stop at its next sign of life.' : 'It is removed before anybody works on it.',
+    text: isRunning ? 'Its worker is told to stop at its next heartbeat.' : 'It is removed before a worker receives it.',
     verb: 'Cancel the item',
     isDangerous: true,
     command: () => command('item cancel', [queue, item.id]),
@@ -127,7 +127,7 @@ export function cancelItem(queue: string, item: Pick<Item, 'id' | 'state'>, afte
 export function bringForward(queue: string, item: Item, to: 'now' | 'front', after: After) {
   ask({
     title: to === 'now' ? 'Run this item now' : 'Move this item to the front',
-    text: to === 'now' ? 'It does not wait until it is due.' : 'It comes before all other items of the queue.',
+    text: to === 'now' ? 'Its remaining delay is skipped.' : 'It moves ahead of all other items in the queue.',
     verb: to === 'now' ? 'Run now' : 'Move to the front',
     command: () => command(to === 'now' ? 'item run-now' : 'item front', [queue, item.id]),
     run: async () => {
@@ -140,7 +140,7 @@ export function bringForward(queue: string, item: Item, to: 'now' | 'front', aft
 
 /** What every new item has. */
 export const itemFields = (example: string): Field[] => [
-  { label: 'Key values', example, help: 'They say what the work is. Workers and limits select by them.' },
+  { label: 'Key values', example, help: 'They describe the work. Workers and limits select items by them.' },
   { label: 'Data for the worker, as JSON', example: '{"commit": "4be2a1"}', kind: 'lines', isOptional: true },
 ]
 
@@ -152,13 +152,13 @@ export function addItem(queue: string, after: After) {
     priority: ifGiven(priority, integer),
   })
   ask({
-    title: `A new item for ${queue}`,
+    title: `New item for ${queue}`,
     text: 'A worker gets it as soon as the limits allow.',
     verb: 'Add the item',
     fields: [
       ...itemFields('repo=shop branch=main'),
-      { label: 'Not before', example: '10m', help: 'A time from now', isSeldom: true },
-      { label: 'Priority', help: 'A larger one goes first', isSeldom: true },
+      { label: 'Not before', example: '10m', help: 'A delay from now', isSeldom: true },
+      { label: 'Priority', help: 'Higher goes first', isSeldom: true },
     ],
     effect: (...inputs) => {
       const { key_values, delay_ms } = request(...inputs)

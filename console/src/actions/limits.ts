@@ -25,7 +25,7 @@ function changing(rule: Rule, override: Override | undefined, value: Limit, afte
   const { name, key_values, limit: before, revision } = override ?? rule
   return {
     title: `Change the limit of ${override ? `the override ${name}` : name}`,
-    text: 'This takes effect at once. What runs beyond a lower limit is not stopped.',
+    text: 'This takes effect immediately. Work that already exceeds a lower limit is not stopped.',
     verb: 'Change',
     fields: [{ ...LIMIT, value: String(value) }],
     effect: (limit) => instead(rule, key_values, limit, before),
@@ -45,7 +45,7 @@ export const changeLimit = (rule: Rule, after: After, override?: Override, limit
 export function deleteRule(rule: Rule, after: After) {
   ask({
     title: `Delete the rule ${rule.name}`,
-    text: 'What it held back may run at once. Its overrides are deleted, too.',
+    text: 'Work that it held back can start immediately. Its overrides are deleted, too.',
     verb: 'Delete',
     isDangerous: true,
     command: () => command('rule delete', [rule.name]),
@@ -58,24 +58,24 @@ export function deleteRule(rule: Rule, after: After) {
 }
 
 const WINDOWS: Field['choices'] = [
-  ['', 'what runs at once'],
-  ['1s', 'what begins within a second'],
-  ['1m', 'what begins within a minute'],
-  ['1h', 'what begins within an hour'],
-  ['1d', 'what begins within a day'],
+  ['', 'Concurrency limit'],
+  ['1s', 'Rate limit per second'],
+  ['1m', 'Rate limit per minute'],
+  ['1h', 'Rate limit per hour'],
+  ['1d', 'Rate limit per day'],
 ]
 
 export function createRule(after: After) {
   const request = (name = '', pairs = '', limit = '', per = '') => ({ name, key_values: pattern(pairs), limit: limitOf(limit), ...(per && { per_ms: msOf(per) }) })
   ask({
-    title: 'A new rule',
-    text: 'It takes effect at once, in all queues and for all programs that ask.',
+    title: 'New rule',
+    text: 'It takes effect immediately, for all queues and clients.',
     verb: 'Create',
     fields: [
       { label: 'Name', example: 'one-build-per-branch' },
-      { label: 'For each', example: 'repo=* branch=*', help: 'With a star, each value has a limit of its own.' },
+      { label: 'For each', example: 'repo=* branch=*', help: 'With a wildcard (*), each value has its own limit.' },
       { ...LIMIT, value: '1' },
-      { label: 'It counts', choices: WINDOWS, isOptional: true },
+      { label: 'Type', choices: WINDOWS, isOptional: true },
     ],
     effect: (...inputs) => {
       const rule = request(...inputs)
@@ -84,7 +84,7 @@ export function createRule(after: After) {
     command: (name, pairs, limit, per) => command('rule create', [name, ...(pairs ? split(pairs) : [''])], { limit: limit || '…', per: per || undefined }),
     run: async (...inputs) => {
       await change('POST', '/limiter/rules', request(...inputs))
-      return `The rule ${inputs[0]} is in force.`
+      return `The rule ${inputs[0]} is active.`
     },
     after,
   })
@@ -94,7 +94,7 @@ export function createRule(after: After) {
 function partOf(rule: Rule, text: string): KeyValues {
   const pairs = { ...rule.key_values, ...pattern(text) }
   if (pairWords(pairs).join() === pairWords(rule.key_values).join()) {
-    throw new Error('This would be for everybody. Name a value, or change the limit of the rule itself.')
+    throw new Error('This would apply to all values. Specify a value, or change the limit of the rule itself.')
   }
   return pairs
 }
@@ -110,7 +110,7 @@ function partWords(rule: Rule, text: string): string[] {
 
 function partField({ key_values }: Rule, otherwise: string): Field {
   const key = Object.keys(key_values).findLast((key) => isAny(key_values[key]))
-  return { label: 'For', example: key ? `${key}=…` : otherwise, help: 'Only the key values that set it apart. The others are those of the rule.' }
+  return { label: 'For', example: key ? `${key}=…` : otherwise, help: 'Only the key values that differ. The others come from the rule.' }
 }
 
 /** A name for a part of a rule, from the values that set it apart. */
@@ -121,13 +121,13 @@ function nameOf(rule: Rule, pairs: KeyValues): string {
 
 async function addOverride(rule: Rule, name: string, key_values: KeyValues, limit: string): Promise<string> {
   const { overlaps } = await change<Override>('POST', `${pathOf(rule)}/overrides`, { name, key_values, limit: limitOf(limit) })
-  return `The override ${name} is in force.${overlaps.length ? ` Where ${overlaps.join(', ')} also applies, the lower limit counts.` : ''}`
+  return `The override ${name} is active.${overlaps.length ? ` Where ${overlaps.join(', ')} also applies, the lower limit is enforced.` : ''}`
 }
 
 export function createOverride(rule: Rule, after: After) {
   ask({
-    title: `A new override of ${rule.name}`,
-    text: `The rule allows ${allowed(rule.limit, rule)} for ${inWords(rule.key_values)}. An override gives some of these another limit, at once.`,
+    title: `New override of ${rule.name}`,
+    text: `The rule allows ${allowed(rule.limit, rule)} for ${inWords(rule.key_values)}. An override sets a different limit for a subset, effective immediately.`,
     verb: 'Create',
     fields: [{ label: 'Name' }, partField(rule, 'branch=main'), LIMIT],
     effect: (_name, pairs, limit) => instead(rule, partOf(rule, pairs), limit, rule.limit),
@@ -145,14 +145,14 @@ async function raising(full: Pick<Bucket, 'rule' | 'override' | 'key_values' | '
   const override = found?.guarantee === undefined ? found : undefined
   // After a limit was lowered, more is used than it allows.
   const more = Math.max(Number((override ?? rule).limit), full.used) + 1
-  const all = { ...changing(rule, override, more, after), title: `Allow more under ${override ? `the override ${override.name}` : rule.name}`, verb: 'Allow' }
+  const all = { ...changing(rule, override, more, after), title: `Raise the limit of ${override ? `the override ${override.name}` : rule.name}`, verb: 'Raise' }
   // Long values are not in the answer.
   const isWhole = Object.keys(rule.key_values).every((key) => key in full.key_values)
   if (found || !isWhole || !Object.values(rule.key_values).some(isAny)) return all
   const pairs = Object.fromEntries(Object.keys(rule.key_values).map((key) => [key, full.key_values[key]!]))
   return {
     ...all,
-    text: 'This takes effect at once.',
+    text: 'This takes effect immediately.',
     fields: [
       { ...LIMIT, value: String(more) },
       { label: 'For', choices: [['one', `only ${inWords(pairs)}`], ['all', `all: ${inWords(rule.key_values)}`]] },
@@ -179,10 +179,10 @@ export function createShare(rule: Rule, after: After) {
     return { name: nameOf(rule, key_values), key_values, limit: 'unlimited', guarantee: wholeNumber(guarantee) }
   }
   ask({
-    title: `A share of ${rule.name}`,
-    text: 'So much of the limit is guaranteed. Others use it while it is idle, and are asked to give it back when it is needed.',
+    title: `New share of ${rule.name}`,
+    text: 'This part of the limit is guaranteed. Others can borrow it while it is idle, and are asked to return it when it is needed.',
     verb: 'Create',
-    fields: [{ ...partField(rule, ''), example: 'team=search' }, { label: 'How much is guaranteed' }],
+    fields: [{ ...partField(rule, ''), example: 'team=search' }, { label: 'Guaranteed amount' }],
     effect: (...inputs) => `Guarantees ${count(request(...inputs).guarantee)} to ${inWords(request(...inputs).key_values)}.`,
     command: (pairs, guarantee) => command('share create', [rule.name, ...partWords(rule, pairs)], { guarantee: guarantee || '…' }),
     run: async (...inputs) => {
@@ -196,7 +196,7 @@ export function createShare(rule: Rule, after: After) {
 
 export function deleteOverride(rule: Rule, override: Override, after: After) {
   const [noun, then] =
-    override.guarantee === undefined ? ['override', `Then the limit of ${rule.name} applies again.`] : ['share', 'Then nothing is guaranteed to it.']
+    override.guarantee === undefined ? ['override', `Then the limit of ${rule.name} applies again.`] : ['share', 'Its guarantee is removed.']
   ask({
     title: `Delete the ${noun} ${override.name}`,
     text: then,

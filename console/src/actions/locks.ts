@@ -6,21 +6,21 @@ import { command } from '../lib/shell'
 import { count } from '../lib/text'
 
 /** Who has a lock, such as `ci-7 and 2 more`. */
-export const holdersOf = ({ holders, holding }: Lock) => `${holders[0]?.owner ?? 'somebody'}${holding > 1 ? ` and ${count(holding - 1)} more` : ''}`
+export const holdersOf = ({ holders, holding }: Lock) => `${holders[0]?.owner ?? 'an unnamed client'}${holding > 1 ? ` and ${count(holding - 1)} more` : ''}`
 
 function forcing(lock: Lock, after: After): Question {
   const next = lock.waiters[0]
   return {
-    title: `Take ${pairsText(lock.key_values)} away from ${holdersOf(lock)}`,
-    text: `Then ${next ? `${next.owner ?? 'the next in line'} gets it` : 'it is free'}. The old holder notices this only at its next sign of life, and may still be at work.`,
-    verb: 'Take it away',
+    title: `Force-release ${pairsText(lock.key_values)}, held by ${holdersOf(lock)}`,
+    text: `Then ${next ? `${next.owner ?? 'the next waiter'} gets it` : 'it is free'}. The old holder notices this only at its next heartbeat, and may still be working.`,
+    verb: 'Force release',
     isDangerous: true,
-    fields: [{ label: 'Why?', help: 'This is written to the audit log.' }],
+    fields: [{ label: 'Reason', help: 'This is written to the audit log.' }],
     command: (reason) => command('lock force-release', [lock.id], { reason: reason || '…' }),
     run: async (reason) => {
       // The lock may have gone to the next while the user wrote the reason.
       const now = await read<Lock>(`/locks/${lock.id}`)
-      if (now.holders[0]?.token !== lock.holders[0]?.token) throw new Error(`Nothing was taken away, because ${holdersOf(now)} has got the lock meanwhile.`)
+      if (now.holders[0]?.token !== lock.holders[0]?.token) throw new Error(`The lock was not released, because ${holdersOf(now)} has acquired it in the meantime.`)
       await change('DELETE', `/locks/${lock.id}?${new URLSearchParams({ reason })}`)
       return 'The lock is released.'
     },

@@ -12,7 +12,7 @@ export function pauseQueue(queue: Pick<Queue, 'name' | 'state'>, after: After) {
     title: `${isPaused ? 'Resume' : 'Pause'} the queue ${queue.name}`,
     text: isPaused
       ? 'Workers get its items again, and it accepts new ones.'
-      : 'Workers get no more items until you resume it. Running work goes on, and new items are still accepted.',
+      : 'Workers get no more items until you resume it. Items in flight continue, and new items are still accepted.',
     verb: isPaused ? 'Resume' : 'Pause',
     command: () => command(`queue ${action}`, [queue.name]),
     run: async () => {
@@ -25,13 +25,13 @@ export function pauseQueue(queue: Pick<Queue, 'name' | 'state'>, after: After) {
 
 export function drainQueue(queue: Queue, after: After) {
   ask({
-    title: `No new items for ${queue.name}`,
-    text: 'New items are refused until you resume the queue. Workers still get those that wait.',
-    verb: 'Refuse new items',
+    title: `Drain the queue ${queue.name}`,
+    text: 'New items are rejected until you resume the queue. Workers still receive the waiting ones.',
+    verb: 'Drain',
     command: () => command('queue drain', [queue.name]),
     run: async () => {
       await change('POST', `${pathOf(queue.name)}/drain`, {})
-      return `${queue.name} takes no new items.`
+      return `${queue.name} rejects new items.`
     },
     after,
   })
@@ -47,12 +47,12 @@ function taintsOf(text: string): Taint[] {
 
 export function taintQueue(queue: string, text: string, after: After) {
   ask({
-    title: 'Keep workers away',
-    text: 'A taint is a mark on items. Only workers that say that they tolerate it get these items, also those that are added later.',
+    title: 'Add a taint',
+    text: 'A taint marks items, including those added later. Only workers that tolerate it receive them.',
     verb: 'Set the taint',
     fields: [
       { label: 'Which items?', value: text, example: 'os = "mac"', help: 'Leave it empty for the whole queue.', isOptional: true },
-      { label: 'The taint', example: 'frozen', help: 'A word, or a pair such as pool=large. It replaces the taints of the same query.' },
+      { label: 'Taint', example: 'frozen', help: 'A word, or a pair such as pool=large. It replaces the taints of the same query.' },
     ],
     effect: (query, taint) => taint && `Only workers that tolerate ${taint} get ${query ? `items with ${query}` : `any item of ${queue}`}.`,
     command: (query, taint) => command('queue taint', [queue], { query: query || undefined, with: taint ? taintsOf(taint).map(taintText) : '…' }),
@@ -68,10 +68,10 @@ export function taintQueue(queue: string, text: string, after: After) {
 export function deleteQueue(queue: Queue, after: After) {
   ask({
     title: `Delete the queue ${queue.name}`,
-    text: 'Everything in it is gone, with its history. Nobody can undo this.',
+    text: 'All its contents and its history are deleted. This cannot be undone.',
     verb: 'Delete the queue',
     isDangerous: true,
-    fields: [{ label: `Write ${queue.name} to confirm` }],
+    fields: [{ label: `Type ${queue.name} to confirm` }],
     command: () => command('queue delete', [queue.name]),
     run: async (name) => {
       if (name !== queue.name) throw new Error(`This is not ${queue.name}.`)
@@ -132,7 +132,7 @@ export function removeTaints(queue: string, taints: Taint[], after: After) {
     if (found.length) return removal(queue, found, after)
     return {
       title: `Remove a taint of ${queue}`,
-      text: `Single channels have ${names.join(', ')} as their own. The tab Channels shows which. This removes the taints of one:`,
+      text: `Individual channels have ${names.join(', ')} as their own taints. The Channels tab shows which. This removes the taints of one:`,
       command: () => command('channel taint', [queue, 'KEY=VALUE'], { none: true }),
     }
   }
@@ -146,7 +146,7 @@ export function startWorker(queue: string, taints: Taint[] = []) {
   const name = queue.startsWith('-') ? 'ID_OF_THE_QUEUE' : queue
   ask({
     title: `Start a worker for ${queue}`,
-    text: 'Run this where the work shall be done. It starts your program for each item, with the data as its input. The clients for Python, TypeScript, Go and Rust have workers, too.',
+    text: 'Run this on the worker machine. It starts your program for each item, with the data as its input. The clients for Python, TypeScript, Go and Rust have workers, too.',
     command: () => `${command('item work', [name], { tolerate })} -- ./your-program`,
   })
 }

@@ -16,7 +16,7 @@ const DAYS: [string, string][] = [
   ['1 * *', 'on the first of each month'],
 ]
 /** Whole expressions. */
-const OFTEN: [string, string][] = [['0 * * * *', 'every full hour'], ['*/5 * * * *', 'every five minutes']]
+const OFTEN: [string, string][] = [['0 * * * *', 'every hour, on the hour'], ['*/5 * * * *', 'every five minutes']]
 const OWN = 'own'
 
 const wordsOf = (choices: [string, string][], chosen: string) => choices.find(([value]) => value === chosen)?.[1]
@@ -35,16 +35,16 @@ function cronOf(when: string, time: string, own: string): string {
 /** `others` are the schedules that the user sees. */
 export function createSchedule(queue: string, others: Schedule[], after: After) {
   function request(pairs = '', data = '', when = '', time = '', own = '', time_zone = '') {
-    if (!isZone(time_zone)) throw new Error(`${time_zone} is no time zone. Write one like Europe/Berlin or UTC.`)
+    if (!isZone(time_zone)) throw new Error(`${time_zone} is not a time zone. Use a name such as Europe/Berlin or UTC.`)
     return { item: { key_values: keyValues(pairs), data: ifGiven(data, dataOf) }, cron: [cronOf(when, time, own)], time_zone }
   }
   ask({
-    title: `A new schedule for ${queue}`,
-    text: 'It adds an item again and again. It replaces a schedule with the same key values.',
+    title: `New schedule for ${queue}`,
+    text: 'It enqueues a recurring item. It replaces a schedule with the same key values.',
     verb: 'Set the schedule',
     fields: [
       ...itemFields('kind=nightly'),
-      { label: 'When', choices: [...DAYS, ...OFTEN, [OWN, 'as a cron expression says']] },
+      { label: 'When', choices: [...DAYS, ...OFTEN, [OWN, 'custom cron expression']] },
       { label: 'At', kind: 'time', value: '02:00', isShort: true, isAsked: (_pairs, _data, when) => wordsOf(DAYS, when) !== undefined },
       { label: 'Cron expression', example: '30 6 * * SAT,SUN', help: 'Minute, hour, day of the month, month, day of the week', isAsked: (_pairs, _data, when) => when === OWN },
       { label: 'Time zone', value: clock.zone, isShort: true },
@@ -61,7 +61,7 @@ export function createSchedule(queue: string, others: Schedule[], after: After) 
     run: async (...inputs) => {
       const { next_at } = await change<Schedule>('PUT', `${pathOf(queue)}/schedules`, request(...inputs))
       const next = Date.parse(next_at ?? '')
-      return `The schedule is set. ${next ? `It is due next at ${clock.time(next, 'minute')} ${clock.offset(next)}.` : 'But it is never due.'}`
+      return `The schedule is set. ${next ? `The next run is at ${clock.time(next, 'minute')} ${clock.offset(next)}.` : 'But it is never due.'}`
     },
     after,
   })
@@ -84,7 +84,7 @@ export function runSchedule(queue: string, { key_values }: Schedule, after: Afte
 export function deleteSchedule(queue: string, { key_values }: Schedule, after: After) {
   ask({
     title: `Delete the schedule of ${pairsText(key_values)}`,
-    text: 'Its item is not added any more. One that waits already stays.',
+    text: 'No more items are enqueued. An item that is already waiting remains.',
     verb: 'Delete',
     isDangerous: true,
     command: () => command('schedule delete', [queue, ...pairWords(key_values)]),

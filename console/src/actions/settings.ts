@@ -15,15 +15,15 @@ interface Setting extends Field {
 
 const NO_OR_YES: Field['choices'] = [['false', 'no'], ['true', 'yes']]
 const SETTINGS = [
-  { option: 'max-attempts', label: 'Attempts', example: '5', help: 'Then an item is given up', of: ({ defaults }) => String(defaults.max_attempts) },
-  { option: 'lease', label: 'Lease', example: '30s', help: 'A silent worker loses its item after this', of: ({ defaults }) => msText(defaults.lease_ms!) },
-  { option: 'backoff', label: 'Delay after a failure', example: '1s', help: 'It grows with each further one', of: ({ defaults }) => msText(defaults.backoff!.initial_ms!) },
-  { option: 'max-backoff', label: 'Longest delay', example: '1m', help: 'It grows no further', of: ({ defaults }) => msText(defaults.backoff!.max_ms!) },
-  { option: 'in-order', label: 'Strictly in order', choices: NO_OR_YES, help: 'For items with the same key values', of: ({ defaults }) => String(defaults.in_order ?? false) },
-  { option: 'updatable', label: 'Only the newest counts', choices: NO_OR_YES, help: 'It replaces a like item that waits', of: ({ defaults }) => String(defaults.updatable ?? false) },
-  { option: 'max-items', label: 'Most items', example: 'unlimited', help: 'Further ones are refused', of: ({ max_items }) => String(max_items ?? 'unlimited') },
-  { option: 'max-dead-letters', label: 'Most items given up', example: '10000', help: 'The oldest are deleted', of: ({ max_dead_letters }) => String(max_dead_letters) },
-  { option: 'history-bytes', label: 'Memory for the history', example: '256KiB', help: '256KiB are about 1,000 attempts', of: ({ history_bytes = 0 }) => bytesText(history_bytes) },
+  { option: 'max-attempts', label: 'Maximum attempts', example: '5', help: 'Then the item is dead-lettered', of: ({ defaults }) => String(defaults.max_attempts) },
+  { option: 'lease', label: 'Lease', example: '30s', help: 'Visibility timeout of a delivery', of: ({ defaults }) => msText(defaults.lease_ms!) },
+  { option: 'backoff', label: 'Retry backoff', example: '1s', help: 'Grows with each failure', of: ({ defaults }) => msText(defaults.backoff!.initial_ms!) },
+  { option: 'max-backoff', label: 'Maximum backoff', example: '1m', help: 'Upper bound of the retry delay', of: ({ defaults }) => msText(defaults.backoff!.max_ms!) },
+  { option: 'in-order', label: 'Strict FIFO', choices: NO_OR_YES, help: 'For items with the same key values', of: ({ defaults }) => String(defaults.in_order ?? false) },
+  { option: 'updatable', label: 'Keep only the newest', choices: NO_OR_YES, help: 'Replaces a waiting item with the same key values', of: ({ defaults }) => String(defaults.updatable ?? false) },
+  { option: 'max-items', label: 'Maximum items', example: 'unlimited', help: 'Further items are rejected', of: ({ max_items }) => String(max_items ?? 'unlimited') },
+  { option: 'max-dead-letters', label: 'Maximum dead letters', example: '10000', help: 'The oldest are deleted', of: ({ max_dead_letters }) => String(max_dead_letters) },
+  { option: 'history-bytes', label: 'Memory for the history', example: '256KiB', help: '256KiB holds about 1,000 attempts', of: ({ history_bytes = 0 }) => bytesText(history_bytes) },
 ] as const satisfies Setting[]
 
 type Changed = Partial<Record<(typeof SETTINGS)[number]['option'], string>>
@@ -53,8 +53,8 @@ export function createQueue() {
   const before = SETTINGS.map((setting: Setting) => setting.choices?.[0]?.[0])
   let made = ''
   ask({
-    title: 'A new queue',
-    text: 'Programs can add items to it at once.',
+    title: 'New queue',
+    text: 'Producers can enqueue items immediately.',
     verb: 'Create',
     fields: [{ label: 'Name', example: 'builds' }, ...SETTINGS.map((setting) => ({ ...setting, isSeldom: true }))],
     command: (name, ...inputs) => command('queue create', [name], changed(inputs, before)),
@@ -70,7 +70,7 @@ export function changeSettings(queue: Queue, after: After) {
   const before = SETTINGS.map(({ of }) => of(queue))
   ask({
     title: `Settings of ${queue.name}`,
-    text: 'Items that are in the queue already keep their attempts, lease and delays.',
+    text: 'Items already in the queue keep their attempts, lease and backoff.',
     verb: 'Change',
     fields: SETTINGS.map((setting, index) => ({ ...setting, value: before[index]!, isShort: true })),
     command: (...inputs) => command('queue update', [queue.name], changed(inputs, before)),

@@ -32,7 +32,7 @@
 
 <div class="causes">
   <div class="all">
-    <div class="heads" aria-hidden="true"><span>What waits</span><span>What it waits for</span><span>Who has it</span></div>
+    <div class="heads" aria-hidden="true"><span>Waiting</span><span>Blocked by</span><span>Held by</span></div>
     <div class="flows">
       <Flows {causes} {sources} {colourOf} rows={rows.map(({ id }) => heights[id] ?? 0)} pointed={rows.findIndex(({ id }) => id === pointed)} />
     </div>
@@ -45,7 +45,7 @@
           <div class="from">
             <span class="bar" style:width="{(cause.waiting / causes[0]!.waiting) * 100}%" style:background={colourOf(cause)}></span>
             {#each cause.queues as { queue, waiting } (queue)}<span>{count(waiting)} in <a href={route.to(['queues', queue, 'items'])}>{queue}</a></span>{/each}
-            {#if rest.total}<span>{rest.kind === 'callers' ? `${many(rest.total, 'program')} in line` : many(rest.total, 'other')}</span>{/if}
+            {#if rest.total}<span>{rest.kind === 'callers' ? `${many(rest.total, 'client')} waiting` : many(rest.total, 'other')}</span>{/if}
           </div>
           <div class="who"><Who {cause} /></div>
           <div class="help"><Help {cause} {after} /></div>

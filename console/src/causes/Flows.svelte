@@ -28,7 +28,7 @@
   const isFaint = ({ cause, source }: Band) => (pointed >= 0 && cause !== pointed) || (pointedSource >= 0 && source !== pointedSource)
 </script>
 
-<ul aria-label="What waits">
+<ul aria-label="Waiting">
   {#each sources as { kind, name, total }, index (kind + name)}
     <li style:top="{left[index]!.top + left[index]!.height / 2}px" onpointerenter={() => (pointedSource = index)} onpointerleave={() => (pointedSource = -1)}>
       {#if kind === 'queue'}<a href={route.to(['queues', name, 'items'])} title={name}>{name}</a>{:else}<b>{name}</b>{/if}

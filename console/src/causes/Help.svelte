@@ -29,8 +29,8 @@
   const resume = () => (query ? endPause(queue, query as Query, after) : pauseQueue({ name: queue, state: 'paused' }, after))
 </script>
 
-{#if limit}<Act needs="limits.manage" class="help" onclick={() => allowMore(limit, after)}>Allow more …</Act>
-{:else if lock}<Act needs="locks.force" class="help" onclick={() => forceRelease(lock, after)}>Take it away …</Act>
+{#if limit}<Act needs="limits.manage" class="help" onclick={() => allowMore(limit, after)}>Raise limit …</Act>
+{:else if lock}<Act needs="locks.force" class="help" onclick={() => forceRelease(lock, after)}>Force release …</Act>
 {:else if kind === 'pause'}<Act needs="queues.manage" {queue} class="help" onclick={resume}>Resume …</Act>
 {:else if kind === 'taints'}<Act needs="queues.manage" {queue} class="help" onclick={() => removeTaints(queue, taints, after)}>Remove it …</Act>
 {:else if kind === 'no_worker'}<button class="help" onclick={() => startWorker(queue)}>Start a worker …</button>
@@ -38,7 +38,7 @@
 {/if}
 {#if hasPast.value}
   <p>
-    <a href={route.to(['queues', queue, 'items'], { q: held })} title="When each of these items of {queue} begins">When?</a>
+    <a href={route.to(['queues', queue, 'items'], { q: held })} title="Estimated start times of these items in {queue}">When?</a>
     <a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if one more?</a>
   </p>
 {/if}

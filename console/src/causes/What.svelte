@@ -23,12 +23,12 @@
     {#if Object.keys(pairs).length}<Pairs {pairs} most={PAIRS} />{/if}
   </div>
   <p>
-    {#if limit.limit === 0}This limit allows nothing{:else}{count(limit.used)} of {limit.limit === 'unlimited' ? 'any number' : count(Number(limit.limit))} taken{inWindow(limit) && ` ${inWindow(limit)}`}{/if}{#if limit.override_name}, by the override {limit.override_name}{/if}
+    {#if limit.limit === 0}This limit allows nothing{:else}{count(limit.used)} of {limit.limit === 'unlimited' ? 'any number' : count(Number(limit.limit))} in use{inWindow(limit) && ` ${inWindow(limit)}`}{/if}{#if limit.override_name}, by the override {limit.override_name}{/if}
   </p>
 {:else if lock}
-  {@const names = lock.waiters.map(({ owner }) => visible(owner ?? 'somebody'))}
+  {@const names = lock.waiters.map(({ owner }) => visible(owner ?? 'unnamed client'))}
   <div><a href={route.to(['locks', lock.id])}>A lock</a> <Pairs pairs={lock.key_values} most={PAIRS} /></div>
-  <p>In line{#if lock.waiters[0]}{' '}for {duration(lock.waiters[0].waiting_for_ms)}{/if}: {names.join(', ')}{lock.waiting > names.length ? ` and ${count(lock.waiting - names.length)} more` : ''}</p>
+  <p>Waiting{#if lock.waiters[0]}{' '}for {duration(lock.waiters[0].waiting_for_ms)}{/if}: {names.join(', ')}{lock.waiting > names.length ? ` and ${count(lock.waiting - names.length)} more` : ''}</p>
 {:else if kind === 'pause'}
   <div><a href={ofQueue}>A pause</a> {#if query}<Which query={query as Query} />{/if}</div>
   <p>{query ? `This part of ${queue}` : `All of ${queue}`} is paused</p>
@@ -37,10 +37,10 @@
   <p>No free worker tolerates it</p>
 {:else if kind === 'earlier_item'}
   <div><a href={ofQueue}>An earlier item</a></div>
-  <p>Like items run strictly in order</p>
+  <p>Items with the same key values run in FIFO order</p>
 {:else if kind === 'no_worker'}
   <div><a href={ofQueue}>{consumers_waiting ? 'No worker asks for these' : in_flight ? 'All workers are busy' : 'No worker'}</a></div>
-  <p>{consumers_waiting ? `${many(consumers_waiting, 'free worker asks', 'free workers ask')} for other work of ${queue}` : in_flight ? `None is free for ${queue}` : `Nobody asks for work of ${queue}`}</p>
+  <p>{consumers_waiting ? `${many(consumers_waiting, 'free worker asks', 'free workers ask')} for other work of ${queue}` : in_flight ? `None is free for ${queue}` : `No worker is polling ${queue}`}</p>
 {:else}
   <div><b>A {kind}</b></div>
 {/if}

@@ -16,7 +16,7 @@
       ms: holder.held_for_ms,
       href: holder.item && holder.queue && route.to(['queues', holder.queue, 'item', holder.item]),
     })),
-    ...(lock?.holders ?? []).map(({ owner, held_for_ms }) => ({ name: visible(owner ?? 'somebody'), ms: held_for_ms, isNamed: owner !== undefined })),
+    ...(lock?.holders ?? []).map(({ owner, held_for_ms }) => ({ name: visible(owner ?? 'unnamed client'), ms: held_for_ms, isNamed: owner !== undefined })),
   ])
   const more = $derived.by(() => {
     const rest = lock ? lock.holding - named.length : (limit?.used ?? 0) - holders.reduce((sum, { amount }) => sum + amount, 0)
@@ -32,9 +32,9 @@
     {/each}
   </ul>
 {:else if limit?.used && inWindow(limit)}
-  <p>Room comes back with time</p>
+  <p>Capacity returns as the window advances</p>
 {:else if kind === 'no_worker' && in_flight}
-  <p><a href={route.to(['queues', queue, 'items'], { q: '@state = "in_flight"' })}>{many(in_flight, 'running item')}</a></p>
+  <p><a href={route.to(['queues', queue, 'items'], { q: '@state = "in_flight"' })}>{many(in_flight, 'item in flight', 'items in flight')}</a></p>
 {:else if kind === 'taints'}
   <p><button onclick={() => startWorker(queue, cause.taints)}>Start one that does …</button></p>
 {/if}
@@ -46,6 +46,6 @@
   span, p, i { color: var(--quiet); font-variant-numeric: tabular-nums; }
   span { white-space: nowrap; }
   /* There, no heading says it. */
-  @container (max-width: 56rem) { ul::before { content: 'Who has it'; color: var(--quiet); font-size: .78rem; } }
+  @container (max-width: 56rem) { ul::before { content: 'Held by'; color: var(--quiet); font-size: .78rem; } }
   button { border: 0; padding: 0; background: none; color: var(--accent); font-weight: 400; text-align: left; text-decoration: underline 1px; text-underline-offset: 3px; }
 </style>

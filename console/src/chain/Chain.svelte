@@ -24,7 +24,7 @@
   const pairsOf = ({ limit, party }: ChainLink) => otherPairs(limit?.key_values ?? {}, party?.queue ? { [QUEUE]: party.queue } : {})
 </script>
 
-<ol aria-label="Who waits for whom" class:has-circle={chain.end === 'circle'}>
+<ol aria-label="Wait chain" class:has-circle={chain.end === 'circle'}>
   {#if first}<li><i class="dot party"></i><div><b>{first}</b></div></li>{/if}
   {#each chain.links as link, index (index)}
     {@const { limit, lock, party, others_stuck } = link}
@@ -36,7 +36,7 @@
         {#if limit}
           <a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>
           {#if Object.keys(pairsOf(link)).length}<Pairs pairs={pairsOf(link)} most={PAIRS} />{/if}
-          <small>{limit.limit || limit.used ? `${count(limit.used)} of ${count(limit.limit)} taken` : 'allows nothing'}</small>
+          <small>{limit.limit || limit.used ? `${count(limit.used)} of ${count(limit.limit)} in use` : 'allows nothing'}</small>
         {:else if lock}
           <a href={route.to(['locks', lock.id])}>lock</a> <Pairs pairs={lock.key_values} most={PAIRS} />
         {/if}
@@ -48,7 +48,7 @@
       <li class:circle={isInCircle}>
         <i class="dot party"></i>
         <div>
-          <span class="quiet">{party.kind === 'first_in_line' ? 'for which the first in line is' : `${first || index ? 'which is' : 'is'} ${limit ? 'taken' : 'held'} by`}</span>
+          <span class="quiet">{party.kind === 'first_in_line' ? 'where the first waiter is' : `${first || index ? 'which is' : 'is'} ${limit ? 'used' : 'held'} by`}</span>
           <b>{partyName(party)}</b>
           {#if party.queue && party.item}<span class="quiet">with</span> <a class="plain" href={route.to(['queues', party.queue, 'item', party.item])}>an item of {party.queue}</a>{/if}
           {#if Object.keys(pairs).length}<Pairs {pairs} most={PAIRS} />{/if}

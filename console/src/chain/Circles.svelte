@@ -14,17 +14,17 @@
 </script>
 
 {#each circles.slice(0, MOST) as chain, index (index)}
-  <section class="card" aria-label="Circle {index + 1}">
+  <section class="card" aria-label="Deadlock {index + 1}">
     <div class="head">
       <svg viewBox="0 0 24 24" aria-hidden="true"><path d="M4 11a8 8 0 0 1 14.500-3.500M19 3v5h-5M20 13a8 8 0 0 1-14.500 3.500M5 21v-5h5" /></svg>
-      <div><h2>{circleTitle(chain)}</h2> <span class="quiet">Nobody in this circle can go on.</span></div>
-      <button class="help" aria-expanded={Boolean(isOpen[index])} onclick={() => (isOpen[index] = !isOpen[index])}>{isOpen[index] ? 'Hide' : 'Show'} the circle</button>
+      <div><h2>{circleTitle(chain)}</h2> <span class="quiet">Deadlock: none of them can proceed.</span></div>
+      <button class="help" aria-expanded={Boolean(isOpen[index])} onclick={() => (isOpen[index] = !isOpen[index])}>{isOpen[index] ? 'Hide' : 'Show'} the deadlock</button>
     </div>
     {#if isOpen[index]}<Chain {chain} {after} />{/if}
   </section>
 {/each}
-{#if circles.length > MOST}<p class="bad">{many(circles.length - MOST, 'more circle is', 'more circles are')} shown when these have ended.</p>
-{:else if circles.length && found?.is_cut_short}<p class="bad">There may be more circles. They are shown when these have ended.</p>{/if}
+{#if circles.length > MOST}<p class="bad">{many(circles.length - MOST, 'more deadlock is', 'more deadlocks are')} shown once these are resolved.</p>
+{:else if circles.length && found?.is_cut_short}<p class="bad">There may be more deadlocks. They are shown once these are resolved.</p>{/if}
 
 <style>
   section { display: grid; grid-template-columns: minmax(0, 1fr); gap: 1rem; border-color: var(--drawn-bad); padding-block: .7rem; }

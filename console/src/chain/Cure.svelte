@@ -13,12 +13,12 @@
 
 <span>
   {#if at === 'awaited'}
-    {#if limit}<Act needs="limits.manage" class="small" onclick={() => allowMoreOf(limit, after)}>Allow more …</Act>{/if}
+    {#if limit}<Act needs="limits.manage" class="small" onclick={() => allowMoreOf(limit, after)}>Raise limit …</Act>{/if}
   {:else if party?.queue && party.item}
     {@const { queue, item } = party}
     <Act needs="queues.manage" {queue} class="small danger" onclick={() => cancelItem(queue, { id: item, state: 'in_flight' }, after)}>Cancel its item …</Act>
   {:else if lock && party?.kind === 'holder'}
-    <Act needs="locks.force" class="small danger" onclick={() => forceReleaseOf(lock.id, after)}>Take it away …</Act>
+    <Act needs="locks.force" class="small danger" onclick={() => forceReleaseOf(lock.id, after)}>Force release …</Act>
   {/if}
 </span>
 

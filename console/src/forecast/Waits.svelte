@@ -15,31 +15,31 @@
   const doubt = $derived(gaps.find(({ reason }) => reason === 'poor_fit' || reason === 'rule_unused'))
   /** A pause, for example, is in no history. Work that waited for one would seem to gain from any change. */
   const isUnexplained = ({ real, unchanged }: typeof total) => Math.abs(real.mean_ms - unchanged.mean_ms) > Math.max(1000, real.mean_ms / 2)
-  const played = $derived(queues.map(({ name, places, changed_places }) => `${visible(name)} (workers for ${places === changed_places ? '' : `${count(places)} → `}${many(changed_places, 'item')} at once)`).join(', '))
+  const played = $derived(queues.map(({ name, places, changed_places }) => `${visible(name)} (${places === changed_places ? '' : `${count(places)} → `}${many(changed_places, 'worker slot')})`).join(', '))
 </script>
 
 {#snippet both(before: string, after: string)}
   <td class="number">{#if before !== after}<span class="quiet">{before} →</span>{/if} {after}</td>
 {/snippet}
 
-<section class="card" aria-label="The answer">
+<section class="card" aria-label="Result">
   <div class="spread">
     <h2>
-      {#if !total.count}No work has begun in this time.
+      {#if !total.count}No work started in this period.
       {:else if !hasEffect}{visible(change)}, work would have waited just as long.
       {:else}{visible(change)}, work would have waited {roughly(total.changed.mean_ms)} on average, instead of {roughly(total.real.mean_ms)}.{/if}
     </h2>
     {@render children()}
   </div>
-  <p class="quiet">The last {duration(reply.since_ms)} of {played}. Played without the change, the average is {roughly(total.unchanged.mean_ms)}.</p>
+  <p class="quiet">The last {duration(reply.since_ms)} of {played}. Simulated without the change, the average is {roughly(total.unchanged.mean_ms)}.</p>
   {#if doubt}<p class="doubt">{sentence(doubt.detail)}</p>{/if}
   {#if total.count}
-    <p class="quiet legend" aria-hidden="true">Average wait: <i class="real"></i> as it was <i class="changed"></i> with the change</p>
+    <p class="quiet legend" aria-hidden="true">Average wait: <i class="real"></i> actual <i class="changed"></i> with the change</p>
     <Table label="Waits">
       <thead>
         <tr>
           <th>Work</th>
-          <th class="bars">Average wait: <i class="real"></i> as it was <i class="changed"></i> with the change</th>
+          <th class="bars">Average wait: <i class="real"></i> actual <i class="changed"></i> with the change</th>
           <th class="number">9 in 10 within</th><th class="number">Longest</th><th class="number">Still waiting</th><th class="number">Attempts</th>
         </tr>
       </thead>
@@ -51,7 +51,7 @@
             <td class="bare long">
               <div class="bar quiet"><i class="real" style:--part={real.mean_ms / longest}></i><span class="unseen">was</span> {roughly(real.mean_ms)}</div>
               <div class="bar"><i class="changed" style:--part={changed.mean_ms / longest}></i><span class="unseen">would be</span> <b>{roughly(changed.mean_ms)}</b></div>
-              {#if isUnexplained(group)}<small>Played without the change, it is {roughly(group.unchanged.mean_ms)}. The history does not explain the real wait.</small>{/if}
+              {#if isUnexplained(group)}<small>Simulated without the change, it is {roughly(group.unchanged.mean_ms)}. The history does not explain the real wait.</small>{/if}
             </td>
             {@render both(roughly(real.p90_ms), roughly(changed.p90_ms))}
             {@render both(roughly(real.max_ms), roughly(changed.max_ms))}

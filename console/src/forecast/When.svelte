@@ -26,14 +26,14 @@
 
 {#if words && isLarge}
   <section class="card">
-    <h2>When does it begin?</h2>
+    <h2>Estimated start</h2>
     <p class="large"><b>{words.main}</b><span class="quiet">{words.rest}</span></p>
-    {#if start?.estimate}<p class="quiet note">Estimated from like work in the history, in {clock.offset()}. About four of five items begin within their range.</p>{/if}
+    {#if start?.estimate}<p class="quiet note">Estimated from similar items in the history, in {clock.offset()}. About four in five items start within their range.</p>{/if}
   </section>
 {:else if isLarge && !start}
-  <section class="card"><h2>When does it begin?</h2><p class="quiet">Willow estimates it …</p></section>
+  <section class="card"><h2>Estimated start</h2><p class="quiet">Estimating …</p></section>
 {:else if words}
-  <p class="note when">{#if start?.estimate}begins {words.main}{:else}<span class="quiet">no estimate</span>{/if}<span class="quiet">{words.rest}</span></p>
+  <p class="note when">{#if start?.estimate}starts {words.main}{:else}<span class="quiet">no estimate</span>{/if}<span class="quiet">{words.rest}</span></p>
 {/if}
 
 <style>

@@ -91,7 +91,7 @@ async function send(method: string, path: string, body?: unknown, options: Optio
   } catch (error) {
     if (signal?.aborted) throw error
     connection.note(false)
-    throw new Refusal(0, 'UNREACHABLE', 'The server does not answer.')
+    throw new Refusal(0, 'UNREACHABLE', 'The server is not responding.')
   }
 }
 
@@ -102,7 +102,7 @@ async function answer<T>(response: Response): Promise<T> {
   const problem = answer as Partial<Schemas['Problem']>
   // Advice that names calls or headers is for programs.
   const isForPrograms = problem.reason && / \/v1\/|Authorization/.test(problem.advice ?? '')
-  const detail = (isForPrograms ? problem.reason : problem.detail) ?? `The server answers with status ${response.status}.`
+  const detail = (isForPrograms ? problem.reason : problem.detail) ?? `The server responded with status ${response.status}.`
   if (response.status === 401) login.end(detail)
   throw new Refusal(response.status, problem.code ?? '', detail)
 }

@@ -5,9 +5,9 @@ import { count, visible } from './text'
 
 type Party = NonNullable<ChainLink['party']>
 
-const UNNAMED: Partial<Record<Party['kind'], string>> = { item: 'a worker without a name', counter: 'a counter' }
+const UNNAMED: Partial<Record<Party['kind'], string>> = { item: 'an unnamed worker', counter: 'a counter' }
 
-export const partyName = ({ name, kind }: Party) => (name ? visible(name) : (UNNAMED[kind] ?? 'a program without a name'))
+export const partyName = ({ name, kind }: Party) => (name ? visible(name) : (UNNAMED[kind] ?? 'an unnamed client'))
 
 export const awaitedName = ({ limit, lock }: ChainLink) => (limit ? `the limit ${limit.rule_name}` : `the lock ${pairsText(lock?.key_values ?? {})}`)
 
@@ -16,13 +16,13 @@ export function endOf({ end, links }: Chain): { title: string; text: string } {
   const party = links.at(-1)?.party
   const who = party?.name ? visible(party.name) : 'It'
   const ends: Record<Chain['end'], [title: string, text: string]> = {
-    works: [`${who} is at work.`, 'It waits for no lock and no limit.'],
-    circle: ['A circle.', 'Nobody in it can go on.'],
-    unnamed: ['It does not say who it is.', 'So nobody knows whether it waits, too.'],
-    unlinked: [`${who} may wait, too.`, 'A call with this name does, but does not say within which work it runs.'],
-    nobody: ['Nobody can give it back.', 'The limit has a window, allows too little, or keeps its room for others.'],
-    too_long: ['The chain goes on.', 'It is longer than one answer can show.'],
-    hidden: ['You may not see the rest.', ''],
+    works: [`${who} is working.`, 'It is not waiting for a lock or limit.'],
+    circle: ['Deadlock.', 'None of them can proceed.'],
+    unnamed: ['It is anonymous.', 'It is unknown whether it is waiting, too.'],
+    unlinked: [`${who} may wait, too.`, 'A request with this name is waiting, but does not declare the work it belongs to.'],
+    nobody: ['No holder can release it.', 'The limit is a rate limit, is too low, or reserves its capacity for others.'],
+    too_long: ['The chain continues.', 'It is longer than one response can show.'],
+    hidden: ['You do not have permission to see the rest.', ''],
   }
   const [title, text] = ends[end] ?? ends.too_long
   return { title, text }

@@ -37,7 +37,7 @@ export function sourcesOf(causes: Cause[]): Source[] {
   const middle = ({ waiting, total }: Source) => sum(waiting.map((number, index) => number * index)) / total
   return [
     ...named.map((name) => source('queue', name, (cause) => inQueues(cause, (queue) => queue === name))),
-    source('callers', 'programs in line', (cause) => rest(cause, 'callers')),
+    source('callers', 'waiting clients', (cause) => rest(cause, 'callers')),
     source('others', 'others', (cause) => rest(cause, 'others') + inQueues(cause, (queue) => !named.includes(queue))),
   ]
     .filter(({ total }) => total > 0)

@@ -41,7 +41,7 @@ export function dataOf(text: string): unknown {
   try {
     return parse(text)
   } catch (error) {
-    throw new Error(`The data are not JSON, such as {"commit": "4be2a1"}: ${(error as Error).message}`)
+    throw new Error(`The data is not JSON, such as {"commit": "4be2a1"}: ${(error as Error).message}`)
   }
 }
 

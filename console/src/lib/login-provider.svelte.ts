@@ -56,9 +56,9 @@ class ProviderLogin {
     history.replaceState(null, '', location.pathname + (begun?.hash ?? ''))
     dispatchEvent(new Event('hashchange'))
     // Somebody else's answer logs nobody in, and nobody out.
-    if (!begun) return this.#fail(new Error('this login was not begun in this tab; begin again'))
+    if (!begun) return this.#fail(new Error('this login was not started in this tab; start again'))
     this.isBusy = true
-    login.refused = 'This server needs to know who you are.'
+    login.refused = 'This server requires authentication.'
     try {
       login.keep(await change<Schemas['Login']>('POST', '/access/login/finish', { attempt: begun.attempt, answer }))
       location.reload()
@@ -82,7 +82,7 @@ class ProviderLogin {
     this.#asksAgain = true
     await ending.catch((error: unknown) => {
       if (error instanceof Refusal && error.status === 401) return
-      this.trouble = 'The server has not confirmed this. This browser has forgotten your login, and it ends by itself later.'
+      this.trouble = 'The server has not confirmed this. Your login was removed from this browser, and will expire later.'
     })
   }
 }

@@ -16,7 +16,7 @@ const ESCAPES: Record<string, string> = { 'n': '\n', 'r': '\r', 't': '\t', '"': 
 function unescaped(quoted: string): string {
   return quoted.slice(1, -1).replace(/\\(?:u\{([\da-f]{1,6})\}|(.))/gis, (all, number?: string, letter = '') => {
     const found = number ? String.fromCodePoint(parseInt(number, 16)) : ESCAPES[letter]
-    if (found === undefined) throw new Error(`${all} is no escape. Write \\\\ for a backslash.`)
+    if (found === undefined) throw new Error(`${all} is not an escape sequence. Write \\\\ for a backslash.`)
     return found
   })
 }
@@ -63,7 +63,7 @@ function pairOf(text: string, isPattern: boolean): [string, Value] {
 function read(text: string, isPattern: boolean): KeyValues {
   const pairs = split(text).map((pair) => pairOf(pair, isPattern))
   const twice = pairs.find(([key], index) => pairs.findIndex(([other]) => other === key) < index)
-  if (twice) throw new Error(`The key ${twice[0]} is there twice.`)
+  if (twice) throw new Error(`The key ${twice[0]} is given twice.`)
   return Object.fromEntries(pairs)
 }
 

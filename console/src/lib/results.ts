@@ -7,5 +7,5 @@ export const withoutColours = (text: string) => text.replace(/\x1b\[[\d;]*[A-Za-
 export const reasonText = (text: string) => visible(withoutColours(text).replace(/\s+/g, ' '))
 
 /** How work ends, and what it does before, in words. */
-export const RESULTS = { done: 'done', failed: 'failed', dead: 'given up', cancelled: 'cancelled' }
-export const STATES = { in_flight: 'running', waiting: 'waiting', delayed: 'delayed', dead: 'given up' }
+export const RESULTS = { done: 'done', failed: 'failed', dead: 'dead letter', cancelled: 'cancelled' }
+export const STATES = { in_flight: 'in flight', waiting: 'waiting', delayed: 'delayed', dead: 'dead letter' }

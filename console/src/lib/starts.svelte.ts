@@ -36,7 +36,7 @@ export function startsOf(queue: () => string, items: () => string[]): { of: (ite
       const starts = await read<{ items: ItemStart[] }>(`${path}/items/when`, { items: ids }).then(
         ({ items }) => items,
         (error: Error) => {
-          const detail = error instanceof Refusal && error.status === 403 ? 'you may not see the whole queue' : 'the server gives no estimate now'
+          const detail = error instanceof Refusal && error.status === 403 ? 'you do not have permission to see the whole queue' : 'the server gives no estimate now'
           return ids.map((item) => ({ item, unknown: { reason: 'refused', detail } }))
         },
       )

@@ -1,5 +1,5 @@
 const PLACE = 'willow-theme'
-export const THEMES = { '': 'As the system', light: 'Light', dark: 'Dark' }
+export const THEMES = { '': 'System', light: 'Light', dark: 'Dark' }
 export type Theme = keyof typeof THEMES
 
 /** The theme that the user has chosen. It stays in this browser. */

@@ -53,7 +53,7 @@ export function questionOf(inputs: Inputs, subject: Subject | undefined): Questi
   const options = { queue: inputs.queue || undefined, ...shown }
   if (inputs.change === 'share') {
     const [key_values, guarantee] = [pattern(inputs.for), wholeNumber(inputs.guarantee || '1')]
-    if (!inputs.for) throw new Error('Say for whom the share is, such as team=search.')
+    if (!inputs.for) throw new Error('Specify the key values of the share, such as team=search.')
     return {
       request: { ...common, shares: [{ rule: rule.id, key_values, guarantee }] },
       command: command('whatif share', [rule.name, ...pairWords(key_values)], { guarantee: String(guarantee), ...options }),

@@ -60,11 +60,11 @@
         {#if number}<span><svg viewBox="0 0 14 14" aria-hidden="true"><rect class={kind} width="14" height="14" rx="3" /></svg> {count(number)} {kind}</span>{/if}
       {/each}
     </span>
-    <span>At most {count(most)} a minute.{open ? ' Click a minute for its work.' : ''}</span>
+    <span>At most {count(most)} per minute.{open ? ' Click a minute for its work.' : ''}</span>
   </figcaption>
 </figure>
 {:else}
-  <p class="quiet">Nothing has ended in the last hour.</p>
+  <p class="quiet">Nothing has finished in the last hour.</p>
 {/if}
 
 <style>

@@ -77,9 +77,9 @@
   {#if made}
     <div class="stack">
       <h2 id="ask-title">Copy the token now</h2>
-      <p>{visible(made.text)} Nobody can read it again.</p>
+      <p>{visible(made.text)} It cannot be shown again.</p>
       <Command text={made.token} what="the token" />
-      <div class="row end"><button class="main" onclick={() => dialog.close()}>I have kept it</button></div>
+      <div class="row end"><button class="main" onclick={() => dialog.close()}>I have saved it</button></div>
     </div>
   {:else if question}
     <form class="stack" onsubmit={run} oninput={() => question.preview || (error = '')}>
@@ -93,7 +93,7 @@
       {/if}
       {#if sentence}<p class="effect">{visible(sentence)}</p>{/if}
       <div>
-        {#if question.run}<small class="quiet">The same on the command line</small>{/if}
+        {#if question.run}<small class="quiet">Equivalent command</small>{/if}
         <Command text={question.command(...given)} />
       </div>
       {#if error}<p class="bad" role="alert">{visible(error)}</p>{/if}

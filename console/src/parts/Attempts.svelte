@@ -18,10 +18,10 @@
     <li>
       <b class="quiet">{isWork ? `${attempt}.` : ''}</b>
       <Time at={from} isBare />
-      <span>{isWork ? (consumer ?? 'a worker without a name') : 'no worker had it'}</span>
+      <span>{isWork ? (consumer ?? 'an unnamed worker') : 'no worker had it'}</span>
       <span class="quiet">waited {duration(waited_ms)}{#if isWork}, {kind === 'running' ? 'runs for' : 'ran'} {duration(to - from)}{/if}</span>
       <div class="end">
-        <span class="pill {kind}">{kind === 'running' ? 'running' : RESULTS[kind as keyof typeof RESULTS]}</span>
+        <span class="pill {kind}">{kind === 'running' ? 'in flight' : RESULTS[kind as keyof typeof RESULTS]}</span>
         {#if reason}<span class="bad"><Linked text={reason} /></span>{/if}
         {#if progress}<span><Linked text={progress} /></span>{/if}
         {#if output !== undefined}<pre><Linked text={written(output)} /></pre>{/if}

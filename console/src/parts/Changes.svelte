@@ -12,7 +12,7 @@
     return async (signal) => (await read<Changes>('/changes/query', which, signal)).changes
   }, 10_000)
 
-  const WORDS = { 'dead_letters_redriven': 'given-up items retried', 'dead_letters_purged': 'given-up items deleted' }
+  const WORDS = { 'dead_letters_redriven': 'dead letters retried', 'dead_letters_purged': 'dead letters deleted' }
   /** What was changed and how, such as `queue` and `paused` for `queue.paused`. */
   function inWords(what: string): [kind: string, action: string] {
     const [kind = '', action = ''] = what.split('.')
@@ -33,7 +33,7 @@
         </li>
       {/each}
     </ul>
-    {#if !changes.value.some(({ by }) => by)}<p class="quiet">With access control, this also says who it was.</p>{/if}
+    {#if !changes.value.some(({ by }) => by)}<p class="quiet">With access control, this also shows who made each change.</p>{/if}
   </section>
 {/if}
 

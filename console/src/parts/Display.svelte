@@ -27,15 +27,15 @@
 </button>
 <div id="display" popover="auto">
   <fieldset>
-    <legend>Times of the clock in</legend>
-    <label><input type="radio" name="zone" checked={!clock.chosen} onchange={() => clock.choose('')} /> the zone of this browser <span class="quiet">{clock.ofBrowser}</span></label>
+    <legend>Show times in</legend>
+    <label><input type="radio" name="zone" checked={!clock.chosen} onchange={() => clock.choose('')} /> the browser’s time zone <span class="quiet">{clock.ofBrowser}</span></label>
     <label><input type="radio" name="zone" checked={clock.chosen === 'UTC'} onchange={() => clock.choose('UTC')} /> UTC</label>
     <label class="other"><input type="radio" name="zone" checked={isNamed} disabled={!isNamed} /> another zone
-      <input type="text" list="zones" bind:value={typed} oninput={write} placeholder={isNamed ? clock.chosen : 'Asia/Tokyo'} aria-label="Name of the zone" aria-invalid={isWrong} spellcheck="false" autocomplete="off" /></label>
+      <input type="text" list="zones" bind:value={typed} oninput={write} placeholder={isNamed ? clock.chosen : 'Asia/Tokyo'} aria-label="Time zone name" aria-invalid={isWrong} spellcheck="false" autocomplete="off" /></label>
     <datalist id="zones">{#each zones as zone (zone)}<option value={zone}></option>{/each}</datalist>
   </fieldset>
   <fieldset>
-    <legend>Colours</legend>
+    <legend>Theme</legend>
     {#each Object.entries(THEMES) as [name, label] (name)}
       <label><input type="radio" name="theme" value={name} checked={theme === name} onchange={() => chooseTheme((theme = name as Theme))} /> {label}</label>
     {/each}

@@ -57,7 +57,7 @@
     <p class="quiet">{route.param('q') ? 'Nothing matches.' : nothing}</p>
   {:else if found}
     {#if Object.keys(common).length}<p class="row common"><span class="quiet">All of these have</span> <Pairs pairs={common} filter /></p>{/if}
-    <Table label="What was found">
+    <Table label="Results">
       <thead><tr>{@render head()}</tr></thead>
       <tbody>{#each found.items as item (id(item))}<tr>{@render row(item, common)}</tr>{/each}</tbody>
     </Table>

@@ -5,11 +5,11 @@
 </script>
 
 <button class:held={held.since} aria-pressed={held.since !== 0} onclick={() => held.toggle()}
-  title={held.since ? 'The lists stand still. Press to see new data.' : 'Hold all lists still'}>
+  title={held.since ? 'All lists are frozen. Press to see new data.' : 'Stop live updates of all lists'}>
   <svg viewBox="0 0 12 12" aria-hidden="true">
     {#if held.since}<path d="M2.500 1.500v9l8-4.500z" />{:else}<path d="M2.500 1.500h2.500v9h-2.500zM7 1.500h2.500v9h-2.500z" />{/if}
   </svg>
-  <span>{held.since ? `Held at ${clock.time(held.since)}` : 'Hold still'}</span>
+  <span>{held.since ? `Frozen at ${clock.time(held.since)}` : 'Freeze'}</span>
 </button>
 
 <style>

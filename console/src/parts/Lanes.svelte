@@ -152,7 +152,7 @@
     {@const { bar } = near}
     <div class="tip" style:left="{Math.min(near.x + 14, width - 280)}px" style:top="{near.y + 18}px">
       <Pairs pairs={bar.key_values} />
-      <p><span class="pill {bar.kind}">{bar.kind === 'running' ? 'running' : RESULTS[bar.kind]}</span> {clock.time(bar.from)} to {bar.kind === 'running' ? 'now' : clock.time(bar.to)}</p>
+      <p><span class="pill {bar.kind}">{bar.kind === 'running' ? 'in flight' : RESULTS[bar.kind]}</span> {clock.time(bar.from)} to {bar.kind === 'running' ? 'now' : clock.time(bar.to)}</p>
       <p>{bar.consumer ?? 'a worker'}, attempt {bar.attempt}: waited {duration(bar.waited_ms)}, {bar.kind === 'running' ? 'runs for' : 'ran'} {duration(bar.to - bar.from)}</p>
       {#if bar.reason}<p class="bad">{reasonText(bar.reason)}</p>{/if}
     </div>

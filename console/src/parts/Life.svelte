@@ -11,7 +11,7 @@
   const TOP = 26
   /** About the width of a letter, in pixels. */
   const LETTER = 6.7
-  const WORDS = { ...RESULTS, running: 'running', waited: 'waited', later: 'delayed' }
+  const WORDS = { ...RESULTS, running: 'in flight', waited: 'waited', later: 'delayed' }
 
   let width = $state(0)
   const begin = $derived(steps[0]!.from)
@@ -45,10 +45,10 @@
   const isLong = $derived(width > 420)
 </script>
 
-<h2>Its life: {summary}</h2>
+<h2>Lifecycle: {summary}</h2>
 <figure bind:clientWidth={width}>
   {#if width}
-    <svg {width} height="92" role="img" aria-label="Its life: {summary}. The list of attempts says the same.">
+    <svg {width} height="92" role="img" aria-label="Lifecycle: {summary}. The list of attempts has the same data.">
       <Marks />
       {#each drawn as step, index (index)}
         {@const middle = step.left + step.width / 2}

@@ -18,7 +18,7 @@
       {inWindow(limit) || (limit.limit ? 'at once' : '')}{#if limit.bucket}{' '}for <Pairs pairs={limit.bucket} />{:else}.{/if}
     </p>
     {#if limit.limit}
-      <p class="quiet taken">{count(limit.used)} {limit.used === 1 ? 'is' : 'are'} taken{limit.holders?.length ? ', by' : '.'}</p>
+      <p class="quiet taken">{count(limit.used)} {limit.used === 1 ? 'is' : 'are'} in use{limit.holders?.length ? ' by' : '.'}</p>
     {/if}
     {#if limit.holders?.length}
       <ul>
@@ -33,7 +33,7 @@
         {/each}
       </ul>
     {/if}
-    {#if limit.retry_after_ms}<p class="quiet taken">There may be room in {duration(limit.retry_after_ms)}{inWindow(limit) ? '' : ', if a lease is not renewed'}.</p>{/if}
+    {#if limit.retry_after_ms}<p class="quiet taken">Capacity may be available in {duration(limit.retry_after_ms)}{inWindow(limit) ? '' : ', if a lease is not renewed'}.</p>{/if}
   </div>
 {/each}
 

@@ -5,7 +5,7 @@
 </script>
 
 <div role="status">
-  {#if connection.isLost}<p>The server does not answer. You see the data of {clock.time(connection.answered)} {clock.offset()}. The page tries again.</p>{/if}
+  {#if connection.isLost}<p>The server is not responding. This data is from {clock.time(connection.answered)} {clock.offset()}. Retrying …</p>{/if}
 </div>
 
 <style>

@@ -11,7 +11,7 @@
   <nav class="spread quiet" aria-label="Pages">
     <span>
       {#if of.count}<span>{of.count.exact ? '' : 'about '}{many(of.count.total, one, more)}</span>{order && of.items.length > 1 ? `, ${order}` : ''}{/if}
-      {#if of.restricted}(there may be others that you may not see){/if}
+      {#if of.restricted}(there may be others that you do not have permission to see){/if}
     </span>
     <span class="row">
       {#if route.param('page')}<a href={route.with({ page: undefined })}>First page</a>{/if}

@@ -14,7 +14,7 @@
   let { lock }: { lock?: string } = $props()
   const MINUTE = 60_000
   const PAUSE = 10_000
-  const ENDS: Record<PastHolder['end'], [text: string, kind: string]> = { held: ['still held', 'running'], released: ['released', 'done'], expired: ['expired', 'failed'], forced: ['taken away', 'warn'] }
+  const ENDS: Record<PastHolder['end'], [text: string, kind: string]> = { held: ['still held', 'running'], released: ['released', 'done'], expired: ['expired', 'failed'], forced: ['force-released', 'warn'] }
 
   /** In ms since 1970. */
   const at = $derived(Date.parse(route.param('at')) || undefined)
@@ -45,7 +45,7 @@
 
 <section class="card" aria-label="Past holders">
   <div class="spread">
-    <h2>Who had {lock ? 'it' : 'a lock'} {at === undefined ? 'lately' : `at ${clock.time(at, 'minute')}`}?</h2>
+    <h2>Who held {lock ? 'it' : 'a lock'} {at === undefined ? 'recently' : `at ${clock.time(at, 'minute')}`}?</h2>
     <form class="row" onsubmit={(event) => (event.preventDefault(), choose(field.value))}>
       <label class="quiet">At this time <input type="datetime-local" max="9999-12-31T23:59" value={written} bind:this={field} required /></label>
       <button class="help">Show</button>
@@ -56,7 +56,7 @@
   {#if found.value}
     {@const { page, now, since } = found.value}
     {#if page.items.length}
-      <Table label="Who had it">
+      <Table label="Holder history">
         <thead><tr>{#if !lock}<th>Lock</th><th>Key values</th>{/if}<th>Owner</th><th>From ({clock.offset()})</th><th>To</th><th class="number">Held for</th><th>End</th><th class="number">Fencing token</th></tr></thead>
         <tbody>
           {#each page.items as holder (`${holder.lock} ${holder.token}`)}
@@ -66,7 +66,7 @@
                 <td><a href={route.to(['locks', holder.lock], { at: route.param('at') })}><code>{holder.lock.slice(0, 8)}</code></a></td>
                 <td><Pairs pairs={holder.key_values} most={4} /></td>
               {/if}
-              <td class="name">{visible(holder.owner ?? 'somebody')}{#if holder.mode !== 'exclusive'}{' '}<span class="quiet">({holder.mode})</span>{/if}</td>
+              <td class="name">{visible(holder.owner ?? 'unnamed client')}{#if holder.mode !== 'exclusive'}{' '}<span class="quiet">({holder.mode})</span>{/if}</td>
               <td><Time at={now - holder.began_ago_ms} isBare /></td>
               <td class:none={holder.end === 'held'}>{#if holder.end === 'held'}now{:else}<Time at={now - holder.ended_ago_ms} isBare />{/if}</td>
               <td class="number">{duration(holder.held_for_ms)}</td>
@@ -78,9 +78,9 @@
       </Table>
       {#if page.next_page_token}<p class="quiet">These are the latest {page.items.length}. Choose a {at === undefined ? 'time' : 'lock'} to see others.</p>{/if}
     {:else}
-      <p class="quiet">Nobody, as far as is known.{#if since}{' '}The oldest grant that is remembered began at <Time at={since} />.{/if}</p>
+      <p class="quiet">No holder is recorded.{#if since}{' '}The oldest recorded grant started at <Time at={since} />.{/if}</p>
     {/if}
-    {#if page.restricted}<p class="quiet">There may be others that you may not see.</p>{/if}
+    {#if page.restricted}<p class="quiet">There may be others that you do not have permission to see.</p>{/if}
   {/if}
 </section>
 

@@ -127,7 +127,7 @@
         role="combobox" aria-expanded={choices.length > 0} aria-controls="choices" aria-autocomplete="list"
         aria-activedescendant={chosen < 0 ? undefined : `choice-${chosen}`} aria-label={label} placeholder={example}
         spellcheck="false" autocomplete="off" autocapitalize="none" aria-invalid={Boolean(mistake)} aria-describedby="query-help" />
-      <ul id="choices" role="listbox" aria-label="What can follow" hidden={!choices.length}>
+      <ul id="choices" role="listbox" aria-label="Suggestions" hidden={!choices.length}>
         {#each choices as choice, index (choice.text)}
           <!-- The keyboard stays in the field, which says which choice is active. -->
           <!-- svelte-ignore a11y_click_events_have_key_events -->
@@ -155,7 +155,7 @@
         <a class="pill" href={route.with({ q: query, page: undefined })} aria-current={query === route.param('q')}>{query}</a>
       {/each}
       {#if route.param('q') && !error}
-        <button class="small" onclick={() => saved.toggle(kind, route.param('q'))}>{isSaved ? 'Forget this query' : 'Save this query'}</button>
+        <button class="small" onclick={() => saved.toggle(kind, route.param('q'))}>{isSaved ? 'Remove this saved query' : 'Save this query'}</button>
       {/if}
     </div>
   {/if}

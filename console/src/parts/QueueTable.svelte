@@ -7,7 +7,7 @@
 
   /** `order` is the field by which they are ordered. Without it, they are ordered by name. */
   let { queues, order = '', begin }: { queues: Queue[]; order?: string; begin?: string } = $props()
-  const COLUMNS = { in_flight: 'Running', waiting: 'Waiting', delayed: 'Delayed', dead_letters: 'Given up', consumers_waiting: 'Free workers' }
+  const COLUMNS = { in_flight: 'In flight', waiting: 'Waiting', delayed: 'Delayed', dead_letters: 'Dead letters', consumers_waiting: 'Free workers' }
   const STATES = ['in_flight', 'waiting', 'delayed'] as const
 </script>
 

@@ -99,7 +99,7 @@
   <div class="inside">
     <input bind:value={text} oninput={ask} onkeydown={press} role="combobox" aria-expanded={numbered.length > 0} aria-controls="hits" aria-autocomplete="list"
       aria-activedescendant={numbered.length ? `hit-${chosen}` : undefined} aria-label="What to find" placeholder="A name, a value, repo=shop, or an id" spellcheck="false" autocomplete="off" autocapitalize="none" />
-    <div id="hits" role="listbox" aria-label="What was found">
+    <div id="hits" role="listbox" aria-label="Results">
       {#each kinds as kind (kind)}
         <div role="group" aria-labelledby="kind-{kind}">
           <div class="kind" id="kind-{kind}" role="presentation">{kind}</div>
@@ -113,7 +113,7 @@
     <div class="foot quiet" role="status">
       {#if trouble}<span class="bad">{trouble}</span>
       {:else if isBusy}Searching …
-      {:else if !found.hits.length}Nothing found. Work that has ended is found by its id, and in the history of its queue.{/if}
+      {:else if !found.hits.length}Nothing found. Finished work is found by its id, and in the history of its queue.{/if}
       {#if found.leftOut.length && !isBusy}<span>Not searched: {found.leftOut.join(', ')}.</span>{/if}
     </div>
   </div>

@@ -13,8 +13,8 @@
 
 {#if isShown}
   <aside aria-label="What Willow is">
-    <p><strong>Willow keeps programs out of each other’s way.</strong> A <a href={route.to(['locks'])}>lock</a> lets one deploy at a time,
-      a <a href={route.to(['limits'])}>limit</a> keeps a database or a GPU from overload, and a <a href={route.to(['queues'])}>queue</a> hands out work only when the limits allow.</p>
+    <p><strong>Willow coordinates your programs.</strong> A <a href={route.to(['locks'])}>lock</a> allows one deployment at a time,
+      a <a href={route.to(['limits'])}>limit</a> protects a database or a GPU from overload, and a <a href={route.to(['queues'])}>queue</a> delivers items (jobs) only when the limits allow.</p>
     <button class="small" onclick={close}>Close</button>
   </aside>
 {/if}

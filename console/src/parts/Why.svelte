@@ -11,7 +11,7 @@
 </script>
 
 {#if of.eligible && !of.reasons.length}
-  <p><strong>Nothing is in the way.</strong> The next free worker that asks for it gets it.</p>
+  <p><strong>Nothing is blocking it.</strong> The next free worker that asks for it gets it.</p>
 {/if}
 <ul>
   {#each of.reasons as reason (reason)}
@@ -32,14 +32,14 @@
         <strong>It is not due yet.</strong> The first item is due in {duration(reason.due_in_ms)}.
       {:else if reason.reason === 'no_consumer_matches'}
         <strong>No worker asks for it.</strong>
-        {reason.waiting ? `Those who are free want something else: ${count(reason.waiting)}.` : 'No worker is free, or none has been started.'}
+        {reason.waiting ? `Free workers that ask for other items: ${count(reason.waiting)}.` : 'No worker is free, or none has been started.'}
       {:else if reason.reason === 'after'}
-        <strong>It begins after other work.</strong>
+        <strong>It is waiting for its dependencies.</strong>
         {#each reason.items as item (item.id)}
-          <p><a href={route.to(['queues', queue, 'item', item.id])}><Pairs pairs={item.key_values} /></a> {item.consumer ? `is running on ${item.consumer}` : 'has not ended yet'}.</p>
+          <p><a href={route.to(['queues', queue, 'item', item.id])}><Pairs pairs={item.key_values} /></a> {item.consumer ? `is in flight on ${item.consumer}` : 'has not finished yet'}.</p>
         {/each}
       {:else if reason.reason === 'in_flight'}
-        <strong>Work with the same key values is running.</strong> It comes afterwards.
+        <strong>An item with the same key values is in flight.</strong> This one follows it.
       {:else if reason.reason === 'empty'}
         <strong>Nothing waits here.</strong>
       {/if}

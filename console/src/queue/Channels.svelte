@@ -10,14 +10,14 @@
   import Sort from '../parts/Sort.svelte'
 
   let { queue, of }: { queue: string; of: Queue | undefined } = $props()
-  const order = orderOf(() => of?.channels, { by: [{ key: '_willow_waiting', direction: 'desc' }], inWords: 'those in which most waits first' })
+  const order = orderOf(() => of?.channels, { by: [{ key: '_willow_waiting', direction: 'desc' }], inWords: 'most waiting items first' })
   const fields = ['waiting', 'delayed', 'in_flight', 'oldest_waiting_ms', 'idle_ms']
 </script>
 
 <p class="lead">A channel is all items of the queue that have the same key values.</p>
 {#if order.isKnown}
 <Found path="{pathOf(queue)}/channels" order={order.value} example="@waiting > 100 order by @waiting desc" {fields} one="channel" id={(channel: Channel) => channel.id}>
-  {#snippet head()}<th>Channel</th><th class="keys">Key values</th><th class="number"><Sort by="@in_flight">Running</Sort></th><th class="number"><Sort by="@waiting">Waiting</Sort></th><th class="number"><Sort by="@delayed">Delayed</Sort></th><th class="number"><Sort by="@oldest_waiting_ms">Oldest waits for</Sort></th>{/snippet}
+  {#snippet head()}<th>Channel</th><th class="keys">Key values</th><th class="number"><Sort by="@in_flight">In flight</Sort></th><th class="number"><Sort by="@waiting">Waiting</Sort></th><th class="number"><Sort by="@delayed">Delayed</Sort></th><th class="number"><Sort by="@oldest_waiting_ms">Oldest wait</Sort></th>{/snippet}
   {#snippet row(channel: Channel, common)}
     <td><a href={route.to(['queues', queue, 'channel', channel.id])}><code>{channel.id.slice(0, 8)}</code></a></td>
     <td><Pairs pairs={otherPairs(channel.key_values, common)} filter />

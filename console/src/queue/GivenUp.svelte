@@ -20,7 +20,7 @@
 </script>
 
 {#if order.isKnown}
-<Found {path} order={order.value} example={'@reason prefix "no space"'} {fields} one="item" nothing="No item was given up." id={(item: Item) => item.id}>
+<Found {path} order={order.value} example={'@reason prefix "no space"'} {fields} one="item" nothing="There are no dead letters." id={(item: Item) => item.id}>
   {#snippet tools(text, isUnclear, again)}
     <Groups {path} />
     <span class="gap actions">

@@ -36,13 +36,13 @@
   </section>
 {:else}
   {#if activity.value}<section class="card"><Activity minutes={activity.value} {open} /></section>{/if}
-  <Found {path} {keysOf} example={'@result = "failed" and repo = "shop"'} {fields} one="entry" more="entries" nothing="Nothing has ended yet."
+  <Found {path} {keysOf} example={'@result = "failed" and repo = "shop"'} {fields} one="entry" more="entries" nothing="Nothing has finished yet."
     id={nameOf}>
     {#snippet tools()}
       <Only field="result" values={RESULTS} />
       <Groups {path} {keysOf} />
     {/snippet}
-    {#snippet head()}<th>Item</th><th>Ended, {clock.offset()}</th><th>Result</th><th class="keys">Key values</th><th>Reason or result</th><th>Worker</th><th class="number">Waited</th><th class="number">Took</th>{/snippet}
+    {#snippet head()}<th>Item</th><th>Finished, {clock.offset()}</th><th>Result</th><th class="keys">Key values</th><th>Reason or result</th><th>Worker</th><th class="number">Waited</th><th class="number">Took</th>{/snippet}
     {#snippet row(entry: HistoryEntry, common)}
       <td><a href={route.to(['queues', queue, 'item', entry.item])}><code>{entry.item.slice(0, 8)}</code></a></td>
       <td class="bare" title="{duration(entry.ended_ago_ms)} ago"><Time at={steady(nameOf(entry), Date.now() - entry.ended_ago_ms)} isBare /></td>

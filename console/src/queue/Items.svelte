@@ -22,7 +22,7 @@
   let rows = $state.raw<Item[]>([])
   const starts = startsOf(() => queue, () => rows.filter(({ state }) => state === 'waiting').map(({ id }) => id))
   const fields = ['state', 'priority', 'attempts', 'reason', 'consumer', 'age_ms', 'due_in_ms', 'lease_expires_in_ms']
-  const STATES = { in_flight: 'running', waiting: 'waiting', delayed: 'delayed' }
+  const STATES = { in_flight: 'in flight', waiting: 'waiting', delayed: 'delayed' }
 </script>
 
 {#if order.isKnown}
@@ -38,11 +38,11 @@
   {#snippet row(item: Item, common)}
     {@const address = route.to(['queues', queue, 'item', item.id])}
     <td><a href={address}><code>{item.id.slice(0, 8)}</code></a></td>
-    <td><span class="pill {item.state}">{item.cancelled ? 'stopping' : item.state === 'in_flight' ? 'running' : item.state}</span></td>
+    <td><span class="pill {item.state}">{item.cancelled ? 'stopping' : item.state === 'in_flight' ? 'in flight' : item.state}</span></td>
     <td><Pairs pairs={otherPairs(item.key_values, common)} filter /></td>
     <td class="bare long">
       {#if item.state === 'in_flight'}on {item.consumer ?? 'a worker'}{#if item.progress}<p class="quiet"><Linked text={item.progress} /></p>{/if}
-      {:else if item.after?.length}<a href={address}>begins after others</a>
+      {:else if item.after?.length}<a href={address}>waiting for dependencies</a>
       {:else if item.state === 'delayed'}due in {duration(item.due_in_ms ?? 0)}
       {:else}<Reason {queue} channel={item.channel} href={address} />{/if}
       {#if item.state === 'waiting'}<When start={starts.of(item.id)} />{/if}

@@ -45,7 +45,7 @@
   function inWords(reason: Reason): string | undefined {
     if (reason.reason === 'limited') return `limit ${reason.denied_by[0]?.rule_name ?? ''}`
     if (reason.reason === 'tainted') return `taint ${reason.taints.map(taintText).join(', ')}`
-    const words: Partial<Record<Reason['reason'], string>> = { paused: 'a pause', no_consumer_matches: 'a free worker', after: 'other items', in_flight: 'an earlier item', not_due: 'an earlier item' }
+    const words: Partial<Record<Reason['reason'], string>> = { paused: 'a pause', no_consumer_matches: 'a free worker', after: 'its dependencies', in_flight: 'an earlier item', not_due: 'an earlier item' }
     return words[reason.reason]
   }
   const cause = $derived.by(() => {

@@ -21,7 +21,7 @@
 
 <section class="card stack">
   <div class="spread">
-    <p class="lead">{schedules.value?.items.length === 0 ? 'Nothing is added by itself yet. ' : ''}A schedule adds an item again and again, such as every night.</p>
+    <p class="lead">{schedules.value?.items.length === 0 ? 'There are no schedules yet. ' : ''}A schedule enqueues a recurring item, like a cron job.</p>
     <Act needs="queues.manage" {queue} onclick={() => createSchedule(queue, schedules.value?.items ?? [], schedules.again)}>New schedule …</Act>
   </div>
   <Trouble of={schedules} />

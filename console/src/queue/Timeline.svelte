@@ -87,7 +87,7 @@
     return found
   })
 
-  const summary = $derived(`${many(shown.length, 'piece')} of work by ${by}, ${clock.time(range[0])} to ${clock.time(range[1])} ${clock.offset(range[1])}. The table below says the same.`)
+  const summary = $derived(`${many(shown.length, 'attempt')} by ${by}, ${clock.time(range[0])} to ${clock.time(range[1])} ${clock.offset(range[1])}. The table below has the same data.`)
   const address = ({ item }: Bar) => route.to(['queues', queue, 'item', item])
   function open(bar: Bar, isNewTab: boolean) {
     if (isNewTab) window.open(address(bar), '_blank', 'noopener')
@@ -131,18 +131,18 @@
       <p>Nothing has run in this time.{#if of?.counts.waiting}{' '}<a href={route.to(['queues', queue, 'items'])}>{many(of.counts.waiting, 'item')} {of.counts.waiting === 1 ? 'waits' : 'wait'}: see why</a>.{/if}</p>
     {/if}
     {#if of && !of.history_bytes}
-      <p>This queue keeps no history, so only work that runs now is drawn. To keep some:</p>
+      <p>This queue keeps no history, so only items in flight are shown. To keep some:</p>
       <Command text={command('queue update', [queue], { 'history-bytes': '256KiB' })} />
     {/if}
     <div class="spread foot quiet">
       <div class="row legend">
         {#each ['done', 'failed', 'running', 'cancelled'] as kind (kind)}
-          <span class="row"><svg viewBox="0 0 14 14" aria-hidden="true"><rect class={kind} x=".5" y=".5" width="13" height="13" rx="3" /></svg>{kind}</span>
+          <span class="row"><svg viewBox="0 0 14 14" aria-hidden="true"><rect class={kind} x=".5" y=".5" width="13" height="13" rx="3" /></svg>{kind === 'running' ? 'in flight' : kind}</span>
         {/each}
       </div>
       <span>
         {#if found.others}The {GROUPS} with the most work; {many(found.others, 'other')} left out.{/if}
-        {#if since > range[0] && shown.length}The history begins at {clock.time(since)}.{/if}
+        {#if since > range[0] && shown.length}The history starts at {clock.time(since)}.{/if}
         Click a bar for its item. Drag to see only that time.
       </span>
     </div>

@@ -17,10 +17,10 @@
 </script>
 
 <details bind:open={isOpen}>
-  <summary>The same as a table</summary>
+  <summary>Show as a table</summary>
   {#if isOpen}
     <Table label="Work by {by}">
-      <thead><tr><th>{by === WORKER ? 'Worker' : by}</th><th class="number">At once</th><th class="number">Used</th><th class="number">Waits (median)</th><th class="number">Done</th><th class="number">Failed</th><th class="number">Running</th></tr></thead>
+      <thead><tr><th>{by === WORKER ? 'Worker' : by}</th><th class="number">Concurrency</th><th class="number">Used</th><th class="number">Waits (median)</th><th class="number">Done</th><th class="number">Failed</th><th class="number">In flight</th></tr></thead>
       <tbody>
         {#each groups as group (group.name)}
           <tr>
@@ -33,8 +33,8 @@
         {/each}
       </tbody>
     </Table>
-    <Table label="Each piece of work">
-      <thead><tr><th>Began, {clock.offset()}</th><th>Item</th><th>Key values</th><th>Worker</th><th>Result</th><th class="number">Waited</th><th class="number">Ran</th></tr></thead>
+    <Table label="All attempts">
+      <thead><tr><th>Started, {clock.offset()}</th><th>Item</th><th>Key values</th><th>Worker</th><th>Result</th><th class="number">Waited</th><th class="number">Ran</th></tr></thead>
       <tbody>
         {#each bars.slice(0, ROWS) as bar, index (index)}
           <tr>
@@ -42,7 +42,7 @@
             <td><a href={address(bar)}><code>{bar.item.slice(0, 8)}</code></a></td>
             <td><Pairs pairs={bar.key_values} /></td>
             <td>{bar.consumer ?? '–'}</td>
-            <td>{bar.kind === 'running' ? 'running' : RESULTS[bar.kind]}{#if bar.reason}: {bar.reason}{/if}</td>
+            <td>{bar.kind === 'running' ? 'in flight' : RESULTS[bar.kind]}{#if bar.reason}: {bar.reason}{/if}</td>
             <td class="number">{duration(bar.waited_ms)}</td>
             <td class="number">{duration(bar.to - bar.from)}</td>
           </tr>

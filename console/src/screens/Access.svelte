@@ -32,13 +32,13 @@
   {#if access.value && !access.value.is_on}
     <section class="card">
       <h2>This server is open</h2>
-      <p>Whoever reaches it may see and change everything. Access control begins with the first identity.</p>
-      <Act needs="access.manage" onclick={() => turnOnAccess(access.again)}>Turn access control on …</Act>
+      <p>Every client that can reach it can read and change everything. Creating the first identity enables access control.</p>
+      <Act needs="access.manage" onclick={() => turnOnAccess(access.again)}>Enable access control …</Act>
     </section>
   {:else if access.value}
     <section class="card">
       <Table label="Identities">
-        <thead><tr><th>Name</th><th>May</th><th>Token used</th><th>Changed</th><th><span class="unseen">Actions</span></th></tr></thead>
+        <thead><tr><th>Name</th><th>Permissions</th><th>Token used</th><th>Changed</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each access.value.identities as identity (identity.name)}
             <tr>

@@ -42,7 +42,7 @@
   <p class="quiet"><a href={route.to(['queues', queue])}>{queue}</a> / <a href={route.to(['queues', queue, 'channels'])}>channels</a></p>
   <div class="spread">
     <h1>{#if channel}<Pairs pairs={channel.key_values} />{:else}Channel{/if}</h1>
-    {#if channel}<Act needs="queues.manage" {queue} onclick={() => taintQueue(queue, query, found.again)}>Keep workers away (taint) …</Act>{/if}
+    {#if channel}<Act needs="queues.manage" {queue} onclick={() => taintQueue(queue, query, found.again)}>Add a taint …</Act>{/if}
   </div>
   <Trouble of={found} />
   {#if found.error && channel}
@@ -54,7 +54,7 @@
     </section>
     {#if found.value?.chain}
       <section class="card">
-        <h2>Who waits for whom?</h2>
+        <h2>Wait chain</h2>
         <Chain chain={found.value.chain} first="The next item" after={found.again} />
       </section>
     {/if}
@@ -62,8 +62,8 @@
       <h2>Details</h2>
       <dl>
         <dt>Items</dt>
-        <dd><a href={route.to(['queues', queue, 'items'], { q: query })}>{count(channel.counts.waiting)} waiting, {count(channel.counts.delayed)} delayed, {count(channel.counts.in_flight)} running</a></dd>
-        {#if channel.oldest_waiting_ms !== undefined}<dt>The oldest waits for</dt><dd>{duration(channel.oldest_waiting_ms)}</dd>{/if}
+        <dd><a href={route.to(['queues', queue, 'items'], { q: query })}>{count(channel.counts.waiting)} waiting, {count(channel.counts.delayed)} delayed, {count(channel.counts.in_flight)} in flight</a></dd>
+        {#if channel.oldest_waiting_ms !== undefined}<dt>Oldest wait</dt><dd>{duration(channel.oldest_waiting_ms)}</dd>{/if}
         {#if channel.taints.length}<dt>Taints</dt><dd>{channel.taints.map(taintText).join(', ')}</dd>{/if}
         {#if Object.keys(channel.metadata ?? {}).length}<dt>Metadata</dt><dd><Pairs pairs={channel.metadata!} /></dd>{/if}
       </dl>

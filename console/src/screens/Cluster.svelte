@@ -26,7 +26,7 @@
     <section class="card">
       <h2>Nodes</h2>
       <Table label="Nodes" isSlim>
-        <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Entries behind</th><th class="number">Log</th><th class="number">Free disk</th>
+        <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Lag (entries)</th><th class="number">Log</th><th class="number">Free disk</th>
           {#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.nodes as node (node.id)}
@@ -47,7 +47,7 @@
     <section class="card">
       <h2>Groups</h2>
       <Table label="Groups" isSlim>
-        <thead><tr><th>Group</th><th>What it has</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
+        <thead><tr><th>Group</th><th>Contents</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.groups ?? [] as group (group.id)}
             <tr>
@@ -56,7 +56,7 @@
               <td>{#if group.leader === undefined}<span class="pill failed">none</span>{:else}node {group.leader}{/if}</td>
               <td>{group.voters?.join(', ') ?? '–'}</td>
               <td class:none={!group.learners?.length}>{group.learners?.join(', ') || '–'}</td>
-              {#if isSeveral}<td><Act needs="cluster.manage" onclick={() => handOver(group, cluster.again)}>Hand over …</Act></td>{/if}
+              {#if isSeveral}<td><Act needs="cluster.manage" onclick={() => handOver(group, cluster.again)}>Transfer leadership …</Act></td>{/if}
             </tr>
           {/each}
         </tbody>
@@ -72,9 +72,9 @@
           {#each spaces.value as space (space.number)}
             <tr>
               <td>{space.name}{#if space.queue}{' '}<span class="quiet">the queue {space.queue}</span>{/if}</td>
-              <td><span class="pill {space.state}">{space.state}</span>{#if space.moving_to}{' '}<span class="pill delayed">moves to group {space.moving_to}</span>{/if}</td>
+              <td><span class="pill {space.state}">{space.state}</span>{#if space.moving_to}{' '}<span class="pill delayed">moving to group {space.moving_to}</span>{/if}</td>
               <td>{space.group}</td>
-              {#if isSeveral}<td>{#if space.name !== 'default'}<Act needs="spaces.manage" onclick={() => isolateSpace(space, spaces.again)}>Own nodes …</Act>{/if}</td>{/if}
+              {#if isSeveral}<td>{#if space.name !== 'default'}<Act needs="spaces.manage" onclick={() => isolateSpace(space, spaces.again)}>Isolate …</Act>{/if}</td>{/if}
             </tr>
           {/each}
         </tbody>

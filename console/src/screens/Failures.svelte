@@ -52,13 +52,13 @@
 <div class="stack">
   <div>
     <h1>Failures</h1>
-    <p class="quiet">An item whose attempt has <b>failed</b> is tried again. After its last attempt, it is <b>given up</b>, and stays until you retry or delete it.</p>
+    <p class="quiet">An item whose attempt has <b>failed</b> is retried. After its last attempt, it is <b>dead-lettered</b>, and stays until you retry or delete it.</p>
   </div>
   <Trouble of={failures} />
   {#if failures.value?.length}
     <section class="card">
       <Table label="Failures by queue">
-        <thead><tr><th>Queue</th><th>Failed attempts in its history</th><th>Given up</th><th><span class="unseen">Actions</span></th></tr></thead>
+        <thead><tr><th>Queue</th><th>Failed attempts in its history</th><th>Dead letters</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each failures.value as { queue, attempts, dead } (queue.id)}
             <tr>
@@ -79,7 +79,7 @@
       </Table>
     </section>
   {:else if failures.value}
-    <p class="quiet">No queue has a failure in its history, and nothing was given up.</p>
+    <p class="quiet">No queue has a failure in its history, and there are no dead letters.</p>
   {/if}
 </div>
 

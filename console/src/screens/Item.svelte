@@ -88,7 +88,7 @@
   {#if found.value && !item && !attempts.length}
     <section class="card">
       <h2>Nothing is known about this item</h2>
-      <p>It is not in the queue {queue}, and <a href={route.to(['queues', queue, 'history'])}>its history</a> does not go back so far, or keeps nothing. This lets it remember more:</p>
+      <p>It is not in the queue {queue}, and <a href={route.to(['queues', queue, 'history'])}>its history</a> does not reach back that far, or is disabled. To retain more:</p>
       <Command text={command('queue update', [queue], { 'history-bytes': '4MiB' })} />
     </section>
   {/if}
@@ -105,7 +105,7 @@
       {/if}
       {#if chain}
         <section class="card">
-          <h2>{isWaiting ? 'Who waits for whom?' : 'Why does it not go on?'}</h2>
+          <h2>{isWaiting ? 'Wait chain' : 'What is blocking it?'}</h2>
           <Chain {chain} first={isWaiting ? 'This item' : `Its worker ${visible(item?.consumer ?? '')}`} after={found.again} />
         </section>
       {/if}
@@ -115,7 +115,7 @@
   {#if attempts.length}
     <section class="card">
       <Attempts {attempts} />
-      {#if forgotten > 0}<p class="quiet">The history has forgotten {forgotten === 1 ? 'the first attempt' : `the first ${many(forgotten, 'attempt')}`}.</p>{/if}
+      {#if forgotten > 0}<p class="quiet">The history no longer has {forgotten === 1 ? 'the first attempt' : `the first ${many(forgotten, 'attempt')}`}.</p>{/if}
     </section>
   {/if}
   {#if item}
@@ -127,10 +127,10 @@
         <dt>Attempts</dt><dd>{count(item.attempts)} of {item.max_attempts}</dd>
         <dt>Priority</dt><dd>{item.priority}</dd>
         {#if item.after?.length}
-          <dt>Begins after</dt>
+          <dt>Depends on</dt>
           <dd>{#each item.after as other (other)}<a href={route.to(['queues', queue, 'item', other])}><code>{other.slice(0, 8)}</code></a>{' '}{/each}</dd>
         {/if}
-        {#if item.lease_expires_in_ms !== undefined}<dt>Its worker loses it, unless it renews within</dt><dd>{duration(item.lease_expires_in_ms)}</dd>{/if}
+        {#if item.lease_expires_in_ms !== undefined}<dt>Lease expires in</dt><dd>{duration(item.lease_expires_in_ms)}</dd>{/if}
         {#if item.due_in_ms !== undefined}<dt>Due in</dt><dd>{duration(item.due_in_ms)}</dd>{/if}
         {#if item.reason && !attempts.some(({ reason }) => reason)}<dt>Last failure</dt><dd><Linked text={item.reason} /></dd>{/if}
         {#if item.traceparent}<dt>Trace</dt><dd><code>{item.traceparent.split('-')[1]}</code></dd>{/if}

@@ -60,7 +60,7 @@
     {#if isAsked}
       <Trouble of={trial} />
       {#if trial.value && !trial.error}
-        {#if trial.value.allowed}<p><strong class="pill done">Yes.</strong> {matched.length ? 'There is room in every limit.' : 'No rule applies to these key values.'}</p>
+        {#if trial.value.allowed}<p><strong class="pill done">Yes.</strong> {matched.length ? 'Every limit has capacity.' : 'No rule applies to these key values.'}</p>
         {:else}<div><p><strong class="pill failed">No.</strong></p><Limited by={trial.value.denied_by} /></div>{/if}
         {#if matched.length}
           <ul>

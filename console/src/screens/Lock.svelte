@@ -38,10 +38,10 @@
   <p class="quiet"><a href={route.to(['locks'])}>Locks</a> / lock</p>
   <div class="spread">
     <h1>{#if pairs}<Pairs {pairs} />{:else}Lock{/if}</h1>
-    {#if lock.value && !isFree}<Act needs="locks.force" class="danger" onclick={() => forceRelease(lock.value!, lock.again)}>Take it away …</Act>{/if}
+    {#if lock.value && !isFree}<Act needs="locks.force" class="danger" onclick={() => forceRelease(lock.value!, lock.again)}>Force release …</Act>{/if}
   </div>
   {#if isFree}
-    <p>Nobody holds this lock now.</p>
+    <p>This lock is not held.</p>
   {:else}
     <Trouble of={lock} />
     {#if lock.value}
@@ -49,29 +49,29 @@
       <section class="card">
         <h2>Held by</h2>
         <Table label="Holders" isSlim>
-          <thead><tr><th>Owner</th><th>Mode</th><th>Held for</th><th>Lost, unless renewed within</th><th class="number">Fencing token</th></tr></thead>
+          <thead><tr><th>Owner</th><th>Mode</th><th>Held for</th><th>Lease expires in</th><th class="number">Fencing token</th></tr></thead>
           <tbody>
             {#each lock.value.holders as holder (holder.token)}
-              <tr><td class="name">{visible(holder.owner ?? 'somebody')}</td><td>{holder.mode}</td><td>{duration(holder.held_for_ms)}</td>
+              <tr><td class="name">{visible(holder.owner ?? 'unnamed client')}</td><td>{holder.mode}</td><td>{duration(holder.held_for_ms)}</td>
                 <td>{duration(holder.expires_in_ms)}</td><td class="number">{holder.token}</td></tr>
             {/each}
           </tbody>
         </Table>
-        <p class="quiet note">The fencing token grows with each new holder. A database that remembers the largest one can refuse an old holder.</p>
+        <p class="quiet note">The fencing token increases with each new holder. A database that stores the highest token can reject a stale holder.</p>
       </section>
       <section class="card">
-        <h2>In line</h2>
+        <h2>Waiters</h2>
         {#if lock.value.waiters.length}
-          <Table label="In line" isSlim>
-            <thead><tr><th>Owner</th><th>Mode</th><th>In line for</th></tr></thead>
+          <Table label="Waiters" isSlim>
+            <thead><tr><th>Owner</th><th>Mode</th><th>Waiting for</th></tr></thead>
             <tbody>
               {#each lock.value.waiters as waiter (waiter.position)}
-                <tr><td class="name"><span class="quiet">{waiter.position}.</span> {visible(waiter.owner ?? 'somebody')}</td><td>{waiter.mode}</td><td>{duration(waiter.waiting_for_ms)}</td></tr>
+                <tr><td class="name"><span class="quiet">{waiter.position}.</span> {visible(waiter.owner ?? 'unnamed client')}</td><td>{waiter.mode}</td><td>{duration(waiter.waiting_for_ms)}</td></tr>
               {/each}
             </tbody>
           </Table>
           {#if lock.value.waiting > lock.value.waiters.length}<p class="quiet">{count(lock.value.waiting)} in all</p>{/if}
-        {:else}<p class="quiet">Nobody waits for it.</p>{/if}
+        {:else}<p class="quiet">There are no waiters.</p>{/if}
       </section>
     {/if}
   {/if}

@@ -23,13 +23,13 @@
 <div class="stack">
   <h1>Locks</h1>
   {#if causes.length && !route.param('q') && !route.param('page')}
-    <section class="card" aria-label="Locks that programs wait for">
+    <section class="card" aria-label="Contended locks">
       <Causes {causes} after={overview.again} />
-      {#if others > 0}<p class="quiet">{many(others, 'more program waits', 'more programs wait')} for other locks.</p>{/if}
+      {#if others > 0}<p class="quiet">{many(others, 'more client waits', 'more clients wait')} for other locks.</p>{/if}
     </section>
   {/if}
-  <Found path="/locks" example={'env = "prod" and @waiting > 0'} {fields} one="lock" nothing="Nobody holds a lock." id={(lock: Lock) => lock.id}>
-    {#snippet head()}<th>Lock</th><th class="keys">Key values</th><th>Held by</th><th class="number"><Sort by="@held_for_ms">Held for</Sort></th><th class="number"><Sort by="@waiting">In line</Sort></th>{/snippet}
+  <Found path="/locks" example={'env = "prod" and @waiting > 0'} {fields} one="lock" nothing="No locks are held." id={(lock: Lock) => lock.id}>
+    {#snippet head()}<th>Lock</th><th class="keys">Key values</th><th>Held by</th><th class="number"><Sort by="@held_for_ms">Held for</Sort></th><th class="number"><Sort by="@waiting">Waiters</Sort></th>{/snippet}
     {#snippet row(lock: Lock, common)}
       <td><a href={route.to(['locks', lock.id])}><code>{lock.id.slice(0, 8)}</code></a></td>
       <td><Pairs pairs={otherPairs(lock.key_values, common)} filter /></td>

@@ -16,7 +16,7 @@
   <form class="stack" onsubmit={begin}>
     <label for="token">Your token</label>
     <input id="token" type="password" bind:value={token} required autocomplete="current-password" />
-    <p class="quiet">An administrator makes one with <code>willow access create NAME</code>. This tab remembers it until you close it.</p>
+    <p class="quiet">An administrator creates one with <code>willow access create NAME</code>. This tab remembers it until you close it.</p>
     <button class:main={isOnlyWay}>Log in</button>
   </form>
 {/snippet}

@@ -38,14 +38,14 @@
   const heading = $derived.by(() => {
     if (!overview.value) return 'Overview'
     if (!waiting) return 'Nothing waits.'
-    return `${count(waiting)} ${waiting === 1 ? 'waits' : 'wait'}.${causes.length ? ` This is in ${waiting === 1 ? 'its' : 'their'} way.` : ''}`
+    return `${count(waiting)} ${waiting === 1 ? 'waits' : 'wait'}.${causes.length ? ` This is what blocks ${waiting === 1 ? 'it' : 'them'}.` : ''}`
   })
   const hasLimits = $derived(Boolean(overview.value?.fullest_limits.length) || causes.some(({ limit }) => limit))
   const by = (order: string) => route.to(['queues'], { order })
   const totals = $derived<[number: number | undefined, name: string, href: string][]>([
-    [all?.in_flight, 'running', by('in_flight')],
+    [all?.in_flight, 'in flight', by('in_flight')],
     [all?.delayed, 'delayed', by('delayed')],
-    [all?.dead_letters, 'given up', route.to(['failures'])],
+    [all?.dead_letters, 'dead-lettered', route.to(['failures'])],
     [locks?.held, locks?.held === 1 ? 'lock held' : 'locks held', route.to(['locks'])],
   ])
   const again = () => [overview, queues].forEach(({ again }) => again())
@@ -64,24 +64,24 @@
   <Trouble of={overview} />
   <Circles found={overview.value?.deadlocks} after={again} />
   {#if overview.value}
-    <section class="card" aria-label="What is in the way">
+    <section class="card" aria-label="Bottlenecks">
       {#if causes.length}
         <Causes {causes} after={again} />
       {:else if !waiting}
         <p class="free">
           <svg viewBox="0 0 24 24" aria-hidden="true"><circle cx="12" cy="12" r="12" /><path d="m7 12.500 3.500 3.500 6.500-7.500" /></svg>
-          <span><b>Nothing is in the way.</b> <span class="quiet">If work has to wait, you see here for which limit, lock or worker, and what helps.</span></span>
+          <span><b>There are no bottlenecks.</b> <span class="quiet">When work has to wait, this shows the limit, lock or worker that it waits for, and how to resolve it.</span></span>
         </p>
       {/if}
       {#if waiting > explained}<p class="note">{causes.length ? many(waiting - explained, 'more waits for another cause.', 'more wait for other causes.') : 'The causes are not known here.'} Each item in <a href={by('waiting')}>its queue</a> says why it waits.</p>{/if}
-      {#if missing_queues}<p class="note bad">Left out, because the nodes do not answer: {many(missing_queues, 'queue')}.</p>{/if}
-      {#if is_restricted}<p class="note">This is only the part that you may see.</p>{/if}
+      {#if missing_queues}<p class="note bad">Omitted, because their nodes are not responding: {many(missing_queues, 'queue')}.</p>{/if}
+      {#if is_restricted}<p class="note">This shows only what you have permission to see.</p>{/if}
     </section>
     {#if overview.value.oldest_waiting.length || hasLimits}
       <div class="halves">
         {#if overview.value.oldest_waiting.length}
           <section class="card">
-            <h2>Waits longest</h2>
+            <h2>Longest waiting</h2>
             <ul class="oldest">
               {#each overview.value.oldest_waiting.slice(0, LISTED) as { queue, channel, key_values, waits_ms } (channel)}
                 {@const href = route.to(['queues', queue, 'channel', channel])}
@@ -96,7 +96,7 @@
         {#if hasLimits}<section class="card"><h2>The tightest limits</h2><Buckets given={overview.value} most={LISTED} /></section>{/if}
       </div>
     {/if}
-    {#if all?.total}<section class="card"><h2>What has ended</h2><Activity minutes={overview.value.minutes} /></section>{/if}
+    {#if all?.total}<section class="card"><h2>Finished work</h2><Activity minutes={overview.value.minutes} /></section>{/if}
   {/if}
   <section class="card">
     <div class="spread"><h2>Queues</h2><Act needs="queues.manage" onclick={createQueue}>New queue …</Act></div>
@@ -105,7 +105,7 @@
       <QueueTable queues={queues.value.items} order="waiting" />
       {#if queues.value.next_page_token}<p class="note"><a href={route.to(['queues'])}>All {all ? many(all.total, 'queue') : 'queues'}</a></p>{/if}
     {:else if queues.value}
-      <p class="quiet">There is no queue yet. Programs add work to a queue, and workers take it from there.</p>
+      <p class="quiet">There is no queue yet. Producers enqueue items, and workers dequeue them.</p>
     {/if}
   </section>
   <Changes />

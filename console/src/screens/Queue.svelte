@@ -34,7 +34,7 @@
     ['timeline', 'Timeline', Timeline],
     ['items', 'Items', Items, queue.value && queue.value.counts.waiting + queue.value.counts.delayed + queue.value.counts.in_flight],
     ['channels', 'Channels', Channels, queue.value?.channels],
-    ['given-up', 'Given up', GivenUp, queue.value?.dead_letters],
+    ['given-up', 'Dead letters', GivenUp, queue.value?.dead_letters],
     ['history', 'History', History],
     ['schedules', 'Schedules', Schedules],
   ])
@@ -57,8 +57,8 @@
         {#if permissions.has('queues.manage', name)}
           <Menu label="More actions">
             <button onclick={() => changeSettings(of, queue.again)}>Settings …</button>
-            {#if of.state === 'active'}<button onclick={() => drainQueue(of, queue.again)}>Accept no new items …</button>{/if}
-            <button onclick={() => taintQueue(name, '', queue.again)}>Keep workers away (taint) …</button>
+            {#if of.state === 'active'}<button onclick={() => drainQueue(of, queue.again)}>Drain (reject new items) …</button>{/if}
+            <button onclick={() => taintQueue(name, '', queue.again)}>Add a taint …</button>
             <button onclick={() => (location.hash = route.to(['what-if'], { queue: name }))}>What if it had more workers?</button>
             <button class="danger" onclick={() => deleteQueue(of, () => (location.hash = route.to([])))}>Delete …</button>
           </Menu>
@@ -70,7 +70,7 @@
   {#if pauses.length || queue.value?.query_taints?.length}
     <div class="row parts">
       {#each pauses as pause, index (index)}
-        <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'no new items'}</span> <Which query={pause.query} />
+        <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'draining'}</span> <Which query={pause.query} />
           <Act needs="queues.manage" queue={name} class="small" onclick={() => endPause(name, pause.query!, queue.again)}>Resume …</Act></p>
       {/each}
       {#each queue.value?.query_taints ?? [] as tainted, index (index)}

@@ -25,14 +25,14 @@
 <div class="stack">
   <div class="spread"><h1>Queues</h1><Act needs="queues.manage" onclick={createQueue}>New queue …</Act></div>
   <section class="card stack">
-    <input type="search" aria-label="The name begins with" placeholder="The name begins with …" value={begin} spellcheck="false" autocapitalize="none"
+    <input type="search" aria-label="Name starts with" placeholder="Name starts with …" value={begin} spellcheck="false" autocapitalize="none"
       oninput={(event) => location.replace(route.with({ begin: event.currentTarget.value, page: undefined }))} />
     <Trouble of={queues} />
     {#if queues.value?.items.length}
       <QueueTable queues={queues.value.items} {order} {begin} />
       <Pages of={queues.value} one="queue" />
     {:else if queues.value}
-      <p class="quiet">{begin ? 'No name begins with this.' : 'There is no queue yet.'}</p>
+      <p class="quiet">{begin ? 'No name starts with this.' : 'There is no queue yet.'}</p>
     {/if}
   </section>
 </div>

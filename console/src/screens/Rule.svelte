@@ -39,11 +39,11 @@
   {#if rule.value}
     <p>
       Allows <b>{allowed(rule.value.limit, rule.value)}</b> for each <Pairs pairs={rule.value.key_values} />
-      {#if rule.value.mode === 'shadow'}<span class="pill">trial: would have denied {count(rule.value.shadow_denials)}</span>{/if}
+      {#if rule.value.mode === 'shadow'}<span class="pill">shadow mode: would have denied {count(rule.value.shadow_denials)}</span>{/if}
     </p>
-    <section class="card"><h2>What is used</h2><Buckets rule={rule.value.name} /></section>
+    <section class="card"><h2>Usage</h2><Buckets rule={rule.value.name} /></section>
     <section class="card">
-      <div class="spread"><h2>Overrides: another limit for some</h2><Act needs="limits.manage" onclick={() => createOverride(rule.value!, overrides.again)}>New override …</Act></div>
+      <div class="spread"><h2>Overrides: different limits for subsets</h2><Act needs="limits.manage" onclick={() => createOverride(rule.value!, overrides.again)}>New override …</Act></div>
       <Trouble of={overrides} />
       {#if others.length}
         <Table label="Overrides" isSlim>
@@ -62,7 +62,7 @@
             {/each}
           </tbody>
         </Table>
-      {:else if overrides.value}<p class="quiet">The limit is the same for everybody.</p>{/if}
+      {:else if overrides.value}<p class="quiet">The same limit applies to all values.</p>{/if}
       {#if overrides.value?.next_page_token}<p class="quiet">These are the first 100 shares and overrides of {count(overrides.value.count?.total ?? 0)}.</p>{/if}
     </section>
     <section class="card">
@@ -83,7 +83,7 @@
             {/each}
           </tbody>
         </Table>
-      {:else if overrides.value}<p class="quiet">Nothing is guaranteed to anybody.</p>{/if}
+      {:else if overrides.value}<p class="quiet">There are no shares.</p>{/if}
     </section>
     <Changes of="rule" id={rule.value.id} />
   {/if}

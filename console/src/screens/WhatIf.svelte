@@ -77,15 +77,15 @@
   <form class="card" onsubmit={play}>
     <p class="lead">
       {#if subject}Now, {subject.override ? `the override ${subject.override.name}` : 'the rule'} allows <b>{allowed(limitNow(subject), subject.rule)}</b> for {inWords((subject.override ?? subject.rule).key_values)}.{/if}
-      This plays the history again, and changes nothing.
+      This simulates the history with the change. Nothing is modified.
     </p>
     <div class="fields">
       {#each fields as [name, field] (name)}<Field of={{ ...field, isShort: true }} bind:value={inputs[name]} />{/each}
-      <button class="main">Play it</button>
+      <button class="main">Simulate</button>
     </div>
   </form>
   {#if about.error}<Trouble of={about} />
-  {:else if played.error}<p class="card" role="status"><b>This cannot be played.</b> {sentence(played.error.message)}</p>
+  {:else if played.error}<p class="card" role="status"><b>This cannot be simulated.</b> {sentence(played.error.message)}</p>
   {:else if answer}
     {@const { question, reply } = answer}
     {@const limit = question.request.limits?.[0]?.limit}
@@ -95,9 +95,9 @@
       {/if}
     </Waits>
     <section class="card">
-      <h2>What this could not know</h2>
+      <h2>Limitations of this simulation</h2>
       <ul>{#each reply.gaps as { reason, detail } (reason)}<li>{sentence(detail)}</li>{/each}</ul>
-      <small class="quiet">The same on the command line</small>
+      <small class="quiet">Equivalent command</small>
       <Command text={question.command} />
     </section>
   {:else}<Trouble of={{}} />{/if}
