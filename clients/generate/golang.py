@@ -195,7 +195,7 @@ def about_type(name: str, schema: Schema) -> str:
         text = ABOUT[name]
     elif re.match(r"(What|Whether|How|Why|Where)\b", text):
         text = f"says {lower(text)}"
-    elif re.match(r"(All|Options|The (items|taints) that)\b|One answer", text):
+    elif re.match(r"(All|Options|The (items|taints) that)\b|One result for", text):
         text = f"has {lower(text)}"
     elif re.match(r"(The|A|Items) .*\b(is|was|were)\b", text.split(" that ")[0].split(".")[0]):
         text = f"says that {lower(text)}"

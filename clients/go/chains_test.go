@@ -130,7 +130,7 @@ func TestAWaitThatClosesACircleIsRefused(t *testing.T) {
 		return err
 	}, willow.Owner("ci-7"))
 	refused, isRefused := errors.AsType[*willow.LimitReachedError](err)
-	if !isRefused || !regexp.MustCompile("circle.*gpu.*worker-3.*deploy=prod.*ci-7").MatchString(err.Error()) {
+	if !isRefused || !regexp.MustCompile("deadlock.*gpu.*worker-3.*deploy=prod.*ci-7").MatchString(err.Error()) {
 		t.Fatal(err)
 	}
 	expectSteps(t, refused.Circle, "gpu worker-3", "prod ci-7")
@@ -144,7 +144,7 @@ func TestWorkCannotWaitForWhatItHas(t *testing.T) {
 	b.check(b.WithLock(hold.Within(t.Context()), deploy, func(ctx context.Context, _ *willow.Lock) error {
 		_, err := b.Lock(ctx, deploy, long)
 		held, isHeld := errors.AsType[*willow.LockHeldError](err)
-		if !isHeld || !strings.Contains(err.Error(), "circle") {
+		if !isHeld || !strings.Contains(err.Error(), "deadlock") {
 			t.Fatal(err)
 		}
 		expectSteps(t, held.Circle, "prod ann")

@@ -129,7 +129,7 @@ impl Test {
         let user = self.log_in_and_change_email("erin")?;
         let membership = self.keycloak.find(&self.sh, &format!("{user}/groups"), "name", "platform-team")?;
         self.admin("DELETE", &membership, &Value::Null)?;
-        contains(&self.log_in("erin-new", "erin")?, "may do nothing here")?;
+        contains(&self.log_in("erin-new", "erin")?, "have no permissions here")?;
         self.has_ended("erin")
     }
 

@@ -94,7 +94,7 @@ def test_a_wait_that_closes_a_circle_is_refused(client: Client) -> None:
             chain = client.queue("builds").item_chain(add(client, 2))
             assert steps(chain) == [("gpu", "worker-3"), ("lock", "ci-7")]
             assert chain["links"][1]["lock"]["key_values"] == DEPLOY
-            with pytest.raises(LimitReachedError, match=r"circle.*gpu.*worker-3.*deploy=prod.*ci-7") as refused:
+            with pytest.raises(LimitReachedError, match=r"deadlock.*gpu.*worker-3.*deploy=prod.*ci-7") as refused:
                 client.hold(GPU, wait=LONG)
         working.result()
     assert steps(refused.value.circle) == [("gpu", "worker-3"), ("lock", "ci-7")]

@@ -61,7 +61,7 @@ test("a wait that closes a circle is refused", async () => {
   await working;
   assert(refused instanceof LimitReachedError);
   assert.deepEqual(steps(refused.circle), ["gpu worker-3", "lock ci-7"]);
-  assert.match(refused.message, /circle.*gpu.*worker-3.*deploy=prod.*ci-7/);
+  assert.match(refused.message, /deadlock.*gpu.*worker-3.*deploy=prod.*ci-7/);
   assert.equal(await willow.queue("builds").result(first), "deployed");
 });
 
@@ -77,7 +77,7 @@ test("a hold and a lock without a function can be in a circle", async () => {
   await lock.release();
   assert(refused instanceof LockHeldError);
   assert.deepEqual(steps(refused.circle), ["lock ann", "gpu ben"]);
-  assert.match(refused.message, /circle/);
+  assert.match(refused.message, /deadlock/);
 });
 
 test("tasks of one item take a lock in turns", async () => {

@@ -116,14 +116,14 @@ fn failure_45_settings_that_mean_another_folder_are_refused() {
     };
     for (variable, value, says) in [
         ("WILLOW_SERVER_DATA_DIR", "\"/var/lib/willow\"", "the variable WILLOW_SERVER_DATA_DIR: it has quotes"),
-        ("WILLOW_SERVER_DATA_DIR", "data\r", "line ends of Windows"),
+        ("WILLOW_SERVER_DATA_DIR", "data\r", "Windows line endings"),
         ("WILLOW_SERVER_DATA_DIR", "data ", "ends with a space"),
-        ("WILLOW_SERVER_DATA_DIR", "~/willow", "only a shell replaces ~"),
+        ("WILLOW_SERVER_DATA_DIR", "~/willow", "only a shell expands ~"),
         ("WILLOW_SERVER_MAX_REQUESTS", "\"5000\"", "it has quotes"),
         ("WILLOW_SERVER_LISEN", "127.0.0.1:0", "did you mean listen?"),
         ("WILLOW_SERVER_BOOTSTRAP", "perhaps", "neither true nor false"),
         ("WILLOW_SERVER_LISTEN", "localhost", "write an address and a port"),
-        ("WILLOW_SERVER_CONFIG", config("data_dir = \"~/willow\"").as_str(), "only a shell replaces ~"),
+        ("WILLOW_SERVER_CONFIG", config("data_dir = \"~/willow\"").as_str(), "only a shell expands ~"),
     ] {
         let (succeeds, stderr) = start_with(folder.path(), variable, value);
         assert!(!succeeds && stderr.contains(says), "{variable}={value:?}: {stderr}");

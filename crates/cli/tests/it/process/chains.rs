@@ -63,7 +63,7 @@ fn a_script_that_closes_a_circle_is_refused_and_the_others_go_on() {
     said(&server, "touch go");
     assert_eq!(ci.0.wait().expect("it ends").code(), Some(3));
     let refusal = said(&server, "cat refusal");
-    assert!(refusal.contains("closes a circle") && refusal.contains("← ci-7 (that is you)"), "{refusal}");
+    assert!(refusal.contains("would deadlock") && refusal.contains("← ci-7 (that is you)"), "{refusal}");
     wait_for(&server, "$willow history list builds", "job=2");
     let history = said(&server, "$willow lock history deploy=prod");
     assert!(history.contains("ci-7") && history.contains("released"), "{history}");

@@ -24,11 +24,11 @@ fn check(world: &World, variables: &[&str], address: &str, expected: &str) {
     });
     let mut relay = relay.expect("the relay starts");
     let is_decided = |relay: &mut Server| {
-        !relay.is_running().expect("a process") || [WORKS, "tries again"].iter().any(|text| relay.log().contains(text))
+        !relay.is_running().expect("a process") || [WORKS, "the relay retries"].iter().any(|text| relay.log().contains(text))
     };
     until("it connects or ends", || is_decided(&mut relay).then_some(()));
     let said = relay.log();
-    assert!(said.contains(expected) && !said.contains("tries again"), "{variables:?} {address}: {said}");
+    assert!(said.contains(expected) && !said.contains("the relay retries"), "{variables:?} {address}: {said}");
 }
 
 fn setting(world: &World, name: &str) -> String {

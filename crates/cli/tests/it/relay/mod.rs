@@ -82,22 +82,22 @@ fn a_full_queue_stops_no_other() {
     world.ok(&["queue", "create", "full", "--max-items", "1"]);
     let relays = [world.relay(), world.relay()];
     let log = || relays.iter().map(Server::log).collect::<String>();
-    until("one of them waits", || log().contains("another relay works for this table").then_some(()));
+    until("one of them waits", || log().contains("another relay is active for this table").then_some(()));
     let mut database = world.database();
     let rows = "INSERT INTO willow_outbox (queue, key_values, data)
                 SELECT queue, '{\"job\": 1}', to_jsonb(n) FROM generate_series(1, 3) AS n, (VALUES ('full'), ('jobs')) AS q (queue)";
     database.batch_execute(rows).expect("rows");
     until("one queue has its rows", || (count(&mut database, "queue = 'jobs'") == 0).then_some(()));
-    until("the other one is full", || log().contains("queue full takes nothing now").then_some(()));
+    until("the other one is full", || log().contains("queue full accepts no items now").then_some(()));
     assert_eq!((count(&mut database, "queue = 'full'"), count(&mut database, "refused IS NOT NULL")), (2, 0));
     database.batch_execute(rows).expect("rows");
     until("the first goes on", || (count(&mut database, "queue = 'jobs'") == 0).then_some(()));
     world.ok(&["queue", "update", "full", "--max-items", "100"]);
     until("there is room again", || (count(&mut database, "true") == 0).then_some(()));
-    for once in ["takes nothing now", "another relay works", "as soon as they are committed"] {
+    for once in ["accepts no items now", "another relay is active", "as soon as they are committed"] {
         assert_eq!(log().matches(once).count(), 1, "{}", log());
     }
-    assert!(!log().contains("cannot be used"), "{}", log());
+    assert!(!log().contains("is unavailable"), "{}", log());
 }
 
 #[test]

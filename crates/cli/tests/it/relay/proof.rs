@@ -18,7 +18,7 @@ fn failure_70_rows_without_data_do_not_overtake_a_long_backlog() {
            {INSERT} SELECT 'b', '{{"job": 1}}', CASE WHEN n % 10 <> 0 THEN to_jsonb(n) END, NULL FROM generate_series(1, 50) AS n"#
     ));
     let mut relay = world.relay();
-    until_said(&relay, "queue b takes nothing now");
+    until_said(&relay, "queue b accepts no items now");
     relay.kill().expect("it ends");
     for queue in ["a", "b"] {
         world.ok(&["queue", "update", queue, "--max-items", "10000"]);

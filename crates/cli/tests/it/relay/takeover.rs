@@ -47,7 +47,7 @@ fn a_relay_that_cannot_reach_willow_hands_over() {
     let cut_off = relay(&world.url, &format!("http://{}", free_address().expect("a port")));
     until_metric(&cut_off, "active", 1);
     let healthy = world.relay();
-    until_said(&healthy, "another relay works");
+    until_said(&healthy, "another relay is active");
     insert(&world);
     world.until_rows("true", 0);
     until_said(&cut_off, "hands over");
@@ -62,7 +62,7 @@ fn a_lock_without_a_relay_is_named_with_its_cure() {
     let lock = "SELECT pg_backend_pid(), pg_advisory_lock(x'77696c6c00000000'::bigint | 'willow_relay'::regclass::oid::bigint)";
     let process: i32 = pooled.query_one(lock, &[]).expect("the lock is free").get(0);
     let relay = world.relay();
-    until_said(&relay, "another relay works");
+    until_said(&relay, "another relay is active");
     let cure = format!("SELECT pg_terminate_backend({process})");
     assert!(relay.log().contains(&cure), "{}", relay.log());
     world.execute(&cure);
