@@ -1,4 +1,4 @@
-"""Writes types for all clients, and the calls of the Python and the TypeScript client, from the OpenAPI document.
+"""Writes the types, the calls and the batching policy of the clients from the OpenAPI document.
 
 Run `python3 clients/generate` after each change of the API. With --check, it only fails if the files are old.
 """
@@ -9,6 +9,7 @@ from pathlib import Path
 
 import calls
 import golang
+import policy
 import records
 
 CLIENTS = Path(__file__).resolve().parent.parent
@@ -35,6 +36,7 @@ def main() -> None:
     go = {path.name: path.read_text() for path in sorted((CLIENTS / "go").glob("*.go"))}
     go["types.go"] = golang.types(schemas, go)
     texts = {
+        **policy.files(document, HEADER),
         "go/calls.go": golang.calls(document),
         "go/codes.go": golang.codes(codes),
         "go/schemas_test.go": golang.examples(schemas, go),

@@ -12,8 +12,6 @@ const (
 	fewCalls = 2
 	// longestTurn is how long a call can hold back later ones.
 	longestTurn = 2 * time.Millisecond
-	// maxBatchBytes is half of the largest body that a server accepts by default.
-	maxBatchBytes = 512 << 10
 )
 
 // A batcher collects what comes while a few calls are on their way, so that it can leave in one call.
@@ -24,8 +22,9 @@ type batcher[T sized] struct {
 	// How many turns there are, and how long one lasts at most.
 	turns   int
 	longest time.Duration
-	// The largest batch.
-	most int
+	// The maximum number of members of a batch, and its maximum size.
+	most     int
+	maxBytes func() int
 	// Sends a batch, and calls done when it has the answer. It runs in a goroutine of its own.
 	send func(batch []T, done func())
 
@@ -43,10 +42,10 @@ type batcher[T sized] struct {
 type sized interface{ size() int }
 
 // firstBatch returns as many as fit into one call, and the rest.
-func firstBatch[T sized](all []T, most int) (batch, rest []T) {
+func firstBatch[T sized](all []T, most, maxBytes int) (batch, rest []T) {
 	bytes := 0
 	for i, one := range all {
-		if bytes += one.size(); i == most || i > 0 && bytes > maxBatchBytes {
+		if bytes += one.size(); i == most || i > 0 && bytes > maxBytes {
 			return all[:i:i], all[i:]
 		}
 	}
@@ -113,7 +112,7 @@ func (b *batcher[T]) leave(done func()) {
 	runtime.Gosched()
 	b.mutex.Lock()
 	var batch []T
-	batch, b.waiting = firstBatch(b.waiting, b.most)
+	batch, b.waiting = firstBatch(b.waiting, b.most, b.maxBytes())
 	b.isLeaving = false
 	b.dispatch()
 	b.mutex.Unlock()

@@ -1,6 +1,7 @@
 package willow
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -17,35 +18,8 @@ import (
 // Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
 // have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
 
-const (
-	// maxBundled is the largest body of a call in a bundle.
-	maxBundled = 4 << 10
-	// maxBundle is how many calls a server accepts in one bundle.
-	maxBundle = 1000
-	// maxLanes is how many lanes a client remembers.
-	maxLanes = 1024
-	// askAgain is how long the client does without a call that a server lacks. Somebody may upgrade the server.
-	askAgain = time.Minute
-)
-
-// bundling has the calls that may be in a bundle, unless they wait. All of them are safe to repeat.
-var bundling = map[string]bool{
-	"POST /v1/locks":                               true,
-	"POST /v1/locks/{lock}/heartbeat":              true,
-	"POST /v1/locks/{lock}/release":                true,
-	"POST /v1/sessions":                            true,
-	"POST /v1/sessions/heartbeat":                  true,
-	"POST /v1/sessions/end":                        true,
-	"POST /v1/limiter/counters/increment":          true,
-	"POST /v1/limiter/counters/decrement":          true,
-	"POST /v1/limiter/holds/heartbeat":             true,
-	"POST /v1/limiter/holds/release":               true,
-	"POST /v1/queues/{queue}/items":                true,
-	"POST /v1/queues/{queue}/items/{item}/ack":     true,
-	"POST /v1/queues/{queue}/items/{item}/nack":    true,
-	"POST /v1/queues/{queue}/items/{item}/release": true,
-	"POST /v1/queues/{queue}/items/{item}/extend":  true,
-}
+// maxLanes is how many lanes a client remembers.
+const maxLanes = 1024
 
 // A lack remembers for a while that a server lacks a call.
 type lack struct{ since atomic.Pointer[time.Time] }
@@ -55,15 +29,36 @@ func (l *lack) note() { l.since.Store(new(time.Now())) }
 // left returns how long to do without the call. It is not above 0 if the client may ask.
 func (l *lack) left() time.Duration {
 	if since := l.since.Load(); since != nil {
-		return askAgain - time.Since(*since)
+		return batchPause - time.Since(*since)
 	}
 	return 0
+}
+
+// batchSupport is what the client has learned about the batches that a server accepts.
+type batchSupport struct {
+	lack
+	// The size limit after a 413, or 0.
+	shrunk atomic.Int64
+}
+
+func (s *batchSupport) maxBytes() int { return cmp.Or(int(s.shrunk.Load()), batchMaxBytes) }
+
+// noteRefusal adapts to the rejection of a batch of this size, as clients/POLICY.md specifies.
+func (s *batchSupport) noteRefusal(status int, code Code, size int) {
+	isTooLarge := status == http.StatusRequestEntityTooLarge
+	switch {
+	case isTooLarge && size > batchMaxCallBytes:
+		s.shrunk.Store(int64(min(s.maxBytes(), max(size/2, batchMaxCallBytes))))
+	case isTooLarge, status == http.StatusMethodNotAllowed, code == "", code == ErrRouteNotFound:
+		// An older server, or a proxy, would reject the next batch, too.
+		s.note()
+	}
 }
 
 // A bundler has the lanes of a client.
 type bundler struct {
 	// One for each server.
-	lacks []lack
+	lacks []batchSupport
 
 	mutex sync.Mutex
 	lanes map[laneKey]*lane
@@ -123,7 +118,10 @@ func (c *Client) lane(key laneKey) *lane {
 			bundler.lanes = map[laneKey]*lane{}
 		}
 		found = &lane{laneKey: key, client: c}
-		found.batcher = batcher[*bundled]{turns: fewCalls, longest: longestTurn, most: maxBundle, send: found.sendBundle}
+		found.batcher = batcher[*bundled]{
+			turns: fewCalls, longest: longestTurn, send: found.sendBundle,
+			most: batchMaxCalls, maxBytes: bundler.lacks[key.server].maxBytes,
+		}
 		bundler.lanes[key] = found
 	}
 	return found
@@ -131,7 +129,7 @@ func (c *Client) lane(key laneKey) *lane {
 
 // bundle sends a call together with others, if it can and if there are some.
 func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
-	if !call.mayBundle || call.wait > 0 || len(call.body) > maxBundled || !c.core.canBundle(server) {
+	if !call.mayBundle || call.wait > 0 || len(call.body) > batchMaxCallBytes || !c.core.canBundle(server) {
 		return outcome{}
 	}
 	round, _ := ctx.Value(roundKey{}).(*round)
@@ -223,6 +221,9 @@ func (l *lane) exchange(tries []*bundled) func(at int) outcome {
 		if err == nil && len(reply.Answers) == len(tries) {
 			return func(at int) outcome {
 				answer := reply.Answers[at]
+				if answer.Status == http.StatusBadRequest && isAboutBatching(answer.Body) {
+					return outcome{}
+				}
 				response := &http.Response{StatusCode: answer.Status, Status: http.StatusText(answer.Status)}
 				return outcome{response: response, body: answer.Body}
 			}
@@ -232,14 +233,18 @@ func (l *lane) exchange(tries []*bundled) func(at int) outcome {
 		return alone
 	case http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
 		http.StatusRequestEntityTooLarge:
-		switch reply.Code {
-		case "", ErrRouteNotFound, ErrMethodNotAllowed, ErrBodyTooLarge:
-			// An older server, or a proxy, would refuse the next bundle, too.
-			core.bundler.lacks[l.server].note()
-		}
+		core.bundler.lacks[l.server].noteRefusal(whole.response.StatusCode, reply.Code, len(call.body))
 		return alone
 	}
 	return func(int) outcome { return whole }
+}
+
+// isAboutBatching reports whether a problem says that the server accepts the call only alone.
+func isAboutBatching(body []byte) bool {
+	var problem struct {
+		Field string `json:"field"`
+	}
+	return json.Unmarshal(body, &problem) == nil && problem.Field == "calls"
 }
 
 // whileAnybodyWaits returns a context that ends when the last caller has given up.

@@ -79,7 +79,7 @@ func grantsAll() answer { return forBundles(unbundles(answers(200, acquired))) }
 // bundlingClient returns a client that makes bundles, although its HTTP client is that of a test.
 func (f *fakes) bundlingClient(t *testing.T, hosts string, options ...Option) *Client {
 	client := f.client(t, hosts, options...)
-	client.core.bundler = &bundler{lacks: make([]lack, len(client.core.servers))}
+	client.core.bundler = &bundler{lacks: make([]batchSupport, len(client.core.servers))}
 	return client
 }
 
@@ -194,7 +194,7 @@ func TestSomeCallsAreNeverInABundle(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": grantsAll()})
 		client, own := servers.bundlingClient(t, "a"), servers.client(t, "a")
 		errs := atOnce(20, func(int) error {
-			_, large := client.Queue("q").Enqueue(t.Context(), EnqueueRequest{Data: strings.Repeat("x", maxBundled)})
+			_, large := client.Queue("q").Enqueue(t.Context(), EnqueueRequest{Data: strings.Repeat("x", batchMaxCallBytes)})
 			_, takes := client.Queue("q").Dequeue(t.Context(), DequeueRequest{})
 			return errors.Join(large, takes, acquire(client, 1000), acquire(own, 0))
 		})
@@ -217,7 +217,7 @@ func TestBundlesHaveBounds(t *testing.T) {
 				t.Error(err, len(servers.requests("a")))
 			}
 			for _, request := range servers.requests("a") {
-				if len(request.body) > maxBatchBytes || strings.Count(request.body, `"path"`) > maxBundle {
+				if len(request.body) > batchMaxBytes || strings.Count(request.body, `"path"`) > batchMaxCalls {
 					t.Error(len(request.body))
 				}
 			}
@@ -243,12 +243,32 @@ func TestCallsGoAloneForAMinuteIfBundlesAreRefused(t *testing.T) {
 	}
 }
 
-func TestOneInvalidCallDoesNotFailItsBundle(t *testing.T) {
+func TestBatchingStaysOnAfterOtherRefusalsOfWillow(t *testing.T) {
+	for _, refusal := range []answer{refuses(ErrInvalidField, 400, ""), refuses(ErrForbidden, 403, "")} {
+		synctest.Test(t, func(t *testing.T) {
+			servers := newFakes(map[string]answer{"a": forBundles(refusal)})
+			client := servers.bundlingClient(t, "a")
+			if err := errors.Join(acquireAtOnce(client, 20), acquireAtOnce(client, 20)); err != nil || len(servers.bundles("a")) != 2 {
+				t.Error(err, len(servers.bundles("a")))
+			}
+		})
+	}
+}
+
+func TestBatchesShrinkAfter413(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": forBundles(refuses(ErrInvalidField, 400, ""))})
+		servers := newFakes(map[string]answer{"a": forBundles(refuses(ErrBodyTooLarge, 413, ""))})
 		client := servers.bundlingClient(t, "a")
-		if err := errors.Join(acquireAtOnce(client, 20), acquireAtOnce(client, 20)); err != nil || len(servers.bundles("a")) != 2 {
-			t.Error(err, len(servers.bundles("a")))
+		err := acquireAtOnce(client, 200)
+		rejected := len(servers.bundles("a"))
+		servers.set("a", grantsAll())
+		if err := errors.Join(err, acquireAtOnce(client, 200)); err != nil || len(servers.bundles("a")) < rejected+2 {
+			t.Fatal(err, len(servers.bundles("a")))
+		}
+		for _, batch := range servers.bundles("a")[rejected:] {
+			if len(batch) > 100 {
+				t.Error(len(batch))
+			}
 		}
 	})
 }

@@ -118,7 +118,7 @@ func (r *round) leave(patience time.Duration) {
 	for lane, tries := range lanes {
 		for len(tries) > 0 {
 			var batch []*bundled
-			batch, tries = firstBatch(tries, maxBundle)
+			batch, tries = firstBatch(tries, lane.most, lane.maxBytes())
 			go lane.sendBundle(batch, func() {})
 		}
 	}

@@ -7,9 +7,6 @@ import (
 	"sync"
 )
 
-// maxSettled is how many results a server settles in one step.
-const maxSettled = 250
-
 // An ending is how the work on an item has ended.
 type ending struct {
 	item       *Item
@@ -19,7 +16,7 @@ type ending struct {
 func (e *ending) size() int {
 	output, _ := e.settlement.Output.(json.RawMessage)
 	// JSON may need six bytes for one.
-	return len(output) + 6*len(e.settlement.Reason) + 256
+	return len(output) + 6*len(e.settlement.Reason) + settleItemBytes
 }
 
 // settle ends the work on items, and takes up to so many next ones with the same call.

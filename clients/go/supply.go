@@ -7,16 +7,6 @@ import (
 	"time"
 )
 
-const (
-	// longestAhead is how long an item may wait for a place. Then it goes back, because another worker may be idle.
-	longestAhead = 100 * time.Millisecond
-	// quickWork is how long the work on an item may take if the worker is to ask ahead. It asks for no more than it can begin
-	// in this time.
-	quickWork = longestAhead / 2
-	// maxTaken is for how many items a call can ask.
-	maxTaken = 1000
-)
-
 // A supply settles the items of a running worker, and gives its places the next ones, which the same calls bring.
 //
 //	place ──► unsent ──► one call: settle, and take as many as there is room for ──► a free place
@@ -52,7 +42,10 @@ type arrival struct {
 
 func newSupply(worker *Worker, turns turns) *supply {
 	s := &supply{worker: worker, turns: turns}
-	s.batcher = batcher[*ending]{turns: fewCalls, longest: longestTurn, most: maxSettled, send: s.send}
+	s.batcher = batcher[*ending]{
+		turns: fewCalls, longest: longestTurn, send: s.send,
+		most: settleMaxItems, maxBytes: func() int { return settleMaxBytes },
+	}
 	if worker.concurrency == 1 {
 		// Calls that overlap could change the order of the items.
 		s.batcher.turns, s.batcher.longest = 1, 1<<63-1
@@ -66,7 +59,7 @@ func (s *supply) exchange(end *ending, took time.Duration) *taken {
 	place := make(chan *taken, 1)
 	s.calls.Add(1)
 	s.change(func() {
-		s.workTime = min(max(took, (7*s.workTime+took)/8), 2*longestAhead)
+		s.workTime = min(max(took, (7*s.workTime+took)/8), 2*prefetchHold)
 		s.unsent++
 		s.free = append(s.free, place)
 	})
@@ -76,7 +69,7 @@ func (s *supply) exchange(end *ending, took time.Duration) *taken {
 
 // close returns the items that no place will take, and waits until all calls have ended.
 func (s *supply) close() {
-	s.change(func() { s.workTime = longestAhead })
+	s.change(func() { s.workTime = prefetchHold })
 	s.calls.Wait()
 }
 
@@ -91,7 +84,7 @@ func (s *supply) change(change func()) {
 		s.free, s.ahead[0] = s.free[1:], arrival{}
 		s.ahead = s.ahead[1:]
 	}
-	if !isTaking || s.workTime >= longestAhead {
+	if !isTaking || s.workTime >= prefetchHold {
 		for _, item := range s.ahead {
 			s.release(item.delivery)
 		}
@@ -102,15 +95,15 @@ func (s *supply) change(change func()) {
 		s.free = s.free[1:]
 	}
 	if len(s.ahead) > 0 && s.timer == nil {
-		s.timer = time.AfterFunc(longestAhead-time.Since(s.ahead[0].at), func() { s.change(s.checkAhead) })
+		s.timer = time.AfterFunc(prefetchHold-time.Since(s.ahead[0].at), func() { s.change(s.checkAhead) })
 	}
 }
 
 // checkAhead notices if an item has waited too long. The caller has the mutex.
 func (s *supply) checkAhead() {
 	s.timer = nil
-	if len(s.ahead) > 0 && time.Since(s.ahead[0].at) >= longestAhead {
-		s.workTime = 2 * longestAhead
+	if len(s.ahead) > 0 && time.Since(s.ahead[0].at) >= prefetchHold {
+		s.workTime = 2 * prefetchHold
 	}
 }
 
@@ -125,10 +118,10 @@ func (s *supply) release(delivery Delivery) {
 
 // credit returns how many items the worker may now hold beyond its places. The caller has the mutex.
 func (s *supply) credit() int {
-	if s.workTime > quickWork {
+	if s.workTime > prefetchWindow {
 		return 0
 	}
-	inTime := float64(s.worker.concurrency) * float64(quickWork) / float64(max(s.workTime, time.Microsecond))
+	inTime := float64(s.worker.concurrency) * float64(prefetchWindow) / float64(max(s.workTime, time.Microsecond))
 	return int(min(inTime, float64(s.worker.prefetch)))
 }
 
@@ -138,7 +131,7 @@ func (s *supply) send(batch []*ending, done func()) {
 	s.change(func() {
 		s.unsent -= len(batch)
 		if s.turns.taking.Err() == nil {
-			wanted = min(max(len(s.free)+s.credit()-len(s.ahead)-s.unsent-s.reserved, 0), maxTaken)
+			wanted = min(max(len(s.free)+s.credit()-len(s.ahead)-s.unsent-s.reserved, 0), prefetchMaxItems)
 		}
 		s.reserved += max(wanted, len(batch))
 	})

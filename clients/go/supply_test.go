@@ -205,7 +205,7 @@ func TestSharedResultsHaveBounds(t *testing.T) {
 			}, Concurrency(items))
 			queue.expectDone(t, items)
 			for _, request := range servers.calls("/settle") {
-				if len(request.body) > maxBatchBytes || strings.Count(request.body, `"action"`) > maxSettled {
+				if len(request.body) > settleMaxBytes || strings.Count(request.body, `"action"`) > settleMaxItems {
 					t.Error(len(request.body))
 				}
 			}
@@ -308,7 +308,7 @@ func TestItemsThatWaitForABusyWorkerGoToAnIdleOne(t *testing.T) {
 			time.Sleep(time.Duration(i) * 20 * time.Millisecond)
 			return client.Worker("q", func(ctx context.Context, item *Item) error {
 				queue.mutex.Lock()
-				begun[item.Delivery.Item] = fmt.Sprint(i, time.Since(began) > longestAhead+20*roundTrip)
+				begun[item.Delivery.Item] = fmt.Sprint(i, time.Since(began) > prefetchHold+20*roundTrip)
 				queue.mutex.Unlock()
 				if item.Delivery.Item == "1" {
 					return sleep(ctx, 10*time.Second)

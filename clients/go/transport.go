@@ -82,7 +82,7 @@ func newCore(servers string, settings settings) (*core, error) {
 	}
 	if settings.http == nil {
 		// An HTTP client of the user may count, sign or mock single calls.
-		core.bundler = &bundler{lacks: make([]lack, len(core.servers))}
+		core.bundler = &bundler{lacks: make([]batchSupport, len(core.servers))}
 	}
 	core.heartbeats.canBundle = func() bool { return core.canBundle(core.index.Load()) }
 	return core, nil
@@ -190,7 +190,7 @@ func newCall(operation string, arguments ...string) *call {
 		_, after, _ := strings.Cut(rest, "}")
 		path = before + url.PathEscape(argument) + after
 	}
-	return &call{method: method, path: path, arguments: arguments, isGrant: granting[operation], mayBundle: bundling[operation]}
+	return &call{method: method, path: path, arguments: arguments, isGrant: granting[operation], mayBundle: batched[operation]}
 }
 
 func (c *call) json(body any) *call {

@@ -108,6 +108,24 @@ async def test_calls_go_alone_if_bundles_are_refused(
 
 
 @pytest.mark.asyncio
+async def test_batches_shrink_after_413(client: AsyncClient, relay: Relay, direct: Client) -> None:
+    relay.rules["calls"] = lambda *_: httpx.Response(413, text="a proxy")
+    await add(client, 100)
+    del relay.rules["calls"]
+    relay.seen.clear()
+    await add(client, 90)
+    assert kinds(relay) == ["calls"] * 2 and len(stored(direct)) == 190
+
+
+@pytest.mark.asyncio
+async def test_batching_stays_on_after_a_403_of_willow(client: AsyncClient, relay: Relay) -> None:
+    relay.rules["calls"] = lambda *_: httpx.Response(403, json={"status": 403, "code": "FORBIDDEN"})
+    await add(client, 2)
+    await add(client, 2)
+    assert kinds(relay) == ["calls", "items", "items"] * 2
+
+
+@pytest.mark.asyncio
 async def test_an_answer_that_does_not_fit_fails_each_call(client: AsyncClient, relay: Relay) -> None:
     relay.rules["calls"] = lambda *_: httpx.Response(200, json={"answers": [{"status": 200, "body": {}}]})
     assert [type(error) for error in await add(client, 2)] == [ReplyError] * 2

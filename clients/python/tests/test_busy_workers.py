@@ -39,7 +39,8 @@ def client(relay: Relay, direct: Client) -> Iterator[Client]:
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets work count as quick, even on a busy machine."""
-    monkeypatch.setattr(_settling, "MAX_READY", 600)
+    monkeypatch.setattr(_settling, "PREFETCH_HOLD", 600)
+    monkeypatch.setattr(_settling, "PREFETCH_WINDOW", 300)
     monkeypatch.setattr(_watch, "QUICK", 600)
 
 

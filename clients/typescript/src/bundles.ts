@@ -8,38 +8,11 @@
 
 import { ReplyError } from "./errors.js";
 import { byteLength, parse } from "./json.js";
+import { batched, batchMaxBytes, batchMaxCallBytes, batchMaxCalls, batchPause } from "./policy.js";
 import { atEndOfTurn, onAbort } from "./time.js";
-
-/** The calls that programs make all the time, and that have small answers. */
-const frequent = new Set([
-  "POST /v1/locks",
-  "POST /v1/locks/{lock}/heartbeat",
-  "POST /v1/locks/{lock}/release",
-  "POST /v1/sessions",
-  "POST /v1/sessions/heartbeat",
-  "POST /v1/sessions/end",
-  "POST /v1/limiter/counters/increment",
-  "POST /v1/limiter/counters/decrement",
-  "POST /v1/limiter/holds/heartbeat",
-  "POST /v1/limiter/holds/release",
-  "POST /v1/queues/{queue}/items",
-  "POST /v1/queues/{queue}/items/{item}/ack",
-  "POST /v1/queues/{queue}/items/{item}/nack",
-  "POST /v1/queues/{queue}/items/{item}/release",
-  "POST /v1/queues/{queue}/items/{item}/extend",
-]);
-
-/** The largest body of a call that goes with others, in bytes. */
-const maxCallBytes = 4096;
-
-/** How many calls and bytes one request has at most. */
-const [maxCalls, maxBytes] = [1000, 512 * 1024];
 
 /** With these, a server or a proxy refuses the whole request, and has done none of its calls. */
 const refusals = [400, 403, 404, 405, 413];
-
-/** How long the client remembers that a server does not know a call, in ms. */
-export const askAgain = 60_000;
 
 /** One attempt of a call. */
 export interface Outgoing {
@@ -83,8 +56,8 @@ export class Bundles {
   private readonly open = new Map<string, Bundle>();
   /** Until when calls go alone, for each server that does not know `POST /v1/calls`. */
   private readonly aloneUntil = new Map<string, number>();
-  /** This shrinks if a server or a proxy accepts less. */
-  private maxBytes = maxBytes;
+  /** The size limit of batches, for each server that has rejected one with 413. */
+  private readonly maxBytes = new Map<string, number>();
 
   /** `isObserved` says whether somebody counts, signs, traces or mocks single requests. Then each call stays one. */
   constructor(
@@ -100,8 +73,8 @@ export class Bundles {
   /** Returns whether a call may go with others. */
   accepts(operation: string, { server, path, headers, body }: Outgoing): boolean {
     const isPlain = !headers.Prefer && !headers["If-Match"] && !path.includes("?");
-    const isSmall = body !== undefined && body.length <= maxCallBytes && byteLength(body) <= maxCallBytes;
-    return frequent.has(operation) && isPlain && isSmall && this.areOn(server);
+    const isSmall = body !== undefined && body.length <= batchMaxCallBytes && byteLength(body) <= batchMaxCallBytes;
+    return batched.has(operation) && isPlain && isSmall && this.areOn(server);
   }
 
   /** Sends a call with the others of this turn. If there is no answer, nothing was done, and the call has to go alone. */
@@ -113,7 +86,8 @@ export class Bundles {
     const queue = path.startsWith("/v1/queues/") ? path.split("/")[3] : "";
     const key = `${server}\n${space}\n${queue}\n${headers["Willow-Client"] ?? ""}\n${headers.Authorization ?? ""}`;
     let bundle = this.open.get(key);
-    if (!bundle || bundle.members.length === maxCalls || bundle.bytes + bytes > this.maxBytes) {
+    const maxBytes = this.maxBytes.get(server) ?? batchMaxBytes;
+    if (!bundle || bundle.members.length === batchMaxCalls || bundle.bytes + bytes > maxBytes) {
       const begun = (bundle = { first: request, members: [], bytes: '{"calls":[]}'.length });
       this.open.set(key, begun);
       atEndOfTurn(() => {
@@ -156,8 +130,12 @@ export class Bundles {
     if (whole.status === 200) return partsOf(whole.text, members.length, first.server);
     if (whole.status < 300) throw unexpected(first.server);
     if (!refusals.includes(whole.status)) return members.map(() => whole);
-    if (whole.status === 413) this.maxBytes = Math.min(this.maxBytes, Math.max(bytes / 2, maxCallBytes));
-    else if (isUnknownCall(whole)) this.aloneUntil.set(first.server, performance.now() + askAgain);
+    if (whole.status === 413 && bytes > batchMaxCallBytes) {
+      const half = Math.max(bytes / 2, batchMaxCallBytes);
+      this.maxBytes.set(first.server, Math.min(this.maxBytes.get(first.server) ?? half, half));
+    } else if (isUnknownCall(whole)) {
+      this.aloneUntil.set(first.server, performance.now() + batchPause);
+    }
     return [];
   }
 }
@@ -181,7 +159,7 @@ function partsOf(text: string, count: number, server: string): (Answer | undefin
 /** Returns whether the next request would be refused, too: the server is older, or a proxy does not let it through. */
 function isUnknownCall({ status, text }: Answer): boolean {
   const code = parseIfJson(text)?.code;
-  return !code || code === "ROUTE_NOT_FOUND" || status === 403 || status === 405;
+  return !code || code === "ROUTE_NOT_FOUND" || status === 405 || status === 413;
 }
 
 function parseIfJson(text: string): any {

@@ -5,29 +5,19 @@ import { RefusedError, ReplyError, WillowError } from "./errors.js";
 import type { Item } from "./item.js";
 import { byteLength, stringify } from "./json.js";
 import { Moment } from "./moment.js";
+import {
+  prefetchHold,
+  prefetchMaxItems,
+  prefetchWindow,
+  settleItemBytes,
+  settleMaxBytes,
+  settleMaxItems,
+} from "./policy.js";
 import { atEndOfTurn, onAbort, sleep } from "./time.js";
 import type { Delivery, DequeueRequest, Problem, Settlement, SettleReply } from "./types.js";
 
 /** The pause between two tries to settle an item, in ms. */
 export const settlePause = 500;
-
-/** How many items one call settles. The server does so many in one step. */
-const maxSettlements = 250;
-
-/** How many bytes of settlements one call has. Each server accepts 64 KiB. */
-const maxBytes = 48 * 1024;
-
-/** A settlement without a reason and an output is not longer, in bytes. */
-const plainBytes = 160;
-
-/** How many items one call can ask for. */
-const maxItems = 1000;
-
-/** How long an item that was taken ahead may wait for a place, in ms. */
-const maxIdle = 100;
-
-/** Work is quick if it takes less, in ms. A worker takes only so many items ahead as it can begin within this time. */
-const quickWork = maxIdle / 2;
 
 /** An item that nobody has begun to work on, and when its request was sent. */
 export type Taken = { delivery: Delivery; sent: Moment } | undefined;
@@ -99,7 +89,7 @@ export class Settler {
    */
   finish(item: Item, end: Settlement | undefined, took: number): Promise<Taken> {
     this.working--;
-    const time = Math.min(took, 2 * maxIdle);
+    const time = Math.min(took, 2 * prefetchHold);
     this.workTime = Math.max(time, 0.8 * this.workTime + 0.2 * time);
     return new Promise((place) => {
       this.waiting.set(place, end !== undefined);
@@ -142,10 +132,10 @@ export class Settler {
     const { concurrency, prefetch, taking } = this.setup;
     if (taking.aborted) return 0;
     const free = part.filter(({ place }) => this.waiting.has(place)).length;
-    if (!asksAhead || !prefetch || this.workTime >= quickWork) return free;
-    const credit = Math.min(prefetch, Math.floor((concurrency * quickWork) / Math.max(this.workTime, 0.001)));
+    if (!asksAhead || !prefetch || this.workTime >= prefetchWindow) return free;
+    const credit = Math.min(prefetch, Math.floor((concurrency * prefetchWindow) / Math.max(this.workTime, 0.001)));
     const ahead = this.spare.length + this.asked + free - this.waiting.size;
-    return Math.min(free + Math.max(credit - ahead, 0), maxItems);
+    return Math.min(free + Math.max(credit - ahead, 0), prefetchMaxItems);
   }
 
   private async settle(part: Ended[], asksAhead: boolean): Promise<void> {
@@ -217,7 +207,7 @@ export class Settler {
       const place = places[index];
       if (taking.aborted) void this.release(delivery);
       else if (place) this.give(place, { delivery, sent });
-      else this.spare.push({ taken: { delivery, sent }, until: performance.now() + maxIdle });
+      else this.spare.push({ taken: { delivery, sent }, until: performance.now() + prefetchHold });
     }
     this.planRelease();
   }
@@ -236,7 +226,7 @@ export class Settler {
   /** Gives back the spare items whose time is over by then, so that other workers can have them. */
   private releaseSpare(now: number): void {
     while (this.spare.length && this.spare[0]!.until <= now) {
-      this.workTime = Math.max(this.workTime, maxIdle);
+      this.workTime = Math.max(this.workTime, prefetchHold);
       void this.release(this.spare.shift()!.taken.delivery);
     }
   }
@@ -260,8 +250,8 @@ function split(ended: Ended[]): Ended[][] {
   let bytes = Infinity;
   for (const one of ended) {
     const isPlain = one.end.output === undefined && one.end.reason === undefined;
-    const size = isPlain ? plainBytes : byteLength(stringify(one.end));
-    if (bytes + size > maxBytes || parts.at(-1)!.length === maxSettlements) {
+    const size = isPlain ? settleItemBytes : byteLength(stringify(one.end));
+    if (bytes + size > settleMaxBytes || parts.at(-1)!.length === settleMaxItems) {
       parts.push([]);
       bytes = 0;
     }

@@ -1,10 +1,10 @@
 // Hears at once if somebody cancels an item on which a worker works, instead of at its next heartbeat.
 
-import { askAgain } from "./bundles.js";
 import type { Core } from "./core.js";
 import { RefusedError, ReplyError } from "./errors.js";
 import type { Item } from "./item.js";
 import { Lease } from "./lease.js";
+import { batchPause } from "./policy.js";
 import { after } from "./time.js";
 import type { Id } from "./types.js";
 
@@ -104,7 +104,7 @@ export class Watch {
       }
     } catch (error) {
       if (signal.aborted) return;
-      if (isMissingCall(error)) this.core.watches.notBefore = performance.now() + askAgain;
+      if (isMissingCall(error)) this.core.watches.notBefore = performance.now() + batchPause;
       else this.notBefore = performance.now() + failurePause;
     }
     if (this.round !== round) return;

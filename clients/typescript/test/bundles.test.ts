@@ -163,7 +163,7 @@ test("each call has its time limit, and the request ends with the last one", asy
 });
 
 test("if only the request is refused, calls go alone, and the client asks again after a minute", async () => {
-  const refusals = [problem(404, "ROUTE_NOT_FOUND"), ...[400, 403, 405].map((status) => ({ status, text: "nginx" }))];
+  const refusals = [problem(404, "ROUTE_NOT_FOUND"), ...[400, 403, 405, 413].map((status) => ({ status, text: "nginx" }))];
   for (const refusal of refusals) {
     relay.seen = [];
     relay.handle = ({ path }, pass) => (path === "/v1/calls" ? refusal : pass());
@@ -177,6 +177,14 @@ test("if only the request is refused, calls go alone, and the client asks again 
     mock.restoreAll();
     assert.deepEqual(sizes(), [2, 3]);
   }
+});
+
+test("batching stays on after a 403 of Willow", async () => {
+  relay.handle = ({ path }, pass) => (path === "/v1/calls" ? problem(403, "FORBIDDEN") : pass());
+  const willow = client();
+  await enqueueAll(willow, 2);
+  await enqueueAll(willow, 3);
+  assert.deepEqual([sizes(), relay.to("/items").length], [[2, 3], 5]);
 });
 
 test("requests become smaller if they are too large", async () => {

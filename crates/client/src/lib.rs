@@ -49,6 +49,7 @@ mod http2;
 mod lease;
 mod login;
 mod pages;
+mod policy;
 mod retry;
 mod space;
 mod stop_signal;

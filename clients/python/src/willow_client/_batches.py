@@ -53,9 +53,11 @@ class Batches(Generic[M]):
         self._on_their_way: Counter[Hashable] = Counter()
         self._answered = Event()
 
-    async def add(self, member: M, size: int, key: Hashable = None, *, in_background: bool = False) -> None:
+    async def add(
+        self, member: M, size: int, key: Hashable = None, *, in_background: bool = False, max_size: float = math.inf
+    ) -> None:
         """Sends a member, or arranges for this. Only members with the same key share a batch."""
-        batch = self._join(member, size, key)
+        batch = self._join(member, size, key, min(max_size, self._bounds.size))
         if batch is None:
             return
         if not in_background:
@@ -71,11 +73,11 @@ class Batches(Generic[M]):
                 return await self._deliver(batch)
         await self._hand_over(batch)
 
-    def _join(self, member: M, size: int, key: Hashable) -> Batch[M] | None:
+    def _join(self, member: M, size: int, key: Hashable, max_size: float) -> Batch[M] | None:
         """Returns the batch if it is new. Then the caller must see that it is sent."""
         with self._lock:
             batch, new = self._open.get(key), None
-            if not batch or len(batch.members) >= self._bounds.members or batch.size + size > self._bounds.size:
+            if not batch or len(batch.members) >= self._bounds.members or batch.size + size > max_size:
                 batch = new = self._open[key] = Batch(key)
             batch.members.append(member)
             batch.size += size

@@ -19,44 +19,17 @@ import httpx
 from ._batches import MAX_DELAY, Batches, Bounds
 from ._clock import now
 from ._event import Event
+from ._policy import BATCH_MAX_BYTES, BATCH_MAX_CALL_BYTES, BATCH_MAX_CALLS, BATCH_PAUSE
 from ._runtime import Reply, Request, Runtime
 
 BUNDLE_PATH = "/v1/calls"
 BUNDLE = f"POST {BUNDLE_PATH}"
 
-BUNDLED = frozenset(
-    f"POST /v1/{path}"
-    for path in (
-        "locks",
-        "locks/{lock}/heartbeat",
-        "locks/{lock}/release",
-        "sessions",
-        "sessions/heartbeat",
-        "sessions/end",
-        "limiter/counters/increment",
-        "limiter/counters/decrement",
-        "limiter/holds/heartbeat",
-        "limiter/holds/release",
-        "queues/{queue}/items",
-        "queues/{queue}/items/{item}/ack",
-        "queues/{queue}/items/{item}/nack",
-        "queues/{queue}/items/{item}/release",
-        "queues/{queue}/items/{item}/extend",
-    )
-)
-"""The frequent calls with a small answer."""
-
-MAX_BODY = 4 << 10
-"""A call with more bytes goes alone."""
-
-MAX_CALLS = 1000
-MAX_BYTES = 512 << 10
-
 OVERLAP = 2
 """How many calls of threads can be on their way before the next ones are collected."""
 
-ASK_AGAIN = 60.0
-"""How long a client does without a call that a server lacks, in seconds."""
+REFUSALS = (400, 403, 404, 405, 413)
+"""With these statuses, a server or a proxy has rejected the whole batch and executed none of its calls."""
 
 
 class Lacks:
@@ -64,12 +37,24 @@ class Lacks:
 
     def __init__(self) -> None:
         self._until: dict[tuple[str, str], float] = {}
+        self._max_bytes: dict[str, int] = {}
 
     def note(self, url: str, operation: str) -> None:
-        self._until[url, operation] = now() + ASK_AGAIN
+        self._until[url, operation] = now() + BATCH_PAUSE
 
     def applies(self, url: str, operation: str) -> bool:
         return now() < self._until.get((url, operation), 0)
+
+    def max_bytes(self, url: str) -> int:
+        """Returns the size limit of batches for this server."""
+        return self._max_bytes.get(url, BATCH_MAX_BYTES)
+
+    def note_reply(self, url: str, reply: Reply, size: int) -> None:
+        """Adapts to the response to a batch of `size` bytes, as clients/POLICY.md specifies."""
+        if reply.status == 413 and size > BATCH_MAX_CALL_BYTES:
+            self._max_bytes[url] = min(self.max_bytes(url), max(size // 2, BATCH_MAX_CALL_BYTES))
+        elif reply.status in (405, 413) or (reply.status in REFUSALS and code(reply) in (None, "ROUTE_NOT_FOUND")):
+            self.note(url, BUNDLE)
 
 
 @dataclass(eq=False)
@@ -97,14 +82,15 @@ class Bundles:
 
     def __init__(self, runtime: Runtime, lacks: Lacks) -> None:
         self._runtime, self._lacks = runtime, lacks
-        bounds = Bounds(MAX_CALLS, MAX_BYTES, math.inf if runtime.has_turns else OVERLAP, MAX_DELAY)
+        bounds = Bounds(BATCH_MAX_CALLS, BATCH_MAX_BYTES, math.inf if runtime.has_turns else OVERLAP, MAX_DELAY)
         self._batches: Batches[Attempt] = Batches(runtime, bounds, self._send)
 
     async def send(self, attempt: Attempt) -> Reply:
         """Like `Runtime.send`."""
         try:
             key = attempt.address, attempt.queue, attempt.request.headers.get("Willow-Client")
-            await self._batches.add(attempt, len(attempt.part) + 1, key)
+            max_size = self._lacks.max_bytes(attempt.server) - len(b'{"calls":[]}')
+            await self._batches.add(attempt, len(attempt.part) + 1, key, max_size=max_size)
             if not (attempt.ended.is_set() or await self._runtime.wait(attempt.ended, attempt.end - now())):
                 raise TimeoutError
         finally:
@@ -137,11 +123,10 @@ class Bundles:
         reply = await self._runtime.send(Request("POST", newest.address, headers, body), limit)
         if 200 <= reply.status < 300:
             return [alone(*answer) for answer in answers(reply.body, len(attempts))]
-        if reply.status not in (400, 403, 404, 405, 413):
+        if reply.status not in REFUSALS:
             return [reply] * len(attempts)
         # Nothing was done. The cause may be the bundle, or one of its calls.
-        if reply.status in (405, 413) or code(reply) in (None, "ROUTE_NOT_FOUND"):
-            self._lacks.note(newest.server, BUNDLE)
+        self._lacks.note_reply(newest.server, reply, len(body))
         return [None] * len(attempts)
 
 

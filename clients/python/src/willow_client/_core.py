@@ -20,11 +20,12 @@ from urllib.parse import quote, urlencode, urlsplit
 import httpx
 
 from . import _within
-from ._bundles import BUNDLE, BUNDLE_PATH, BUNDLED, MAX_BODY, Attempt, Bundles, Lacks, part, queue_of
+from ._bundles import BUNDLE, BUNDLE_PATH, Attempt, Bundles, Lacks, part, queue_of
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
 from ._names import process
+from ._policy import BATCH_MAX_CALL_BYTES, BATCHED
 from ._retries import Attempts, Failure, RetryPolicy, is_answer, is_servers_fault, refused
 from ._runtime import Reply, Request, Runtime
 from .errors import NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError
@@ -113,7 +114,7 @@ class Call:
     def fits_bundle(self, body: bytes) -> bool:
         """Whether it is small, never waits, and has nothing that a bundle cannot carry."""
         is_plain = self.if_revision is None and all(value is None for value in self.parameters.values())
-        return self.operation in BUNDLED and 0 < len(body) <= MAX_BODY and is_plain and not self.wait
+        return self.operation in BATCHED and 0 < len(body) <= BATCH_MAX_CALL_BYTES and is_plain and not self.wait
 
     def asked(self) -> Asked:
         """What an error may say about the call."""
@@ -386,7 +387,10 @@ class Core:
         """Sends a call alone, or with others that are ready at the same moment."""
         request = self.request(url, call, body)
         if not (call.fits_bundle(body) and self.can_bundle()):
-            return await self.runtime.send(request, limit)
+            reply = await self.runtime.send(request, limit)
+            if call.operation == BUNDLE:
+                self.lacks.note_reply(url, reply, len(body))
+            return reply
         address, path = url + self.in_space(BUNDLE_PATH), call.path()
         attempt = Attempt(request, part(path, body, call.key), url, address, queue_of(path), now() + limit)
         return await self.runtime.local(Bundles, self.runtime, self.lacks).send(attempt)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Any
 
-from ._bundles import BUNDLE, MAX_BYTES, MAX_CALLS, answers
+from ._bundles import BUNDLE, answers
 from ._clock import now
 from ._core import Call
+from ._policy import BATCH_MAX_CALLS
 from .errors import RefusedError, WillowError
 
 if TYPE_CHECKING:
@@ -54,13 +55,14 @@ class Heartbeats:
     def _collect(self, due: Lease[Any], sent: float) -> Round:
         round: Round = {}
         count = size = 0
+        max_bytes = due._core.lacks.max_bytes(due._core.servers.current)
         for lease in [due, *(self.leases - {due})]:
             is_ripe = lease._due - lease._interval / 2 <= sent < lease._until
             fits = lease._queue == due._queue and lease._core.space == due._core.space
             if is_ripe and fits and lease._can_join_round():
                 calls = lease._heartbeats()
                 count, size = count + len(calls), size + sum(len(call.path()) + CALL_BYTES for call in calls)
-                if count > MAX_CALLS or size > MAX_BYTES:
+                if count > BATCH_MAX_CALLS or size > max_bytes:
                     # The rest makes another round.
                     break
                 round[lease] = calls
@@ -70,12 +72,15 @@ class Heartbeats:
 async def send(due: Lease[Any], round: Round, sent: float) -> None:
     core = due._hurried(sent, min(lease._interval for lease in round))
     calls = [{"path": call.path(), "body": call.body} for calls in round.values() for call in calls]
+    max_bytes = core.lacks.max_bytes(core.servers.current)
     try:
         reply = await core.send(Call(BUNDLE, body={"calls": calls}))
         found = iter(answers(reply.body, len(calls)))
     except Exception as error:
         is_temporary = may_renew_later(error)
-        if not is_temporary:
+        # `Core.transmit` has already applied the policy to a refusal by Willow, and to a batch that was too large.
+        is_noted = isinstance(error, RefusedError) or core.lacks.max_bytes(core.servers.current) < max_bytes
+        if not (is_temporary or is_noted):
             core.lacks.note(core.servers.current, BUNDLE)
         for lease in round:
             if is_temporary:

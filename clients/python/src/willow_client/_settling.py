@@ -15,6 +15,14 @@ from ._batches import MAX_DELAY, Batches, Bounds
 from ._clock import now
 from ._core import Core, log
 from ._event import Event
+from ._policy import (
+    PREFETCH_HOLD,
+    PREFETCH_MAX_ITEMS,
+    PREFETCH_WINDOW,
+    SETTLE_ITEM_BYTES,
+    SETTLE_MAX_BYTES,
+    SETTLE_MAX_ITEMS,
+)
 from ._retries import is_answer
 from .errors import RefusedError, WillowError, refusal
 from .types import Delivery, Settlement
@@ -31,20 +39,8 @@ SETTLE_PAUSE = 0.5
 NEWER = {"output", "give_up"}
 """Parts of a settlement that older servers refuse."""
 
-MAX_SETTLEMENTS = 250
-"""The server applies so many in one step."""
-
-MAX_BYTES = 256 << 10
-MAX_NEXT = 1000
-
-PLAIN_BYTES = 200
-"""A settlement without an output or a reason has fewer bytes than this."""
-
 OVERLAP = 2
 """How many calls can be on their way before the next settlements are collected."""
-
-MAX_READY = 0.1
-"""How long an item that was taken ahead may wait for a place, in seconds."""
 
 
 class Owner(Protocol):
@@ -81,7 +77,7 @@ class Settling:
         self._places, self._prefetch = places, prefetch
         # Answers to calls that overlap can overtake each other, and a single place gets its items in order.
         overlap, delay = (1, math.inf) if places == 1 else (OVERLAP, MAX_DELAY)
-        bounds = Bounds(MAX_SETTLEMENTS, MAX_BYTES, overlap, delay)
+        bounds = Bounds(SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES, overlap, delay)
         self._batches: Batches[Ending] = Batches(core.runtime, bounds, self._send)
         self._lock = threading.Lock()
         self._ready: deque[tuple[Taken, float]] = deque()
@@ -101,7 +97,7 @@ class Settling:
         """Ends the work on an item, which took so many seconds. Returns the next one, if there is one already."""
         ending = Ending(settlement, item)
         with self._lock:
-            self._work_time = min(max(took, (3 * self._work_time + took) / 4), MAX_READY)
+            self._work_time = min(max(took, (3 * self._work_time + took) / 4), PREFETCH_HOLD)
             if next := self._take_ready():
                 self._unattended.add(ending)
         await self._batches.add(ending, size(settlement), in_background=next is not None)
@@ -135,13 +131,13 @@ class Settling:
                 woken = self._woken = Event()
                 if done.is_set():
                     return
-                await self._release(math.inf if self._stopping.is_set() else now() - MAX_READY)
+                await self._release(math.inf if self._stopping.is_set() else now() - PREFETCH_HOLD)
                 with self._lock:
                     oldest = self._ready[0][1] if self._ready else None
                 if oldest is None:
                     await runtime.wait(woken, None)
                 else:
-                    await runtime.wait(self._stopping, oldest + MAX_READY - now())
+                    await runtime.wait(self._stopping, oldest + PREFETCH_HOLD - now())
 
     def _take_ready(self) -> Taken | None:
         return self._ready.popleft()[0] if self._ready and not self._stopping.is_set() else None
@@ -158,22 +154,21 @@ class Settling:
                     "action": "release",
                 }
                 endings.append(Ending(release, None))
-                self._work_time = MAX_READY
+                self._work_time = PREFETCH_HOLD
             self._unattended.update(endings)
         for ending in endings:
-            await self._batches.add(ending, PLAIN_BYTES, in_background=True)
+            await self._batches.add(ending, SETTLE_ITEM_BYTES, in_background=True)
 
     def _plan(self, endings: list[Ending]) -> tuple[int, int]:
         """Returns how many items to ask for, and how many more these are than the settlements."""
         if self._stopping.is_set():
             return 0, 0
-        # Only as many as the places will begin in half of the time that an item may wait.
-        rounds = MAX_READY / 2 / max(self._work_time, 1e-6)
+        rounds = PREFETCH_WINDOW / max(self._work_time, 1e-6)
         allowed = min(self._prefetch, int(rounds * self._places)) if rounds >= 1 else 0
         with self._lock:
             own = len(self._unattended.intersection(endings))
             held = len(self._ready) + len(self._unattended) - own + self._asked_ahead
-            wanted = min(len(endings) - own + max(allowed - held, 0), MAX_NEXT)
+            wanted = min(len(endings) - own + max(allowed - held, 0), PREFETCH_MAX_ITEMS)
             more = max(wanted - len(endings), 0)
             self._asked_ahead += more
         return wanted, more
@@ -252,7 +247,7 @@ class Settling:
 
 def size(settlement: Settlement) -> int:
     """Returns at least the bytes of a settlement in a request."""
-    return len(json.dumps(settlement)) + 2 if "output" in settlement or "reason" in settlement else PLAIN_BYTES
+    return len(json.dumps(settlement)) + 2 if "output" in settlement or "reason" in settlement else SETTLE_ITEM_BYTES
 
 
 def without_newer(

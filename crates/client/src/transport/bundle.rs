@@ -10,7 +10,13 @@
 //! Only calls about the same queue, or about none, share a request. A queue can have nodes of its own, and a request is as slow as its
 //! slowest call. So if these nodes are down, they must not hold up the heartbeats of locks.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -21,10 +27,14 @@ use tokio::{
     sync::{Semaphore, oneshot},
     time::{Instant, sleep, timeout},
 };
-use willow_api::Problem;
+use willow_api::{ErrorCode, Problem};
 
 use super::{Call, Failed, Server};
-use crate::{Error, connection::Reply};
+use crate::{
+    Error,
+    connection::Reply,
+    policy::{BATCH_MAX_BYTES, BATCH_MAX_CALL_BYTES, BATCH_MAX_CALLS, BATCH_PAUSE, BATCHED},
+};
 
 /// So many requests can be on their way before further calls wait for each other.
 const ON_THEIR_WAY: usize = 4;
@@ -34,14 +44,6 @@ const HELD_BACK: Duration = Duration::from_millis(1);
 const ROUND_PAUSE: Duration = Duration::from_millis(1);
 /// A round has at most so many pauses.
 const ROUND_PAUSES: usize = 8;
-/// The largest body of a call that shares a request.
-const BODY_BYTES: usize = 4096;
-/// The most calls that the server accepts in one request.
-const MOST_CALLS: usize = 1000;
-/// Half of what a server accepts by default.
-const MOST_BYTES: usize = 512 * 1024;
-/// How long calls go alone after a server or a proxy has refused to take them together.
-const AFTER_REFUSAL: Duration = Duration::from_secs(60);
 
 tokio::task_local! {
     static IN_ROUND: ();
@@ -59,18 +61,37 @@ pub(super) struct Bundles {
     calls: Mutex<Vec<Waiting>>,
     heartbeats: Mutex<Vec<Waiting>>,
     refused: Mutex<Option<Instant>>,
+    /// The size limit of a batch. It shrinks after a 413.
+    max_bytes: AtomicUsize,
 }
 
 impl Default for Bundles {
     fn default() -> Self {
         let on_their_way = Semaphore::new(ON_THEIR_WAY);
-        Self { on_their_way, calls: Mutex::default(), heartbeats: Mutex::default(), refused: Mutex::default() }
+        Self {
+            on_their_way,
+            calls: Mutex::default(),
+            heartbeats: Mutex::default(),
+            refused: Mutex::default(),
+            max_bytes: AtomicUsize::new(BATCH_MAX_BYTES),
+        }
     }
 }
 
 impl Bundles {
     fn line(&self, is_round: bool) -> &Mutex<Vec<Waiting>> {
         if is_round { &self.heartbeats } else { &self.calls }
+    }
+
+    /// Adapts to the rejection of a batch of `size` bytes, as `clients/POLICY.md` specifies.
+    fn note_refusal(&self, status: u16, body: &[u8], size: usize) {
+        let code = serde_json::from_slice::<Problem>(body).ok().map(|problem| problem.code);
+        if status == 413 && size > BATCH_MAX_CALL_BYTES {
+            self.max_bytes.fetch_min((size / 2).max(BATCH_MAX_CALL_BYTES), Ordering::Relaxed);
+        } else if matches!(status, 405 | 413) || matches!(code, None | Some(ErrorCode::RouteNotFound)) {
+            // An older server, or a proxy that allows only some paths.
+            *self.refused.lock() = Some(Instant::now());
+        }
     }
 }
 
@@ -108,7 +129,7 @@ impl Server {
     pub(super) async fn send(self: &Arc<Self>, call: &Call) -> Result<Reply, Failed> {
         let bundles = &self.bundles;
         let is_round = IN_ROUND.try_with(|()| ()).is_ok();
-        let is_refused = || bundles.refused.lock().is_some_and(|when| when.elapsed() < AFTER_REFUSAL);
+        let is_refused = || bundles.refused.lock().is_some_and(|when| when.elapsed() < BATCH_PAUSE);
         // With HTTP/2, calls share a connection and a write anyway.
         let may_wait = (is_round || self.shared.is_none()) && may_share(call) && !is_refused();
         let permit = if may_wait && !is_round { bundles.on_their_way.try_acquire().ok() } else { None };
@@ -151,7 +172,7 @@ impl Server {
                 }
             };
             tokio::select! {
-                reply = self.send_alone(&outer) => answers = self.answers(reply, count),
+                reply = self.send_alone(&outer) => answers = self.answers(reply, count, outer.body.len()),
                 () = all_gone => {}
             }
         }
@@ -162,15 +183,14 @@ impl Server {
     }
 
     /// An answer for each call. There are none if all have to go alone.
-    fn answers(&self, reply: Result<Reply, Failed>, count: usize) -> Vec<Answer> {
+    fn answers(&self, reply: Result<Reply, Failed>, count: usize, size: usize) -> Vec<Answer> {
         let for_all = match reply {
             Ok((StatusCode::OK, body)) => match split(&body) {
                 Some(answers) if answers.len() == count => return answers,
                 _ => Err(Error::Protocol("the reply does not have an answer for each call".into()).into()),
             },
-            // An older server, or a proxy that allows only some paths.
-            Ok((status, _)) if matches!(status.as_u16(), 400 | 403 | 404 | 405 | 413) => {
-                *self.bundles.refused.lock() = Some(Instant::now());
+            Ok((status, body)) if matches!(status.as_u16(), 400 | 403 | 404 | 405 | 413) => {
+                self.bundles.note_refusal(status.as_u16(), &body, size);
                 return Vec::new();
             }
             failure => failure,
@@ -195,7 +215,8 @@ impl Line {
         } else {
             timeout(HELD_BACK, server.bundles.on_their_way.acquire()).await.ok()
         };
-        let requests = parts(self.take()).into_iter().map(|calls| server.send_together(calls));
+        let max_bytes = server.bundles.max_bytes.load(Ordering::Relaxed);
+        let requests = parts(self.take(), max_bytes).into_iter().map(|calls| server.send_together(calls));
         futures_util::future::join_all(requests).await;
     }
 
@@ -226,12 +247,12 @@ async fn wait_for_round(line: &Mutex<Vec<Waiting>>) {
 }
 
 /// Divides calls into requests. Those whose callers have given up are not sent.
-fn parts(mut calls: Vec<Waiting>) -> Vec<Vec<Waiting>> {
+fn parts(mut calls: Vec<Waiting>, max_bytes: usize) -> Vec<Vec<Waiting>> {
     let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::<Waiting>::new(), 0);
     calls.sort_by(|one, other| one.queue.cmp(&other.queue));
     for call in calls.into_iter().filter(|call| !call.answer.is_closed()) {
         let is_other_queue = part.last().is_some_and(|last| last.queue != call.queue);
-        if is_other_queue || part.len() == MOST_CALLS || bytes + call.json.len() > MOST_BYTES {
+        if is_other_queue || part.len() == BATCH_MAX_CALLS || bytes + call.json.len() > max_bytes {
             parts.push(std::mem::take(&mut part));
             bytes = 0;
         }
@@ -250,22 +271,13 @@ fn queue_of(path: &str) -> Option<&str> {
 fn may_share(call: &Call) -> bool {
     // A grant without a request id is only taken back if its connection closes. An id of the user needs other headers.
     let needs_own_request = call.has_own_id || call.is_grant && call.idempotency_key.is_none();
-    let is_small = (1..=BODY_BYTES).contains(&call.body.len());
+    let is_small = (1..=BATCH_MAX_CALL_BYTES).contains(&call.body.len());
     if needs_own_request || !is_small || call.method != Method::POST || !call.wait.is_zero() {
         return false;
     }
     let mut parts = call.path.split('/').skip(2);
     let parts: [&str; 6] = std::array::from_fn(|_| parts.next().unwrap_or_default());
-    matches!(
-        parts,
-        ["locks" | "sessions", "", ..]
-            | ["locks", _, "release" | "heartbeat", "", ..]
-            | ["sessions", "heartbeat" | "end", "", ..]
-            | ["limiter", "counters", "increment" | "decrement", "", ..]
-            | ["limiter", "holds", "heartbeat" | "release", "", ..]
-            | ["queues", _, "items", "", ..]
-            | ["queues", _, "items", _, "ack" | "nack" | "release" | "extend", ""]
-    )
+    BATCHED.iter().any(|route| route.iter().zip(parts).all(|(&segment, part)| segment == "*" || segment == part))
 }
 
 /// The body is JSON already, so it is only copied.
@@ -315,6 +327,23 @@ mod tests {
             callers.push(caller);
         }
         let numbers = |part: Vec<Waiting>| part.iter().map(|call| call.json[0]).collect::<Vec<u8>>();
-        assert_eq!(parts(calls).into_iter().map(numbers).collect::<Vec<_>>(), [vec![1, 4], vec![0, 3], vec![2]]);
+        let batches: Vec<_> = parts(calls, BATCH_MAX_BYTES).into_iter().map(numbers).collect();
+        assert_eq!(batches, [vec![1, 4], vec![0, 3], vec![2]]);
+    }
+
+    #[test]
+    fn a_rejected_batch_changes_later_ones_as_the_policy_says() {
+        let forbidden = serde_json::to_vec(&Problem::new(ErrorCode::Forbidden, "")).unwrap();
+        for (status, body, size, expected) in [
+            (413, &b""[..], 100_000, (50_000, false)),
+            (413, &b""[..], 1000, (BATCH_MAX_BYTES, true)),
+            (403, &b"<html>"[..], 1000, (BATCH_MAX_BYTES, true)),
+            (403, &forbidden[..], 1000, (BATCH_MAX_BYTES, false)),
+        ] {
+            let bundles = Bundles::default();
+            bundles.note_refusal(status, body, size);
+            let is_paused = bundles.refused.lock().is_some();
+            assert_eq!((bundles.max_bytes.load(Ordering::Relaxed), is_paused), expected, "{status} {size}");
+        }
     }
 }

@@ -28,24 +28,20 @@ use super::{
     settle::{Ended, Taken, note_repeat},
     settlement,
 };
-use crate::{DeliveryGuard, Error, Items, clock::Moment};
+use crate::{
+    DeliveryGuard, Error, Items,
+    clock::Moment,
+    policy::{PREFETCH_HOLD, PREFETCH_MAX_ITEMS, PREFETCH_WINDOW, SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS},
+};
 
 /// How many calls of a worker wait for an item at the same time. More would only take connections from the running work.
 const WAITING: usize = 32;
 /// So many settlements can be on their way before further ones wait for each other.
 const SETTLING: usize = 4;
-/// The server does so many settlements in one step.
-const MOST_ITEMS: usize = 250;
-/// The most bytes of settlements in one call.
-const MOST_BYTES: usize = 256 * 1024;
 /// How long an item that has ended waits for others, at most.
 const HELD_BACK: Duration = Duration::from_millis(1);
 /// If work takes less, it is cheaper to wait for the others that have begun with it than to send another call.
 const NO_TIME: Duration = Duration::from_micros(100);
-/// An item goes back if it has not begun after this time.
-const LONGEST_READY: Duration = Duration::from_millis(100);
-/// A worker asks ahead for as many items as it does in this time.
-const AHEAD: Duration = Duration::from_millis(50);
 
 /// What a call has brought.
 enum Answer {
@@ -212,7 +208,7 @@ where
         let (item, began) = self.in_work.remove(&task).expect("each task has an item");
         self.newest.running -= usize::from(began >= self.newest.since);
         self.is_instant = took < NO_TIME;
-        let for_each_place = usize::try_from(AHEAD.as_nanos() / took.as_nanos().max(1)).unwrap_or(usize::MAX);
+        let for_each_place = usize::try_from(PREFETCH_WINDOW.as_nanos() / took.as_nanos().max(1)).unwrap_or(usize::MAX);
         self.ahead = self.worker.prefetch.min(self.places.saturating_mul(for_each_place));
         let id = item.delivery().item;
         if end == WorkEnd::Returned && item.is_cancelled() {
@@ -245,21 +241,21 @@ where
     fn holds_back(&self, now: Instant) -> bool {
         let others_end_soon = self.is_instant && self.newest.running > 0 && now < self.newest.since + HELD_BACK;
         // The server can settle one half while the worker does the other.
-        let are_enough = self.ended.len() >= (self.places.saturating_add(self.ahead) / 2).min(MOST_ITEMS);
+        let are_enough = self.ended.len() >= (self.places.saturating_add(self.ahead) / 2).min(SETTLE_MAX_ITEMS);
         now < self.send_at && (self.settling >= SETTLING || others_end_soon && !are_enough)
     }
 
     fn settle_ended(&mut self, now: Instant, is_stopped: bool) {
         while !self.ended.is_empty() && !self.holds_back(now) {
             let mut bytes = 0;
-            let fitting = self.ended.iter().take(MOST_ITEMS).take_while(|ended| {
+            let fitting = self.ended.iter().take(SETTLE_MAX_ITEMS).take_while(|ended| {
                 bytes += ended.bytes();
-                bytes <= MOST_BYTES
+                bytes <= SETTLE_MAX_BYTES
             });
             let count = fitting.count().max(1);
             let ended: Vec<Ended> = self.ended.drain(..count).collect();
             let free = self.places.saturating_add(self.ahead).saturating_sub(self.used_credits());
-            let wanted = if is_stopped { 0 } else { free.min(MOST_ITEMS) };
+            let wanted = if is_stopped { 0 } else { free.min(PREFETCH_MAX_ITEMS) };
             let credits = wanted.max(count);
             self.settling += 1;
             self.settling_credits += credits;
@@ -312,7 +308,7 @@ where
         let now = Instant::now();
         self.ready.extend(deliveries.into_iter().map(|delivery| {
             // Nobody renews its lease in this time.
-            let until = now + LONGEST_READY.min(Duration::from_millis(delivery.expires_in_ms) / 3);
+            let until = now + PREFETCH_HOLD.min(Duration::from_millis(delivery.expires_in_ms) / 3);
             Ready { delivery, sent, until }
         }));
     }

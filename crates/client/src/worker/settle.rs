@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use willow_api::item::{Delivery, DequeueRequest, SettleReply, SettleRequest, Settlement};
 
 use super::{Item, PAUSE, Worker};
-use crate::{Error, clock::Moment};
+use crate::{Error, clock::Moment, policy::SETTLE_ITEM_BYTES};
 
 /// An item whose end the server does not know yet.
 pub(super) struct Ended {
@@ -18,7 +18,9 @@ pub(super) struct Ended {
 impl Ended {
     /// About how long its JSON is, at most.
     pub(super) fn bytes(&self) -> usize {
-        512 + self.settlement.output.as_ref().map_or(0, |output| output.get().len())
+        let output = self.settlement.output.as_ref().map_or(0, |output| output.get().len());
+        // JSON may need six bytes to escape one.
+        SETTLE_ITEM_BYTES + output + 6 * self.settlement.reason.as_ref().map_or(0, String::len)
     }
 }
 

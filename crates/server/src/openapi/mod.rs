@@ -3,6 +3,7 @@
 mod calls;
 mod downgrade;
 mod exact;
+mod policy;
 mod visit;
 
 use std::sync::LazyLock;
@@ -31,6 +32,7 @@ pub(crate) fn document() -> Value {
     ]);
     document["tags"] = tags();
     calls::complete(&mut document);
+    policy::complete(&mut document);
     exact::complete(&mut document);
     let codes = &mut document["components"]["schemas"]["ErrorCode"];
     // Many generators know this name. The descriptions are in the order of the codes.
