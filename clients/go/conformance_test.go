@@ -3,12 +3,15 @@ package willow_test
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +23,7 @@ import (
 type scenario struct {
 	About          string        `json:"about"`
 	Nodes          int           `json:"nodes"`
+	Config         string        `json:"config"`
 	AttemptTimeout willow.Millis `json:"attempt_timeout_ms"`
 	WaitPart       int           `json:"wait_part_s"`
 	Steps          []step        `json:"steps"`
@@ -44,6 +48,9 @@ type step struct {
 	Query       string          `json:"query"`
 	Fail        []string        `json:"fail"`
 	Time        willow.Millis   `json:"ms"`
+	Bytes       int             `json:"bytes"`
+	Concurrency int             `json:"concurrency"`
+	Prefetch    int             `json:"prefetch"`
 }
 
 // seen is what a step has led to, as JSON.
@@ -99,6 +106,8 @@ func newDriver(t *testing.T, space string, scenario scenario) *driver {
 	if scenario.Nodes > 1 {
 		driver.cluster = willowtest.StartCluster(t, scenario.Nodes)
 		servers = strings.Split(driver.cluster.URLs(), ",")
+	} else if scenario.Config != "" {
+		servers[0] = willowtest.Start(t, "--config", "../conformance/"+scenario.Config).URL
 	} else if servers[0] == "" {
 		t.Skip(willowtest.ErrNoProgram)
 	}
@@ -169,6 +178,8 @@ func (d *driver) do(ctx context.Context, step step) seen {
 	case "delay_replies":
 		d.proxies[0].delay.Store(int64(step.Time.Duration()))
 		return nil
+	case "traffic":
+		return seen{"batched": d.proxies[0].sawBatch.Swap(false), "too_large": d.proxies[0].sawTooLarge.Swap(false)}
 	case "fill_disk":
 		answer, err := os.ReadFile("../conformance/disk-full.http")
 		if err != nil {
@@ -270,6 +281,10 @@ func (d *driver) doWithQueue(ctx context.Context, step step) seen {
 			return seen{"error": "an item was found twice"}
 		}
 		return seen{"found": len(found), "items": items}
+	case "enqueue_each":
+		return enqueueEach(ctx, queue, decode[int](d.t, step.Items), step.Bytes)
+	case "work_many":
+		return d.workMany(ctx, step)
 	case "work":
 		return d.work(ctx, step)
 	}
@@ -286,6 +301,51 @@ func enqueue(ctx context.Context, queue *willow.Queue, items []willow.NewItem) s
 		status = append(status, result.Status)
 	}
 	return seen{"status": status}
+}
+
+// enqueueEach adds items concurrently, each with a call of its own.
+func enqueueEach(ctx context.Context, queue *willow.Queue, count, size int) seen {
+	replies, errs := make([]*willow.EnqueueReply, count), make([]error, count)
+	var calls sync.WaitGroup
+	for i := range count {
+		request := willow.EnqueueRequest{KeyValues: willow.KV{"id": rand.Text()}, Data: strings.Repeat("x", size)}
+		calls.Go(func() { replies[i], errs[i] = queue.Enqueue(ctx, request) })
+	}
+	calls.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return failed(err)
+	}
+	created := map[willow.ID]bool{}
+	for _, reply := range replies {
+		if reply.Status == "created" {
+			created[reply.Item] = true
+		}
+	}
+	return seen{"created": len(created)}
+}
+
+// workMany runs a worker with several slots and prefetch until it has started a number of items.
+func (d *driver) workMany(ctx context.Context, step step) seen {
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	count := decode[int64](d.t, step.Items)
+	var started, redelivered atomic.Int64
+	err := d.client.Worker(step.Queue, func(_ context.Context, item *willow.Item) error {
+		if item.Attempt > 1 {
+			redelivered.Add(1)
+		}
+		if started.Add(1) == count {
+			stop()
+		}
+		if step.Bytes > 0 {
+			item.Output = strings.Repeat("x", step.Bytes)
+		}
+		return nil
+	}, willow.Concurrency(step.Concurrency), willow.Prefetch(step.Prefetch)).Run(working)
+	if err != nil {
+		return failed(err)
+	}
+	return seen{"redelivered": redelivered.Load()}
 }
 
 // work runs a worker until it has worked on some items.

@@ -1,6 +1,7 @@
 package willow_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -20,6 +21,16 @@ type proxy struct {
 	delay atomic.Int64
 	// The reply to all calls, instead of the server's.
 	always atomic.Pointer[[]byte]
+	// Whether the client has sent POST /v1/calls, and whether the server has responded with 413.
+	sawBatch, sawTooLarge atomic.Bool
+}
+
+// Write inspects what the client sends.
+func (p *proxy) Write(part []byte) (int, error) {
+	if bytes.Contains(part, []byte("/v1/calls HTTP/")) {
+		p.sawBatch.Store(true)
+	}
+	return len(part), nil
 }
 
 func startProxy(t *testing.T, server string) *proxy {
@@ -50,13 +61,16 @@ func (p *proxy) connect(client net.Conn, address string) {
 	defer server.Close()
 	go func() {
 		defer server.Close()
-		_, _ = io.Copy(server, client)
+		_, _ = io.Copy(server, io.TeeReader(client, p))
 	}()
 	part := make([]byte, 64<<10)
 	for {
 		length, err := server.Read(part)
 		if err != nil || p.losesReply.CompareAndSwap(true, false) {
 			return
+		}
+		if bytes.HasPrefix(part[:length], []byte("HTTP/1.1 413")) {
+			p.sawTooLarge.Store(true)
 		}
 		if always := p.always.Load(); always != nil {
 			_, _ = client.Write(*always)

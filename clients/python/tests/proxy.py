@@ -17,6 +17,10 @@ class Proxy:
         """How late replies come, in seconds."""
         self.always = b""
         """The reply to all calls, instead of the server's."""
+        self.saw_batch = False
+        """Whether the client has sent `POST /v1/calls`."""
+        self.saw_too_large = False
+        """Whether the server has responded with 413."""
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
@@ -36,6 +40,8 @@ class Proxy:
         ):
             threading.Thread(target=self._send, args=(client, server), daemon=True).start()
             while part := server.recv(1 << 16):
+                if part.startswith(b"HTTP/1.1 413"):
+                    self.saw_too_large = True
                 if self.loses_reply:
                     self.loses_reply = False
                     break
@@ -49,5 +55,7 @@ class Proxy:
     def _send(self, client: socket.socket, server: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while part := client.recv(1 << 16):
+                if b"/v1/calls HTTP/" in part:
+                    self.saw_batch = True
                 server.sendall(part)
             server.shutdown(socket.SHUT_RDWR)

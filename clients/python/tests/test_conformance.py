@@ -40,6 +40,9 @@ def test_scenario(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatc
         if "nodes" in scenario:
             cluster = request.getfixturevalue("cluster")
             cluster.repair()
+        elif "config" in scenario:
+            config = str(file.parents[1] / scenario["config"])
+            cluster = testing.Cluster([stack.enter_context(testing.server("--config", config))])
         else:
             cluster = testing.Cluster([request.getfixturevalue("server")])
         proxies = [Proxy(node.url) for node in cluster.nodes]
@@ -163,6 +166,45 @@ class Driver:
 
     def enqueue_many(self, step: Step) -> Seen:
         return self.enqueue(step | {"items": [{"key_values": {"n": n + 1}} for n in range(step["items"])]})
+
+    def enqueue_each(self, step: Step) -> Seen:
+        queue, count = self.client.queue(step["queue"]), step["items"]
+        ready = threading.Barrier(count)
+
+        def enqueue(_: int) -> Any:
+            if self.loop is None:
+                ready.wait()
+            return queue.enqueue(key_values={"id": uuid.uuid4().hex}, data="x" * step.get("bytes", 0))
+
+        async def gather() -> Any:
+            return await asyncio.gather(*map(enqueue, range(count)))
+
+        with ThreadPoolExecutor(count) as threads:
+            replies = list(threads.map(enqueue, range(count))) if self.loop is None else self.finish(gather())
+        return {"created": len({reply["item"] for reply in replies if reply["status"] == "created"})}
+
+    def work_many(self, step: Step) -> Seen:
+        attempts: list[int] = []
+
+        def work(item: Any) -> str | None:
+            attempts.append(item.attempt)
+            if len(attempts) >= step["items"]:
+                worker.stop()
+            return "x" * step["bytes"] if "bytes" in step else None
+
+        async def work_async(item: Any) -> str | None:
+            return work(item)
+
+        options = {"concurrency": step["concurrency"], "prefetch": step["prefetch"]}
+        worker = self.client.worker(step["queue"], **options)(work if self.loop is None else work_async)
+        self.finish(worker.run())
+        return {"redelivered": sum(attempt > 1 for attempt in attempts)}
+
+    def traffic(self, _: Step) -> Seen:
+        proxy = self.proxies[0]
+        seen = {"batched": proxy.saw_batch, "too_large": proxy.saw_too_large}
+        proxy.saw_batch = proxy.saw_too_large = False
+        return seen
 
     def find(self, step: Step) -> Seen:
         results = self.client.queue(step["queue"]).find(step.get("query", ""))

@@ -1,8 +1,10 @@
 // Runs the scenarios that all clients share. `clients/conformance` describes them.
 
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
+import { fileURLToPath } from "node:url";
 
 import { type Held, LimitReachedError, type Lock, LockHeldError, RefusedError, Willow } from "../src/index.js";
 import { parse } from "../src/json.js";
@@ -25,7 +27,9 @@ after(() => Promise.all([single.stop(), several.stop()]));
 for (const file of readdirSync(folder)) {
   test(`conformance: ${file}`, async () => {
     const scenario = parse(readFileSync(new URL(file, folder), "utf8"));
-    const cluster = scenario.nodes ? several : single;
+    const config = scenario.config && fileURLToPath(new URL(`../${scenario.config}`, folder));
+    const own = config ? new Cluster([await Server.start("--config", config)]) : undefined;
+    const cluster = own ?? (scenario.nodes ? several : single);
     await cluster.repair();
     const proxies = await Promise.all(cluster.nodes.map((node) => new Proxy(node.url).start()));
     // Even on a busy machine, a cluster has a new leader after this time.
@@ -39,6 +43,7 @@ for (const file of readdirSync(folder)) {
       await new Driver(willow.space(name), cluster, proxies).run(scenario.steps);
     } finally {
       for (const proxy of proxies) proxy.stop();
+      await own?.stop();
     }
   });
 }
@@ -130,6 +135,28 @@ class Driver {
     enqueue_many: (step, signal) => {
       const items = Array.from({ length: step.items }, (_, index) => ({ key_values: { n: index + 1 } }));
       return this.steps.enqueue!({ ...step, items }, signal);
+    },
+    enqueue_each: async ({ queue, items, bytes = 0 }) => {
+      const enqueue = () =>
+        this.willow.queue(queue).enqueue({ key_values: { id: randomUUID() }, data: "x".repeat(bytes) });
+      const replies = await Promise.all(Array.from({ length: items }, enqueue));
+      return { created: new Set(replies.filter(({ status }) => status === "created").map(({ item }) => item)).size };
+    },
+    work_many: async ({ queue, items, concurrency, prefetch, bytes }) => {
+      const attempts: number[] = [];
+      const enough = new AbortController();
+      const work = ({ attempt }: { attempt: number }) => {
+        if (attempts.push(attempt) === items) enough.abort();
+        return bytes ? "x".repeat(bytes) : undefined;
+      };
+      await this.willow.worker(queue, work, { concurrency, prefetch }).run(enough.signal);
+      return { redelivered: attempts.filter((attempt) => attempt > 1).length };
+    },
+    traffic: () => {
+      const proxy = this.proxies[0]!;
+      const seen = { batched: proxy.sawBatch, too_large: proxy.sawTooLarge };
+      proxy.sawBatch = proxy.sawTooLarge = false;
+      return seen;
     },
     find: async ({ queue, query }) => {
       const items = await this.willow.queue(queue).find(query).all();

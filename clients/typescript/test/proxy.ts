@@ -11,6 +11,10 @@ export class Proxy extends Listening {
   delay = 0;
   /** The reply to all calls, instead of the server's. */
   always?: Uint8Array;
+  /** Whether the client has sent `POST /v1/calls`. */
+  sawBatch = false;
+  /** Whether the server has responded with 413. */
+  sawTooLarge = false;
   protected readonly listener = createServer((client) => this.connect(client));
 
   constructor(private readonly server: string) {
@@ -28,7 +32,9 @@ export class Proxy extends Listening {
       socket.on("close", () => other.destroy());
     }
     client.pipe(server);
+    client.on("data", (part) => (this.sawBatch ||= part.includes("/v1/calls HTTP/")));
     server.on("data", (part) => {
+      this.sawTooLarge ||= part.includes("HTTP/1.1 413");
       if (this.losesReply) {
         this.losesReply = false;
         client.destroy();

@@ -1,20 +1,27 @@
 //! Does the steps of a scenario with the Rust client.
 
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::{sync::Mutex, task::JoinHandle, time::sleep};
+use tokio::{
+    sync::{Mutex, Notify},
+    task::{JoinHandle, JoinSet},
+    time::sleep,
+};
 use willow_api::{
-    item::{DequeueRequest, EnqueueBatchRequest, EnqueueResult, NewItem},
+    item::{DequeueRequest, EnqueueBatchRequest, EnqueueRequest, EnqueueResult, NewItem, RawJson},
     limiter::{CreateRuleRequest, Limit},
     queue::{Backoff, CreateQueueRequest, ItemDefaults},
 };
-use willow_client::{Client, Error, HoldGuard, LockGuard, LockOptions, WorkEnd};
+use willow_client::{Client, Error, HoldGuard, Item, LockGuard, LockOptions, WorkEnd};
 use willow_harness::Cluster;
 use willow_model::KeyValues;
 use willow_query::Query;
@@ -52,6 +59,9 @@ pub(crate) struct Step {
     query: String,
     fail: Vec<Value>,
     ms: u64,
+    bytes: usize,
+    concurrency: usize,
+    prefetch: usize,
 }
 
 pub(crate) struct Driver {
@@ -101,6 +111,12 @@ impl Driver {
             }
             "delay_replies" => self.proxies[0].faults.delay_ms.store(step.ms, Ordering::Relaxed),
             "fill_disk" => self.proxies[0].faults.is_disk_full.store(true, Ordering::Relaxed),
+            "traffic" => {
+                let faults = &self.proxies[0].faults;
+                let batched = faults.saw_batch.swap(false, Ordering::Relaxed);
+                let too_large = faults.saw_too_large.swap(false, Ordering::Relaxed);
+                return Ok(json!({"batched": batched, "too_large": too_large}));
+            }
             "kill_leader" => self.kill_leader().await,
             "lock" | "unlock" | "take_away" | "wait_until_lost" | "wait_for_line" => return self.lock(step).await,
             "create_rule" | "hold" | "release" => return self.limit(step).await,
@@ -183,6 +199,8 @@ impl Driver {
                 let items = queue.items().query_all(query(step)).collect().await?;
                 Ok(json!({"found": items.len(), "items": items}))
             }
+            "enqueue_each" => self.enqueue_each(step).await,
+            "work_many" => self.work_many(step).await,
             "work" => self.work(step).await,
             "wait_for_workers" => {
                 while queue.get().await?.consumers_waiting != step.waiting {
@@ -202,6 +220,51 @@ impl Driver {
             EnqueueResult::Refused(refused) => json!(refused.error.code),
         });
         Ok(json!({"status": status.collect::<Vec<_>>()}))
+    }
+
+    /// Adds items concurrently, each with a call of its own.
+    async fn enqueue_each(&self, step: &Step) -> Result<Value, Error> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let mut calls = JoinSet::new();
+        for _ in 0..step.items.as_u64().expect("a number") {
+            let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+            let request: EnqueueRequest = format!("id={id}").parse().expect("key values");
+            let request = request.with_data(&"x".repeat(step.bytes)).expect("JSON");
+            let items = self.client.queue(&step.queue).items();
+            calls.spawn(async move { items.enqueue(&request).await });
+        }
+        let mut created = BTreeSet::new();
+        for reply in calls.join_all().await {
+            let reply = reply?;
+            if json!(reply.status) == "created" {
+                created.insert(reply.item.to_string());
+            }
+        }
+        Ok(json!({"created": created.len()}))
+    }
+
+    /// Runs a worker with several slots and prefetch until it has started a number of items.
+    async fn work_many(&self, step: &Step) -> Result<Value, Error> {
+        let (count, bytes) = (step.items.as_u64().expect("a number"), step.bytes);
+        let (started, redelivered) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let enough = Arc::new(Notify::new());
+        let work = {
+            let (redelivered, enough) = (Arc::clone(&redelivered), Arc::clone(&enough));
+            move |item: Item| {
+                redelivered.fetch_add(u64::from(item.delivery().attempt > 1), Ordering::Relaxed);
+                if started.fetch_add(1, Ordering::Relaxed) + 1 == count {
+                    enough.notify_one();
+                }
+                let end = match bytes {
+                    0 => Ok(WorkEnd::Done),
+                    _ => RawJson::of(&"x".repeat(bytes)).map(WorkEnd::DoneWith),
+                };
+                std::future::ready(end)
+            }
+        };
+        let worker = self.client.queue(&step.queue).items().worker(DequeueRequest::default());
+        worker.prefetch(step.prefetch).run(step.concurrency, enough.notified(), work).await?;
+        Ok(json!({"redelivered": redelivered.load(Ordering::Relaxed)}))
     }
 
     async fn work(&self, step: &Step) -> Result<Value, Error> {

@@ -21,6 +21,7 @@ struct Scenario {
     about: String,
     #[serde(default = "one")]
     nodes: usize,
+    config: Option<String>,
     attempt_timeout_ms: Option<u64>,
     wait_part_s: Option<u64>,
     steps: Vec<Step>,
@@ -75,8 +76,19 @@ async fn run(name: &str, scenario: Scenario, urls: Vec<String>, cluster: Option<
 async fn with_one_server() {
     let server = Server::willow(env!("CARGO_BIN_EXE_willow")).expect("the server starts");
     for (name, scenario) in scenarios(1) {
-        run(&name, scenario, vec![server.url()], None).await;
+        let own = scenario.config.as_deref().map(configured_server);
+        run(&name, scenario, vec![own.as_ref().unwrap_or(&server).url()], None).await;
     }
+}
+
+/// Starts a server with a configuration file from `clients/conformance`.
+fn configured_server(file: &str) -> Server {
+    let config = format!("{}/../../clients/conformance/{file}", env!("CARGO_MANIFEST_DIR"));
+    let started = Server::start(env!("CARGO_BIN_EXE_willow"), |dir, address| {
+        let (data, address) = (dir.join("data").display().to_string(), address.to_string());
+        Ok(vec!["server".into(), "--data-dir".into(), data, "--listen".into(), address, "--config".into(), config])
+    });
+    started.expect("the server starts")
 }
 
 #[tokio::test(flavor = "multi_thread")]

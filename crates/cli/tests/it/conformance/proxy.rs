@@ -10,7 +10,7 @@ use std::{
 };
 
 use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, copy},
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 
@@ -24,6 +24,10 @@ pub(crate) struct Faults {
     pub(crate) delay_ms: AtomicU64,
     /// Whether each reply says that the disk of the server is full.
     pub(crate) is_disk_full: AtomicBool,
+    /// Whether the client has sent `POST /v1/calls`.
+    pub(crate) saw_batch: AtomicBool,
+    /// Whether the server has responded with 413.
+    pub(crate) saw_too_large: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -55,12 +59,28 @@ impl Proxy {
 async fn connect(client: TcpStream, server: &str, faults: &Faults) -> std::io::Result<()> {
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = TcpStream::connect(server).await?.into_split();
+    let requests = async {
+        let mut part = vec![0; 64 << 10];
+        loop {
+            let length = from_client.read(&mut part).await?;
+            if length == 0 {
+                return Ok::<(), std::io::Error>(());
+            }
+            if String::from_utf8_lossy(&part[..length]).contains("/v1/calls HTTP/") {
+                faults.saw_batch.store(true, Ordering::Relaxed);
+            }
+            to_server.write_all(&part[..length]).await?;
+        }
+    };
     let replies = async {
         let mut part = vec![0; 64 << 10];
         loop {
             let length = from_server.read(&mut part).await?;
             if length == 0 || faults.loses_reply.swap(false, Ordering::Relaxed) {
                 return Ok(());
+            }
+            if part[..length].starts_with(b"HTTP/1.1 413") {
+                faults.saw_too_large.store(true, Ordering::Relaxed);
             }
             if faults.is_disk_full.load(Ordering::Relaxed) {
                 return to_client.write_all(DISK_FULL).await;
@@ -70,7 +90,7 @@ async fn connect(client: TcpStream, server: &str, faults: &Faults) -> std::io::R
         }
     };
     tokio::select! {
-        ended = copy(&mut from_client, &mut to_server) => ended.map(drop),
+        ended = requests => ended,
         ended = replies => ended,
     }
 }
