@@ -32,7 +32,7 @@ pub(crate) fn rest_api(document: &Value) -> String {
     for (path, calls) in document["paths"].as_object().into_iter().flatten() {
         for (method, call) in calls.as_object().into_iter().flatten() {
             let _ = writeln!(text, "{} {path}", method.to_uppercase());
-            for part in parts_of_call(call, &mut types) {
+            for part in parts_of_call(document, call, &mut types) {
                 let _ = writeln!(text, "    {part}");
             }
         }
@@ -55,7 +55,7 @@ pub(crate) fn rest_api(document: &Value) -> String {
     text
 }
 
-fn parts_of_call(call: &Value, types: &mut BTreeSet<(String, Use)>) -> BTreeSet<String> {
+fn parts_of_call(document: &Value, call: &Value, types: &mut BTreeSet<(String, Use)>) -> BTreeSet<String> {
     let mut request = Fields { usage: Use::Request, parts: BTreeSet::new(), types: BTreeSet::new() };
     for parameter in call["parameters"].as_array().into_iter().flatten() {
         let (place, name) = (parameter["in"].as_str().unwrap_or_default(), parameter["name"].as_str());
@@ -67,6 +67,8 @@ fn parts_of_call(call: &Value, types: &mut BTreeSet<(String, Use)>) -> BTreeSet<
     }
     let mut reply = Fields { usage: Use::Reply, parts: BTreeSet::new(), types: BTreeSet::new() };
     for (status, answer) in call["responses"].as_object().into_iter().flatten() {
+        let shared = answer["$ref"].as_str().and_then(|reference| document.pointer(reference.strip_prefix('#')?));
+        let answer = shared.unwrap_or(answer);
         // All other answers are a `Problem`.
         for (content, body) in answer["content"].as_object().into_iter().flatten() {
             if status.starts_with('2') {

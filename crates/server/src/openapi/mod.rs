@@ -4,6 +4,7 @@ mod calls;
 mod downgrade;
 mod exact;
 mod policy;
+mod share;
 mod visit;
 
 use std::sync::LazyLock;
@@ -15,7 +16,7 @@ use willow_api::{ErrorCode, Problem};
 
 use crate::routes::table;
 
-/// The document, OpenAPI 3.1.
+/// The document, OpenAPI 3.1, with all responses inline.
 pub(crate) fn document() -> Value {
     let mut openapi = table::document();
     let components = openapi.components.get_or_insert_default();
@@ -41,6 +42,13 @@ pub(crate) fn document() -> Value {
     document
 }
 
+/// The document as it is served and checked in, with shared error responses.
+pub(crate) fn published() -> Value {
+    let mut document = document();
+    share::error_responses(&mut document);
+    document
+}
+
 /// The same as OpenAPI 3.0.3, for generators that reject 3.1.
 pub(crate) fn document_30() -> Value {
     downgrade::to_30(document())
@@ -54,7 +62,7 @@ pub(crate) fn pretty(document: &Value) -> String {
 }
 
 pub(crate) fn json_31() -> Bytes {
-    static TEXT: LazyLock<Bytes> = LazyLock::new(|| pretty(&document()).into());
+    static TEXT: LazyLock<Bytes> = LazyLock::new(|| pretty(&published()).into());
     TEXT.clone()
 }
 

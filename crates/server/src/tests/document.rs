@@ -9,7 +9,7 @@ use crate::openapi;
 #[test]
 fn the_checked_in_document_is_that_of_the_code() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../api/openapi.json");
-    let now = openapi::pretty(&openapi::document());
+    let now = openapi::pretty(&openapi::published());
     if std::env::var_os("REWRITE").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, &now).unwrap();
@@ -36,6 +36,23 @@ fn every_call_has_a_summary_a_tag_and_its_own_id() {
 }
 
 #[test]
+fn shared_responses_resolve_to_the_inline_ones() {
+    let mut document = openapi::published();
+    let shared = document["components"].as_object_mut().unwrap().remove("responses").unwrap();
+    for item in document["paths"].as_object_mut().unwrap().values_mut() {
+        for operation in item.as_object_mut().unwrap().values_mut() {
+            for response in operation["responses"].as_object_mut().unwrap().values_mut() {
+                let Some(reference) = response["$ref"].as_str() else { continue };
+                let mut resolved = shared[reference.strip_prefix("#/components/responses/").unwrap()].clone();
+                resolved["description"] = response["description"].clone();
+                *response = resolved;
+            }
+        }
+    }
+    assert!(document == openapi::document(), "sharing has changed a response");
+}
+
+#[test]
 fn every_reference_leads_somewhere() {
     fn visit(value: &Value, document: &Value) {
         match value {
@@ -50,7 +67,7 @@ fn every_reference_leads_somewhere() {
             _ => {}
         }
     }
-    for document in [openapi::document(), openapi::document_30()] {
+    for document in [openapi::published(), openapi::document_30()] {
         visit(&document, &document);
     }
 }
