@@ -51,7 +51,7 @@ func (c *call) blame(refusal *Error, space string) {
 			if refusal.Reason == "" {
 				refusal.Reason = refusal.Detail
 			}
-			refusal.Advice = "look whether the change was made before you repeat it"
+			refusal.Advice = "check whether the change was applied before you retry"
 		}
 	}
 }
@@ -92,7 +92,7 @@ func heldLock(refusal *Error, request any) string {
 
 func holderName(holder Holder) string {
 	if holder.Owner == "" {
-		return "somebody without a name"
+		return "an unnamed owner"
 	}
 	return holder.Owner
 }

@@ -42,7 +42,7 @@ func (c *Client) inBackground(what string, work func(ctx context.Context) error)
 		ctx, cancel := context.WithTimeout(context.Background(), cancelPatience)
 		defer cancel()
 		if err := work(ctx); err != nil {
-			c.core.log.Debug("willow: could not "+what+"; its lease will end by itself", "error", err)
+			c.core.log.Debug("willow: could not "+what+"; its lease will expire", "error", err)
 		}
 	}()
 }

@@ -99,8 +99,8 @@ func TestTheLogSaysOnceWhyAQueryFindsNothing(t *testing.T) {
 	}
 	var expected []string
 	for _, misfit := range []string{
-		`something has pr="123", which is another value than pr=123`,
-		`something has run=7, which is another value than run="7"`,
+		`something has pr="123", which is not the same value as pr=123`,
+		`something has run=7, which is not the same value as run="7"`,
 		`nothing has the key "rebo"`,
 	} {
 		expected = append(expected, "willow: the worker for the queue q gets no items: "+misfit, "willow: a query finds nothing: "+misfit)

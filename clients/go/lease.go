@@ -16,17 +16,17 @@ const triesPerLease = 6
 
 // ErrLeaseLost means that somebody else may have the lock, the hold or the item now, or has cancelled the item. It is
 // the cause of the context of such work.
-var ErrLeaseLost = errors.New("the lease is lost: stop at once, because somebody else may have begun")
+var ErrLeaseLost = errors.New("the lease is lost: stop immediately, because another client may have taken over")
 
 // A cancellation is the cause of the context of cancelled work. It is also an [ErrLeaseLost], but nobody else has begun.
 type cancellation struct{ why error }
 
-func (c *cancellation) Error() string { return "somebody has cancelled it, so stop: " + c.why.Error() }
+func (c *cancellation) Error() string { return "it was cancelled, so stop: " + c.why.Error() }
 
 func (c *cancellation) Unwrap() []error { return []error{ErrLeaseLost, c.why} }
 
 // errStoodStill is why a lease is lost if nobody could renew it.
-var errStoodStill = errors.New("this program could not renew it in time, because it stood still: " +
+var errStoodStill = errors.New("this program could not renew it in time, because it was suspended: " +
 	"perhaps its machine slept, or was overloaded")
 
 const (

@@ -65,7 +65,7 @@ func (c *Client) lockOnce(ctx context.Context, request AcquireRequest) (*Lock, e
 	lock := &Lock{client: c, session: reply.Session, grants: reply.Locks}
 	if len(lock.grants) != len(request.Locks) || len(request.Locks) == 0 {
 		c.inBackground("release a lock", lock.end)
-		return nil, &ReplyError{Server: c.core.current().url, Err: errors.New("it has not the locks of the request")}
+		return nil, &ReplyError{Server: c.core.current().url, Err: errors.New("it does not contain the requested locks")}
 	}
 	for _, spec := range request.Locks {
 		lock.keyValues = append(lock.keyValues, maps.Clone(spec.KeyValues))

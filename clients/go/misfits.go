@@ -53,7 +53,7 @@ func misfits(unknownKeys []string, otherValues KV) []string {
 		if isText {
 			found, wanted = wanted, found
 		}
-		texts = append(texts, fmt.Sprintf("something has %s=%s, which is another value than %s=%s", key, found, key, wanted))
+		texts = append(texts, fmt.Sprintf("something has %s=%s, which is not the same value as %s=%s", key, found, key, wanted))
 	}
 	return texts
 }

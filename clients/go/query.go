@@ -55,7 +55,7 @@ func Query(text string) *Search { return &Search{text: text} }
 // MarshalJSON fails for a text that no server has read: without its conditions, it would match everything.
 func (s Search) MarshalJSON() ([]byte, error) {
 	if s.text != "" {
-		return nil, errors.New("the text of a query must be read by a server first; see Client.ParseQuery")
+		return nil, errors.New("a text query must be parsed by a server first; see Client.ParseQuery")
 	}
 	type fields Search
 	return json.Marshal(fields(s))

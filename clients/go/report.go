@@ -87,7 +87,7 @@ func (w *Worker) tell(ctx context.Context, item *Item, progress string) {
 	item.reported.Store(&reported)
 	reply, err := w.queue.Settle(ctx, SettleRequest{Items: []Settlement{news}})
 	if err != nil {
-		w.log.Debug("willow: could not report how far the work is", "item", news.Item, "error", err)
+		w.log.Debug("willow: could not report progress", "item", news.Item, "error", err)
 		return
 	}
 	for _, result := range reply.Results {

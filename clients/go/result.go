@@ -131,10 +131,10 @@ func (r *ItemResult) soFar() string {
 	case r.Progress != "":
 		return r.Progress
 	case r.State == ItemStateWaiting:
-		return "nobody has begun the work yet"
+		return "no worker has started it yet"
 	case r.State == ItemStateDelayed:
 		return "it is not due yet"
 	default:
-		return "somebody works on it"
+		return "it is in flight"
 	}
 }

@@ -163,7 +163,7 @@ func TestAnEndedContextSaysHowFarTheWorkIs(t *testing.T) {
 		}
 	}
 	item := addOne(t, queue, nil)
-	expect(item, "nobody has begun the work yet")
+	expect(item, "no worker has started it yet")
 	work(t, queue, client, func(ctx context.Context, item *willow.Item) error {
 		item.Report("40%")
 		for {

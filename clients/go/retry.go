@@ -111,7 +111,7 @@ func (c *Client) send(ctx context.Context, call *call, isRepeatable bool) ([]byt
 		}
 		if trouble.isInLine && !trouble.isReported && time.Since(trouble.since) > longTrouble {
 			trouble.isReported = true
-			c.core.log.Warn("willow: a call that waits in line only gets errors, and goes on", "error", failed.err)
+			c.core.log.Warn("willow: a waiting request keeps failing; retrying", "error", failed.err)
 		}
 		isRoundOver := trouble.tries%servers == 0
 		if isRoundOver || !failed.goesElsewhere {

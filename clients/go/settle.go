@@ -59,7 +59,7 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 		}
 		for _, end := range batch {
 			if !end.item.lease.isCancelled() {
-				w.log.Warn("willow: the result of an item is lost, so it will be done again", "item", end.settlement.Item, "error", err)
+				w.log.Warn("willow: the result of an item is lost, so it will be redelivered", "item", end.settlement.Item, "error", err)
 			}
 		}
 		return nil
@@ -94,6 +94,6 @@ func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []tak
 // release returns an item that has no result.
 func (w *Worker) release(turns turns, delivery Delivery) {
 	if err := w.queue.Release(turns.settling, delivery.Item, LeaseRequest{LeaseToken: delivery.LeaseToken}); err != nil {
-		w.log.Debug("willow: could not release an item; its lease will end by itself", "error", err)
+		w.log.Debug("willow: could not release an item; its lease will expire", "error", err)
 	}
 }

@@ -194,7 +194,7 @@ func TestCancelledWorkCountsUnderLimitsUntilItHasEnded(t *testing.T) {
 		}
 		<-ctx.Done()
 		cause := context.Cause(ctx)
-		if !errors.Is(cause, willow.ErrItemCancelled) || !strings.HasPrefix(cause.Error(), "somebody has cancelled it") {
+		if !errors.Is(cause, willow.ErrItemCancelled) || !strings.HasPrefix(cause.Error(), "it was cancelled") {
 			t.Error(cause)
 		}
 		if found, err := queue.GetItem(t.Context(), item.Delivery.Item); err != nil || found.State != "in_flight" || begun.Load() != 1 {

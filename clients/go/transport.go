@@ -371,7 +371,7 @@ func (c *Client) refused(server server, call *call, response *http.Response, bod
 		}
 		return failed
 	}
-	answer := fmt.Errorf("status %s without a code of Willow", response.Status)
+	answer := fmt.Errorf("status %s without a Willow error code", response.Status)
 	switch response.StatusCode {
 	case http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable,
 		http.StatusGatewayTimeout:

@@ -39,7 +39,7 @@ type wildcard string
 const timeLayout = "2006-01-02T15:04:05.000Z"
 
 // errNoText: JSON would replace the wrong bytes, so that different texts would become the same.
-var errNoText = errors.New("a text must be valid UTF-8; encode other bytes, for example in base64")
+var errNoText = errors.New("a string must be valid UTF-8; encode other bytes, for example in base64")
 
 // MarshalJSON writes the types of the values, too.
 func (kv KV) MarshalJSON() ([]byte, error) {

@@ -272,7 +272,7 @@ func (w *Worker) takeTurns(turns turns, supply *supply) error {
 		}
 		item, err := w.keep(turns.settling, *next)
 		if next = nil; err != nil {
-			w.log.Warn("willow: an item was lost before the work began", "error", err)
+			w.log.Warn("willow: an item was lost before the work started", "error", err)
 			continue
 		}
 		next = w.finish(turns, supply, item)
@@ -338,7 +338,7 @@ func (w *Worker) insist(ctx context.Context, request DequeueRequest, isPatient b
 			return reply, sent, nil
 		}
 		if isPatient && ctx.Err() == nil && w.mayTryAgain(err) {
-			w.log.Warn("willow: a worker gets no items, and tries again", "error", err)
+			w.log.Warn("willow: a worker cannot dequeue; retrying", "error", err)
 			if sleep(ctx, pause) == nil {
 				continue
 			}

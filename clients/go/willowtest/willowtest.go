@@ -44,7 +44,7 @@ const (
 )
 
 // ErrNoProgram means that there is no program to start.
-var ErrNoProgram = errors.New("there is no program willow; install it, or set WILLOW_BIN to its path")
+var ErrNoProgram = errors.New("the willow binary was not found; install it, or set WILLOW_BIN to its path")
 
 // A Server is a running server with a data directory of its own.
 type Server struct {

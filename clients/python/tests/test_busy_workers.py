@@ -298,7 +298,7 @@ def test_cancelled_work_counts_under_limits_until_it_has_ended(
             testing.wait_until(lambda: bool(begun), "the work")
             queue.cancel_item(first)
             assert cleans_up.wait(60)
-            with pytest.raises(LeaseLostError, match="somebody has cancelled it"):
+            with pytest.raises(LeaseLostError, match="it was cancelled"):
                 begun[0].check()
             testing.wait_until(lambda: not begun[0]._stopped._wakers, "the end of its heartbeats")
             assert (queue.get_item(first)["state"], len(begun)) == ("in_flight", 1)
@@ -369,7 +369,7 @@ def test_a_result_is_late_only_if_its_item_was_not_cancelled(
     work.run(until_empty=True)
     late = [f"the result of the item {id} came too late"] if end == "done by somebody else" else []
     assert [message.split(":")[0] for message in caplog.messages] == late
-    assert reasons == ["somebody else may have begun" if late else "somebody has cancelled it"]
+    assert reasons == ["another client may have taken over" if late else "it was cancelled"]
 
 
 @pytest.mark.parametrize("fault", ["older server", "wrong hint"])

@@ -92,7 +92,7 @@ def test_a_held_lock_names_its_holders(server: testing.Server) -> None:
 def test_names_of_others_stay_in_their_line() -> None:
     holders = [{"owner": "a\nERROR root: b"}, {}, {"owner": "c"}, {"owner": "d"}, {"owner": "e"}]
     text = said(lambda: Fake(refuses("LOCK_HELD", 409, holders=holders)).client().lock({"n": {"u8": 4}, "on": True}))
-    held = r'the lock n=4, on=true is held by "a\nERROR root: b", somebody without a name, c and 2 others'
+    held = r'the lock n=4, on=true is held by "a\nERROR root: b", an unnamed owner, c and 2 others'
     assert text == f"LOCK_HELD: {held}; wait with wait=…"
 
 

@@ -4,6 +4,7 @@ import asyncio
 import copy
 import json
 import pickle
+import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -76,7 +77,7 @@ def test_work_is_done_even_if_nobody_can_get_what_it_returns(
     added = [client.queue("pages").enqueue(key_values=SITE) for _ in range(3)]
     work(client, lambda _: output)
     assert [one.result(0) for one in added] == [None] * 3
-    assert len(caplog.records) == 1 and "nobody can get what the worker" in caplog.text
+    assert len(caplog.records) == 1 and "cannot store the output of the worker" in caplog.text
 
 
 def test_whoever_gives_up_makes_a_dead_letter_at_once(client: Client) -> None:
@@ -117,7 +118,7 @@ def test_items_can_be_cancelled_or_replaced(client: Client) -> None:
 def test_a_timeout_says_how_far_the_work_is(client: Client) -> None:
     queue = client.queue("pages")
     added = queue.enqueue(key_values=SITE)
-    with pytest.raises(TimeoutError, match="nobody has begun"):
+    with pytest.raises(TimeoutError, match="no worker has started"):
         added.result(0.1)
     with pytest.raises(RefusedError, match="ITEM_NOT_FOUND"):
         queue.result("0190163d-8694-739b-aea5-966c26f8ad97", 1)
@@ -148,32 +149,45 @@ def test_cancelled_work_hears_of_it_although_it_reports(client: Client) -> None:
     assert "cancelled" in causes[0]
 
 
-def test_a_wait_survives_a_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+def wait_for_failed_wait(caplog: pytest.LogCaptureFixture) -> None:
+    """Returns when a request for a result has used up its retries."""
+    testing.wait_until(lambda: "keeps failing" in caplog.text, "the warning")
+
+
+def test_a_wait_survives_a_restart(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     monkeypatch.setattr(_core, "WAIT_PART", 0.5)
     with testing.server() as server, Client(server.url) as client:
         client.queues.create(name="pages")
         added = client.queue("pages").enqueue(key_values=SITE)
+        answered, call = threading.Event(), _core.Core.call
+
+        async def observed(core: _core.Core, sent: _core.Call) -> Any:
+            reply = await call(core, sent)
+            answered.set()
+            return reply
+
+        monkeypatch.setattr(_core.Core, "call", observed)
         with ThreadPoolExecutor() as pool:
             waiting = pool.submit(added.result, 60)
-            time.sleep(1)
+            assert answered.wait(60)
             server.kill()
-            time.sleep(3)
+            wait_for_failed_wait(caplog)
             server.restart()
             work(client, lambda _: "back")
             assert waiting.result() == "back"
 
 
-def test_a_wait_can_begin_while_the_server_is_away() -> None:
-    address = testing.free_address()
-    with testing.server("--listen", address) as server, Client(f"http://{address}") as client:
+def test_a_wait_can_begin_while_the_server_is_away(caplog: pytest.LogCaptureFixture) -> None:
+    with testing.server() as server, Client(server.url) as client:
         client.queues.create(name="pages")
         added = client.queue("pages").enqueue(key_values=SITE)
         server.kill()
-        with pytest.raises(TimeoutError, match="no server says"):
+        with pytest.raises(TimeoutError, match="no server reported"):
             added.result(1.5)
+        caplog.clear()
         with ThreadPoolExecutor() as pool:
             waiting = pool.submit(added.result, 60)
-            time.sleep(2)
+            wait_for_failed_wait(caplog)
             server.restart()
             work(client, lambda _: "back")
             assert waiting.result() == "back"

@@ -69,8 +69,8 @@ def test_the_log_says_once_why_a_query_finds_nothing(client: Client, caplog: pyt
         client.worker("pages", query=query)(lambda _: None).run(until_empty=True)
         assert list(client.queue("pages").find(query)) == []
     misfits = [
-        'something has pr="123", which is another value than pr=123',
-        'something has run=7, which is another value than run="7"',
+        'something has pr="123", which is not the same value as pr=123',
+        'something has run=7, which is not the same value as run="7"',
         'nothing has the key "rebo"',
     ]
     starts = ("the worker for the queue pages gets no items", "a query finds nothing")

@@ -51,7 +51,7 @@ export function blame(problem: Problem, { path, body, hasOwnId }: Refused, space
       return {
         ...problem,
         reason: problem.reason ?? detail,
-        advice: "look whether the change was made before you repeat it",
+        advice: "check whether the change was applied before you retry",
       };
     default:
       return problem;
@@ -71,7 +71,7 @@ function heldLock({ holders = [], retry_after_ms }: Problem, body: any): string 
 }
 
 function holderName({ owner }: Holder): string {
-  return owner || "somebody without a name";
+  return owner || "an unnamed owner";
 }
 
 /** `gpu-jobs: 1 of 1 used for gpu_host=g1` */
@@ -88,7 +88,7 @@ export function misfits({ unknown_keys = [], other_values = {} }: Misfits): stri
     const text = String(plain(value));
     const forms = [`${key}=${JSON.stringify(text)}`, `${key}=${text}`];
     const [found, wanted] = typeof plain(value) === "string" ? forms : forms.reverse();
-    return `something has ${found}, which is another value than ${wanted}`;
+    return `something has ${found}, which is not the same value as ${wanted}`;
   });
   return [...unknown_keys.map((key) => `nothing has the key ${JSON.stringify(key)}`), ...pairs];
 }

@@ -377,7 +377,7 @@ export class Core {
         throw (result.isUnsent && received) || result.error;
       if (!result.isUnsent) received = result.error;
       if (trouble.isInLine && performance.now() - trouble.since > longTrouble)
-        this.warnAtTimes(`a call that waits in line only gets errors, and goes on: ${result.error.message}`);
+        this.warnAtTimes(`a waiting request keeps failing; retrying: ${result.error.message}`);
       if (delay) await sleep(delay, call.signal);
     }
   }
@@ -552,7 +552,7 @@ function refused(url: string, answer: Answer, named: (problem: Problem) => Probl
   } catch {
     // Something between the client and the server has answered.
   }
-  const about = `${url}: status ${answer.status} without a code of Willow`;
+  const about = `${url}: status ${answer.status} without a Willow error code`;
   // A proxy answers like this while the server behind it is away. With HTTP/2, Apache answers 500.
   if ([429, 500, 502, 503, 504].includes(answer.status)) {
     return { error: new ServerError(about), retryAfter: (Number(answer.retryAfter) || 0) * 1000 };

@@ -194,9 +194,9 @@ export abstract class Lease {
   private lossError(): LeaseLostError {
     const { trouble } = this;
     const message = Lease.isCancelled(this)
-      ? "somebody has cancelled it, so stop"
-      : "somebody else may have begun, so stop at once";
-    const why = trouble instanceof Error ? trouble.message : "this program or its machine stood still for too long";
+      ? "it was cancelled, so stop"
+      : "another client may have taken over, so stop immediately";
+    const why = trouble instanceof Error ? trouble.message : "this process or its machine was suspended for too long";
     return new LeaseLostError(`${message}: ${why}`, { cause: trouble });
   }
 

@@ -48,7 +48,7 @@ export async function waitForResult(
       const mayGoOn = (known || isAdded) && !signal?.aborted && error instanceof WillowError && error.isRetryable;
       if (!mayGoOn) throw error;
       trouble = error;
-      core.warnAtTimes(`the wait for the item ${item} only gets errors, and goes on: ${error.message}`);
+      core.warnAtTimes(`the wait for the item ${item} keeps failing; retrying: ${error.message}`);
     }
     if (!trouble && known!.ended) return outputOf(item, known!);
     const left = wait - began.age;
@@ -65,8 +65,8 @@ function outputOf(item: Id, { result = "done", output, reason }: ItemResult): un
 
 /** Says how far the work is, for people. */
 function soFar(item: Id, known?: ItemResult): string {
-  if (!known) return `no server says whether the item ${item} is done`;
+  if (!known) return `no server reported whether the item ${item} is done`;
   const { state, progress } = known;
-  const states: Record<string, string> = { waiting: "nobody has begun the work yet", delayed: "it is not due yet" };
-  return `the item ${item} is not done: ${progress || states[state ?? ""] || "somebody works on it"}`;
+  const states: Record<string, string> = { waiting: "no worker has started it yet", delayed: "it is not due yet" };
+  return `the item ${item} is not done: ${progress || states[state ?? ""] || "it is in flight"}`;
 }

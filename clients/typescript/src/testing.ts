@@ -76,7 +76,7 @@ export class Server {
 
   /** Waits until the server works. */
   async wait(): Promise<void> {
-    if (!this.process.pid) throw new Error("there is no program willow; install it, or set WILLOW_BIN to its path");
+    if (!this.process.pid) throw new Error("the willow binary was not found; install it, or set WILLOW_BIN to its path");
     await waitUntil(async () => {
       if (!this.isRunning) throw new Error(`the server has ended:\n${this.log}`);
       return (await fetch(`${this.url}/readyz`).catch(() => undefined))?.ok ?? false;

@@ -34,7 +34,7 @@ export class Again {
 export class Retry extends Error {
   constructor(
     readonly delay: Duration,
-    reason = "it has to be tried again",
+    reason = "retry requested",
   ) {
     super(reason);
   }
@@ -206,7 +206,7 @@ export class Worker<T> {
       items.delete(item);
       item.stop();
       if (!error || Lease.isCancelled(item)) return;
-      tell(() => core.warn(`the item ${item.id} is lost, so it will be done again`, error));
+      tell(() => core.warn(`the item ${item.id} is lost, so it will be redelivered`, error));
     };
     const onLate = (item: Item, problem: unknown) =>
       tell(() => core.warn(`the result of the item ${item.id} came too late`, problem));
@@ -292,7 +292,7 @@ export class Worker<T> {
       } catch (error) {
         const mayTryAgain = error instanceof WillowError && (error.isRetryable || isOldToken(error));
         if (taking.aborted || !mayTryAgain || !isPatient) throw error;
-        this.core.warnAtTimes(`a worker of the queue ${this.queue} gets no items, and tries again: ${error.message}`);
+        this.core.warnAtTimes(`a worker of the queue ${this.queue} cannot dequeue; retrying: ${error.message}`);
         await sleep(pause, taking);
         taking.throwIfAborted();
       }
@@ -355,7 +355,8 @@ export class Worker<T> {
   }
 
   private complain(error: unknown): void {
-    if (!this.hasComplained) this.core.warn(`nobody can get what the worker of the queue ${this.queue} returns`, error);
+    const message = `cannot store the output of the worker of the queue ${this.queue}`;
+    if (!this.hasComplained) this.core.warn(message, error);
     this.hasComplained = true;
   }
 }

@@ -56,8 +56,8 @@ test("a warning says once why a query finds nothing", async () => {
     assert.deepEqual(await client.queue("types").find(query).all(), []);
   }
   const misfits = [
-    'something has pr="123", which is another value than pr=123',
-    'something has run=7, which is another value than run="7"',
+    'something has pr="123", which is not the same value as pr=123',
+    'something has run=7, which is not the same value as run="7"',
     'nothing has the key "rebo"',
   ];
   const starts = ["the worker for the queue types gets no items", "a query finds nothing"];

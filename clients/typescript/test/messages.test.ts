@@ -47,7 +47,7 @@ test("many holders are counted", async () => {
   const fake = new Fake(refuses("LOCK_HELD", 409, { holders }));
   assert.equal(
     await said(fake.client().lock({ a: { u64: 1 } })),
-    "LOCK_HELD: the lock a=1 is held by a, somebody without a name, c and 2 other holders; wait with the option wait, or retry later",
+    "LOCK_HELD: the lock a=1 is held by a, an unnamed owner, c and 2 other holders; wait with the option wait, or retry later",
   );
 });
 
@@ -94,7 +94,7 @@ test("advice names methods and options", async () => {
   const client = new Fake(refuses("OUTCOME_UNKNOWN", 500, unknown)).client();
   assert.equal(
     await said(client.queues.create({ name: "a" })),
-    "OUTCOME_UNKNOWN: nobody knows; look whether the change was made before you repeat it",
+    "OUTCOME_UNKNOWN: nobody knows; check whether the change was applied before you retry",
   );
 });
 

@@ -77,7 +77,7 @@ test("a wait can begin while the server is away", async () => {
   await client.queues.create({ name: "pages" });
   const added = await client.queue("pages").enqueue({ key_values });
   await other.kill();
-  await assert.rejects(added.result({ timeout: "1.5s" }), { name: "TimeoutError", message: /no server says/ });
+  await assert.rejects(added.result({ timeout: "1.5s" }), { name: "TimeoutError", message: /no server reported/ });
   const result = added.result({ timeout: "1m" });
   await new Promise((resolve) => setTimeout(resolve, 2000));
   await other.restart();
@@ -123,7 +123,7 @@ test("an item can end without being done", async () => {
 test("when the time is over, the error says how far the work is", async () => {
   const { queue, work } = await newQueue("slow");
   const added = await queue.enqueue({ key_values });
-  await assert.rejects(added.result({ timeout: "100ms" }), { name: "TimeoutError", message: /nobody has begun/ });
+  await assert.rejects(added.result({ timeout: "100ms" }), { name: "TimeoutError", message: /no worker has started/ });
   await assert.rejects(added.result({ signal: AbortSignal.timeout(100) }), DOMException);
   await assert.rejects(queue.result("0190163d-8694-739b-aea5-966c26f8ad97"), RefusedError);
   await work(async (item) => {

@@ -89,7 +89,7 @@ test("a result that is refused does not fail the others", async () => {
   assert.equal(settles()[0].items.length, 4);
   for (const [data, one] of added.entries())
     assert.deepEqual(await one.result({ timeout: 0 }), data ? { id: one.item, data, attempt: 1 } : undefined);
-  assert.match(warnings.join("\n"), /^nobody can get what the worker[^\n]*$/);
+  assert.match(warnings.join("\n"), /^cannot store the output of the worker[^\n]*$/);
 });
 
 test("a result that comes too late is named, and a warning that throws ends the worker", async () => {
@@ -258,7 +258,7 @@ for (const end of ["returns", "fails", "outlasts its delivery"]) {
     await waitUntil(() => begun.length > 0, "the work");
     const { id, signal, delivery } = begun[0]!;
     await Promise.all([once(signal, "abort"), queue().cancelItem(id)]);
-    assert.match(signal.reason.message, /^somebody has cancelled it/);
+    assert.match(signal.reason.message, /^it was cancelled/);
     assert.equal(signal.reason.cause.code, "ITEM_CANCELLED");
     assert.deepEqual(
       [(await queue().getItem(id)).state, begun.length, willow["core"].leases.size],

@@ -76,7 +76,7 @@ impl Client {
         let running = BackgroundTask::new(self.clone());
         runtime.spawn(async move {
             if let Err(error) = work.await {
-                tracing::debug!(%error, "could not release; the lease will end by itself");
+                tracing::debug!(%error, "could not release; the lease will expire");
             }
             drop(running);
         });

@@ -32,8 +32,7 @@ const NAMED: usize = 3;
 /// Who has the lock, or which limits are reached.
 fn in_the_way(problem: &Problem) -> String {
     let holders = problem.facts.holders.iter().flatten();
-    let holders =
-        holders.map(|holder| format!("held by {}", holder.owner.as_deref().unwrap_or("somebody without a name")));
+    let holders = holders.map(|holder| format!("held by {}", holder.owner.as_deref().unwrap_or("an unnamed owner")));
     let limits = problem.facts.denied_by.iter().flatten();
     let limits = limits.map(|limit| format!("{}: {} of {} used", limit.rule_name, limit.used, limit.limit));
     let named: Vec<String> = holders.chain(limits).take(NAMED).collect();

@@ -230,7 +230,7 @@ async fn renew<F>(
                 ask_back.send_replace(renewed.is_wanted_back);
             }
             Some(Err(error)) if may_succeed_later(&error) && !end.is_over() => {
-                tracing::warn!(%error, "a heartbeat failed and will be repeated");
+                tracing::warn!(%error, "heartbeat failed; retrying");
                 next = (Moment::now(), pause(lease));
             }
             Some(Err(error)) if error.code() == Some(ErrorCode::ItemCancelled) => return note_cancelled(&publish),

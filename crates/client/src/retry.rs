@@ -120,7 +120,7 @@ pub(crate) async fn run<T, F: Future<Output = Result<T, Failed>>>(
             Some(delay) if may_again && began.elapsed().saturating_add(delay) < time => delay,
             _ => return Err(received.filter(|_| failed.is_unsent).unwrap_or(failed.error)),
         };
-        tracing::debug!(error = %failed.error, ?delay, attempt, "trying again, maybe at the next server");
+        tracing::debug!(error = %failed.error, ?delay, attempt, "retrying, possibly on the next server");
         if is_round_over {
             shortest = Duration::MAX;
         }

@@ -16,7 +16,7 @@ pub async fn stop_signal() {
     let mut signals = match Signals::new() {
         Ok(signals) => signals,
         Err(error) => {
-            tracing::warn!(%error, "the program cannot notice that it is to end");
+            tracing::warn!(%error, "cannot install the shutdown signal handler");
             return std::future::pending().await;
         }
     };

@@ -62,7 +62,7 @@ impl Authorization {
             match header(&self.token) {
                 Ok(header) => last.header = header,
                 // Somebody may just be replacing the file.
-                Err(error) => tracing::warn!(%error, "the last token stays in use"),
+                Err(error) => tracing::warn!(%error, "keeping the previous token"),
             }
         }
         last.header.clone()

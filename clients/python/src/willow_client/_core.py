@@ -289,7 +289,7 @@ class Core:
             try:
                 await work
             except Exception as error:
-                log.debug("could not give something back; its lease will end by itself: %s", error)
+                log.debug("could not release a grant; its lease will expire: %s", error)
 
         self.runtime.start(quietly(), must_end=True)
 
@@ -352,7 +352,7 @@ class Core:
                 if not failure.is_unsent:
                     received = failure.error
                 if attempts.is_news():
-                    log.warning("a call that waits in line only gets errors, and goes on: %s", failure.error)
+                    log.warning("a waiting request keeps failing; retrying: %s", failure.error)
 
     def limit(self, call: Call) -> float:
         """Returns how long one attempt may take, in seconds."""

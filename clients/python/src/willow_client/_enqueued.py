@@ -114,7 +114,7 @@ async def result(core: Core, queue: str, item: Id, timeout: float | None, *, is_
                 raise
             trouble = error
             if not is_in_trouble:
-                log.warning("the wait for the item %s only gets errors, and goes on: %s", item, error)
+                log.warning("the wait for the item %s keeps failing; retrying: %s", item, error)
         is_in_trouble = trouble is not None
         if now() >= end:
             raise UnfinishedError(so_far(item, known)) from trouble
@@ -131,7 +131,7 @@ def output(item: Id, ended: ItemResult) -> Any:
 def so_far(item: Id, known: ItemResult | None) -> str:
     """Says how far the work is, for people."""
     if known is None:
-        return f"no server says whether the item {item} is done"
-    states = {"waiting": "nobody has begun the work yet", "delayed": "it is not due yet"}
-    state = states.get(known.get("state", ""), "somebody works on it")
+        return f"no server reported whether the item {item} is done"
+    states = {"waiting": "no worker has started it yet", "delayed": "it is not due yet"}
+    state = states.get(known.get("state", ""), "it is in flight")
     return f"the item {item} is not done: {known.get('progress') or state}"

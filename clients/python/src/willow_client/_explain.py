@@ -64,7 +64,7 @@ def explain(problem: Problem, arguments: Mapping[str, str], asked: Asked) -> str
     reason = re.sub(r"^no such (\w+)$", lambda kind: missing(kind[1], asked), reason)
     if problem["code"] == "OUTCOME_UNKNOWN" and not asked.has_own_id:
         # The client has already repeated it with the same id, which nobody else knows.
-        return f"{reason}; look whether the change was made before you repeat it"
+        return f"{reason}; check whether the change was applied before you retry"
     return f"{reason}; {re.sub('`(.*?)`', lambda name: named(name[1]), advice)}" if advice else reason
 
 
@@ -72,7 +72,7 @@ def held(problem: Problem, asked: Asked) -> str:
     """Says who holds a lock."""
     locks = [pairs(key_values) for key_values in asked.locks]
     lock = f"one of the locks {listed(locks, 'others')}" if len(locks) > 1 else " ".join(["the lock", *locks])
-    owners = [shown(holder.get("owner") or "somebody without a name") for holder in problem["holders"]]
+    owners = [shown(holder.get("owner") or "an unnamed owner") for holder in problem["holders"]]
     return f"{lock} is held by {listed(owners, 'others')}{free(problem.get('retry_after_ms'))}"
 
 
@@ -138,7 +138,7 @@ def misfits(reply: Mapping[str, Any]) -> list[str]:
         text = plain if isinstance(plain, str) else json.dumps(plain)
         forms = [f"{shown(key)}={json.dumps(text, ensure_ascii=False)}", f"{shown(key)}={shown(text)}"]
         found, wanted = forms if isinstance(plain, str) else reversed(forms)
-        texts.append(f"something has {found}, which is another value than {wanted}")
+        texts.append(f"something has {found}, which is not the same value as {wanted}")
     return texts
 
 

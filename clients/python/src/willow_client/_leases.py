@@ -38,9 +38,9 @@ PACE = 180.0
 LOOK_PAUSE = 1.0
 """How often to look at the clock, in seconds. A timer would not count the time during which the computer slept."""
 
-STOOD_STILL = "this program did not renew it in time, because it stood still. Perhaps its computer slept"
+STOOD_STILL = "this program did not renew it in time, because it was suspended. The machine may have slept"
 CLOSED = "the client was closed"
-CANCELLED = "somebody has cancelled it, so stop"
+CANCELLED = "it was cancelled, so stop"
 
 
 class Lease(Part[R]):
@@ -253,7 +253,7 @@ class Lease(Part[R]):
 
 
 def lost(why: str) -> LeaseLostError:
-    return LeaseLostError(f"somebody else may have begun, so stop at once: {why}")
+    return LeaseLostError(f"another client may have taken over, so stop immediately: {why}")
 
 
 class Held(Lease[R]):

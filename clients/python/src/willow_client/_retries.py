@@ -141,7 +141,7 @@ class Attempts:
         return self._rounds < policy.attempts
 
     def is_news(self) -> bool:
-        """Returns whether to say that a call waits in line although it only gets errors."""
+        """Returns whether to say that a call waits in line although it keeps failing."""
         is_news = self._is_in_line and not self._is_reported and now() - self._trouble_since > LONG_TROUBLE
         self._is_reported = self._is_reported or is_news
         return is_news
@@ -162,7 +162,7 @@ def refused(url: str, reply: Reply) -> Failure:
     with contextlib.suppress(ValueError, TypeError, KeyError):
         problem = json.loads(reply.body)
         return Failure(refusal(problem), retry_after=problem.get("retry_after_ms", 0) / 1000)
-    about = f"{url}: status {reply.status} without a code of Willow"
+    about = f"{url}: status {reply.status} without a Willow error code"
     if reply.status in (429, 500, 502, 503, 504):
         # A proxy answers like this while the server behind it is away. With HTTP/2, Apache answers 500.
         seconds = reply.headers.get("Retry-After", "")

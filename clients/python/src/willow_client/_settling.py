@@ -184,7 +184,7 @@ class Settling:
             is_refused = len(endings) > 1 and not error.is_retryable
             for ending in [] if is_refused else endings:
                 if ending.item and not ending.item._is_cancelled:
-                    log.warning("the item %s is lost, so it will be done again: %s", ending.item.id, error)
+                    log.warning("the item %s is lost, so it will be redelivered: %s", ending.item.id, error)
         except Exception as error:
             self._owner.fail(error)
         finally:

@@ -59,7 +59,7 @@ class Tasks(Runtime):
         """Returns the connections of the running event loop."""
         here = self._here()
         if here.is_of_parent:
-            raise RuntimeError("this event loop runs in the parent process; begin another one after the fork")
+            raise RuntimeError("this event loop runs in the parent process; start a new one after the fork")
         if here.http is None or here.closing is None:
             ended = [loop for loop in list(self._loops) if loop.is_closed()]
             for loop in ended:

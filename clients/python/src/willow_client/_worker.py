@@ -55,7 +55,7 @@ class Retry(Exception):
     """
 
     def __init__(self, seconds: float, reason: str = "") -> None:
-        super().__init__(reason or "it has to be tried again")
+        super().__init__(reason or "retry requested")
         self.seconds = seconds
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -180,7 +180,7 @@ class Worker(Part[R]):
                 "a worker of a Client needs a normal function, and one of an AsyncClient needs an async function"
             )
         if not isinstance(prefetch, int) or prefetch < 0:
-            raise ValueError(f"prefetch={prefetch!r} is not valid; give a number of items, or 0 to take none ahead")
+            raise ValueError(f"prefetch={prefetch!r} is not valid; give a number of items, or 0 to disable prefetch")
         self._queue, self._function, self._concurrency, self._grace = queue, function, concurrency, grace
         self._prefetch, self._request = prefetch, request
         self._stopping, self._process = Event(), os.getpid()
@@ -389,7 +389,7 @@ class Run(Part[R]):
                 is_useless = self._turns is not None and not self._is_connected
                 if self._stopping.is_set() or is_useless or not self._may_try_again(error):
                     raise
-                log.warning("a worker of the queue %s gets no items, and tries again: %s", self._queue, error)
+                log.warning("a worker of the queue %s cannot dequeue; retrying: %s", self._queue, error)
                 if await self._core.runtime.wait(self._stopping, pause):
                     raise
             pause = min(2 * pause, MAX_PAUSE)
@@ -443,7 +443,7 @@ class Run(Part[R]):
                     self._core.in_background(self._release(delivery))
             if not isinstance(error, WillowError):
                 raise
-            log.warning("the item %s is lost, so it will be done again: %s", item.id, error)
+            log.warning("the item %s is lost, so it will be redelivered: %s", item.id, error)
             return None
 
     def forget(self, item: Item[Any]) -> None:
@@ -510,7 +510,7 @@ class Run(Part[R]):
     def complain(self, error: Exception) -> None:
         """Logs once why what the function returns is lost."""
         if not self._has_complained:
-            log.warning("nobody can get what the worker of the queue %s returns: %s", self._queue, error)
+            log.warning("cannot store the output of the worker of the queue %s: %s", self._queue, error)
         self._has_complained = True
 
 

@@ -193,7 +193,7 @@ def program() -> str:
     """Returns the program to start."""
     found = os.environ.get("WILLOW_BIN") or shutil.which("willow")
     if not found:
-        raise FileNotFoundError("there is no program willow; install it, or set WILLOW_BIN to its path")
+        raise FileNotFoundError("the willow binary was not found; install it, or set WILLOW_BIN to its path")
     return found
 
 

@@ -137,7 +137,9 @@ impl Server {
             match self.get_in_line(call, is_round).await {
                 Ok(Answer::Replied(reply)) => return reply,
                 Ok(Answer::GoAlone) => {}
-                Err(_) => return Err(Error::Connection("the runtime that has sent the call has ended".into()).into()),
+                Err(_) => {
+                    return Err(Error::Connection("the runtime that sent the request has shut down".into()).into());
+                }
             }
         }
         self.send_alone(call).await

@@ -216,7 +216,7 @@ where
             return;
         }
         if end == WorkEnd::Returned && item.lease().valid_until().is_none() {
-            tracing::warn!(item = %id, "the lease has ended, so the work was interrupted");
+            tracing::warn!(item = %id, "the lease expired, so the work was interrupted");
             return item.lease().end();
         }
         if let WorkEnd::Failed { reason, .. } = &end {

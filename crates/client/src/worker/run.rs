@@ -82,7 +82,7 @@ impl Worker {
         loop {
             let (call, sent) = (self.items.dequeue_call(&self.request)?, Moment::now());
             let go_on = |error: &Error| {
-                tracing::warn!(%error, "a worker gets no items, and tries again");
+                tracing::warn!(%error, "a worker cannot dequeue; retrying");
                 true
             };
             let reply: DequeueReply = self.insist(call, LONGEST_PAUSE, go_on).await?;

@@ -69,7 +69,7 @@ impl Worker {
                 // The work is done all the same.
                 (Err(Error::Refused(problem)), [only]) if only.output.is_some() && !problem.retryable => {
                     let (item, reason) = (only.item, problem.detail);
-                    tracing::warn!(%item, reason, "the work has ended, but what it returns cannot be kept");
+                    tracing::warn!(%item, reason, "the item is settled, but its output cannot be stored");
                     only.output = None;
                 }
                 (reply, _) => return reply,
@@ -94,5 +94,5 @@ fn next_of(reply: Result<SettleReply, Error>) -> Vec<Delivery> {
 }
 
 pub(super) fn note_repeat(error: &Error) {
-    tracing::warn!(%error, "an item will be done again, because its lease has ended or its result did not arrive");
+    tracing::warn!(%error, "an item will be redelivered, because its lease expired or its result did not arrive");
 }
