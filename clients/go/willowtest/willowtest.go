@@ -189,18 +189,40 @@ func launch(dir string, arguments []string) (*Server, error) {
 	return server, server.start()
 }
 
-// freeAddress finds a free address on loopback.
+// reservations has the newest reservations of this process.
+var reservations = make(chan net.PacketConn, 256)
+
+// freeAddress reserves an address on loopback, so that no other test takes it before its server listens, or while it
+// restarts. The reservation is a UDP socket on the same port.
 func freeAddress() (string, error) {
 	var refused error
 	for range 100 {
 		address := fmt.Sprintf("127.0.0.1:%d", firstPort+rand.IntN(lastPort-firstPort+1))
+		reservation, err := net.ListenPacket("udp4", address)
+		if err != nil {
+			refused = err
+			continue
+		}
 		listener, err := net.Listen("tcp", address)
 		if err == nil {
+			keep(reservation)
 			return address, listener.Close()
 		}
-		refused = err
+		refused = errors.Join(err, reservation.Close())
 	}
 	return "", refused
+}
+
+// keep stores a reservation, and ends the oldest one if there are too many.
+func keep(reservation net.PacketConn) {
+	for {
+		select {
+		case reservations <- reservation:
+			return
+		default:
+			_ = (<-reservations).Close()
+		}
+	}
 }
 
 func (s *Server) start() error {

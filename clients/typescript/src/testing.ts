@@ -3,6 +3,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
+import { createSocket, type Socket } from "node:dgram";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -175,11 +176,30 @@ export async function waitUntil(isTrue: () => boolean | Promise<boolean>, what: 
   throw new Error(`timed out waiting for ${what}`);
 }
 
-/** Finds a free address on loopback. */
+/** The newest reservations of this process. */
+const reservations: Socket[] = [];
+const mostReservations = 256;
+
+/**
+ * Reserves an address on loopback, so that no other test takes it before its server listens, or while it restarts. The
+ * reservation is a UDP socket on the same port.
+ */
 function freeAddress(tries = 100): Promise<string> {
   const port = randomInt(firstPort, lastPort + 1);
   return new Promise((resolve, reject) => {
-    const listener = createServer().once("error", (error) => (tries ? resolve(freeAddress(tries - 1)) : reject(error)));
-    listener.listen(port, "127.0.0.1", () => listener.close(() => resolve(`127.0.0.1:${port}`)));
+    const reservation = createSocket("udp4").unref();
+    const tryAnother = (error: Error) => {
+      reservation.close();
+      if (tries) resolve(freeAddress(tries - 1));
+      else reject(error);
+    };
+    const reserve = () => {
+      if (reservations.push(reservation) > mostReservations) reservations.shift()?.close();
+      resolve(`127.0.0.1:${port}`);
+    };
+    reservation.once("error", tryAnother).bind({ port, address: "127.0.0.1", exclusive: true }, () => {
+      const listener = createServer().once("error", tryAnother);
+      listener.listen(port, "127.0.0.1", () => listener.close(reserve));
+    });
   });
 }

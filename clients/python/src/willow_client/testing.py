@@ -8,6 +8,7 @@ This runs the program in the environment variable WILLOW_BIN, or else the `willo
 
 from __future__ import annotations
 
+import collections
 import contextlib
 import ctypes
 import os
@@ -197,10 +198,22 @@ def program() -> str:
     return found
 
 
+_RESERVATIONS = 256
+_reservations: collections.deque[int] = collections.deque()
+
+
 def free_address() -> str:
-    """Finds a free address on loopback."""
+    """Reserves an address on loopback, so that no other test takes it before its server listens, or while it restarts.
+
+    The reservation is a UDP socket on the same port. A process keeps its newest 256.
+    """
     for port in random.sample(PORTS, 100):
-        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as reservation:
+            reservation.bind(("127.0.0.1", port))
+            socket.create_server(("127.0.0.1", port)).close()
+            _reservations.append(reservation.detach())
+            if len(_reservations) > _RESERVATIONS:
+                socket.close(_reservations.popleft())
             return f"127.0.0.1:{port}"
     raise OSError("no port on loopback is free")
 

@@ -24,7 +24,8 @@ fn check(world: &World, variables: &[&str], address: &str, expected: &str) {
     });
     let mut relay = relay.expect("the relay starts");
     let is_decided = |relay: &mut Server| {
-        !relay.is_running().expect("a process") || [WORKS, "the relay retries"].iter().any(|text| relay.log().contains(text))
+        !relay.is_running().expect("a process")
+            || [WORKS, "the relay retries"].iter().any(|text| relay.log().contains(text))
     };
     until("it connects or ends", || is_decided(&mut relay).then_some(()));
     let said = relay.log();
