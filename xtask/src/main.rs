@@ -120,7 +120,7 @@ enum Task {
     /// Run one lane in this process
     #[command(hide = true)]
     Lane { lane: test::Lane },
-    /// Check the house rules: dependencies between crates, file lengths, dependency list, versions
+    /// Check the house rules: dependencies between crates, import cycles, file lengths, dependency list, versions
     Tidy,
 }
 

@@ -1,5 +1,7 @@
 //! House rules that the compiler does not check. They also run as tests.
 
+mod cycles;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -83,6 +85,7 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
         faults.extend(file_faults(root, file)?);
     }
     faults.extend(untested_failures(root, &files)?);
+    faults.extend(cycles::faults(root)?);
     if faults.is_empty() {
         return Ok(());
     }
