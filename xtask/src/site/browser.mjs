@@ -47,7 +47,7 @@ test("the search finds pages without a server", async () => {
 
 test("on a phone, no page is wider than the screen", async () => {
   const files = readdirSync(process.env.SITE, { recursive: true });
-  const pages = files.filter((file) => /^(guides|compare|[a-z-]+\.html)/.test(file));
+  const pages = files.filter((file) => /^(start|concepts|guides|kubernetes|reference|operating|internals|[a-z-]+\.html)/.test(file));
   const page = await open("index.html");
   for (const file of pages.filter((file) => file.endsWith(".html") && !/^(print|toc|api)\.html/.test(file))) {
     await page.goto(`file://${process.env.SITE}/${file}`);
