@@ -8,9 +8,9 @@ const (
 	ErrInvalidJSON Code = "INVALID_JSON"
 	// ErrInvalidField: a field of the body is missing, unknown or of the wrong type.
 	ErrInvalidField Code = "INVALID_FIELD"
-	// ErrOutOfBounds: a value is out of its bounds.
+	// ErrOutOfBounds: a value is out of bounds.
 	ErrOutOfBounds Code = "OUT_OF_BOUNDS"
-	// ErrJSONTooDeep: the JSON is nested too deep.
+	// ErrJSONTooDeep: the JSON is nested too deeply.
 	ErrJSONTooDeep Code = "JSON_TOO_DEEP"
 	// ErrInvalidKeyValues: the key values are not valid.
 	ErrInvalidKeyValues Code = "INVALID_KEY_VALUES"
@@ -18,7 +18,7 @@ const (
 	ErrReservedKey Code = "RESERVED_KEY"
 	// ErrInvalidName: the name is not valid.
 	ErrInvalidName Code = "INVALID_NAME"
-	// ErrInvalidID: the path does not have an id where it needs one.
+	// ErrInvalidID: an id in the path is not valid.
 	ErrInvalidID Code = "INVALID_ID"
 	// ErrInvalidParameter: a query parameter or header is not valid.
 	ErrInvalidParameter Code = "INVALID_PARAMETER"
@@ -34,35 +34,35 @@ const (
 	ErrRouteNotFound Code = "ROUTE_NOT_FOUND"
 	// ErrMethodNotAllowed: the path does not support this method.
 	ErrMethodNotAllowed Code = "METHOD_NOT_ALLOWED"
-	// ErrRequestTimeout: the request arrived too slowly.
+	// ErrRequestTimeout: the request timed out.
 	ErrRequestTimeout Code = "REQUEST_TIMEOUT"
 	// ErrBodyTooLarge: the body is too large.
 	ErrBodyTooLarge Code = "BODY_TOO_LARGE"
-	// ErrUnauthenticated: the server does not know who you are.
+	// ErrUnauthenticated: authentication is required.
 	ErrUnauthenticated Code = "UNAUTHENTICATED"
-	// ErrForbidden: you may not do this.
+	// ErrForbidden: permission denied.
 	ErrForbidden Code = "FORBIDDEN"
 	// ErrHTTPSRequired: the server accepts only HTTPS.
 	ErrHTTPSRequired Code = "HTTPS_REQUIRED"
 	// ErrHostNotAllowed: the server does not accept this host name.
 	ErrHostNotAllowed Code = "HOST_NOT_ALLOWED"
-	// ErrOriginNotAllowed: web pages of other origins may not call the server.
+	// ErrOriginNotAllowed: Cross-origin requests are not allowed.
 	ErrOriginNotAllowed Code = "ORIGIN_NOT_ALLOWED"
 	// ErrUnsupportedMediaType: the body is not declared as JSON.
 	ErrUnsupportedMediaType Code = "UNSUPPORTED_MEDIA_TYPE"
 	// ErrRevisionMismatch: the resource has changed since it was read.
 	ErrRevisionMismatch Code = "REVISION_MISMATCH"
-	// ErrAlreadyExists: the name or the key values are taken.
+	// ErrAlreadyExists: the name or the key values are already in use.
 	ErrAlreadyExists Code = "ALREADY_EXISTS"
-	// ErrKeyValuesImmutable: key values never change.
+	// ErrKeyValuesImmutable: key values are immutable.
 	ErrKeyValuesImmutable Code = "KEY_VALUES_IMMUTABLE"
-	// ErrStillWaiting: you are still waiting, and keep your place.
+	// ErrStillWaiting: the request is still waiting, and keeps its position.
 	ErrStillWaiting Code = "STILL_WAITING"
 	// ErrWaitCancelled: the wait was cancelled.
 	ErrWaitCancelled Code = "WAIT_CANCELLED"
 	// ErrLockHeld: the lock is held.
 	ErrLockHeld Code = "LOCK_HELD"
-	// ErrLockNotFound: nobody holds this lock or waits for it.
+	// ErrLockNotFound: the lock has no holders or waiters.
 	ErrLockNotFound Code = "LOCK_NOT_FOUND"
 	// ErrLockNotHeld: the session does not hold the lock.
 	ErrLockNotHeld Code = "LOCK_NOT_HELD"
@@ -70,7 +70,7 @@ const (
 	ErrStaleToken Code = "STALE_TOKEN"
 	// ErrLockModeMismatch: the lock is in use in another mode.
 	ErrLockModeMismatch Code = "LOCK_MODE_MISMATCH"
-	// ErrLockUpgradeDeadlock: two sessions want to upgrade the lock.
+	// ErrLockUpgradeDeadlock: the lock upgrade would deadlock.
 	ErrLockUpgradeDeadlock Code = "LOCK_UPGRADE_DEADLOCK"
 	// ErrDuplicateLock: the request names a lock twice.
 	ErrDuplicateLock Code = "DUPLICATE_LOCK"
@@ -90,7 +90,7 @@ const (
 	ErrHoldNotFound Code = "HOLD_NOT_FOUND"
 	// ErrOverrideNotNarrower: the override is not narrower than its rule.
 	ErrOverrideNotNarrower Code = "OVERRIDE_NOT_NARROWER"
-	// ErrCounterUnderflow: you cannot take that much from the counter.
+	// ErrCounterUnderflow: the decrement exceeds the available amount.
 	ErrCounterUnderflow Code = "COUNTER_UNDERFLOW"
 	// ErrCounterOverflow: the counter would exceed 64 bits.
 	ErrCounterOverflow Code = "COUNTER_OVERFLOW"
@@ -104,9 +104,9 @@ const (
 	ErrQueueDeleting Code = "QUEUE_DELETING"
 	// ErrQueueFull: the queue is full.
 	ErrQueueFull Code = "QUEUE_FULL"
-	// ErrBacklogFull: a rule allows no more items to wait.
+	// ErrBacklogFull: the backlog limit is reached.
 	ErrBacklogFull Code = "BACKLOG_FULL"
-	// ErrQueueDraining: the queue takes no new items.
+	// ErrQueueDraining: the queue is draining.
 	ErrQueueDraining Code = "QUEUE_DRAINING"
 	// ErrChannelNotFound: there is no such channel.
 	ErrChannelNotFound Code = "CHANNEL_NOT_FOUND"
@@ -114,9 +114,9 @@ const (
 	ErrScheduleNotFound Code = "SCHEDULE_NOT_FOUND"
 	// ErrTooManySchedules: the queue has too many schedules.
 	ErrTooManySchedules Code = "TOO_MANY_SCHEDULES"
-	// ErrAlreadyAdded: the queue has had this item before.
+	// ErrAlreadyAdded: the item was already added.
 	ErrAlreadyAdded Code = "ALREADY_ADDED"
-	// ErrEarlierItemRefused: an earlier item of the call was refused.
+	// ErrEarlierItemRefused: an earlier item of the request was refused.
 	ErrEarlierItemRefused Code = "EARLIER_ITEM_REFUSED"
 	// ErrPositionPassed: the source has passed the position of this item.
 	ErrPositionPassed Code = "POSITION_PASSED"
@@ -130,7 +130,7 @@ const (
 	ErrItemCancelled Code = "ITEM_CANCELLED"
 	// ErrPauseNotFound: there is no such pause.
 	ErrPauseNotFound Code = "PAUSE_NOT_FOUND"
-	// ErrRulesAreShared: rules count the queue together with others.
+	// ErrRulesAreShared: the queue shares rules with other queues or counters.
 	ErrRulesAreShared Code = "RULES_ARE_SHARED"
 	// ErrTooManyPauses: the queue has the maximum number of pauses.
 	ErrTooManyPauses Code = "TOO_MANY_PAUSES"
@@ -164,11 +164,11 @@ const (
 	ErrInvalidGrant Code = "INVALID_GRANT"
 	// ErrNoAdministrator: there would be no administrator.
 	ErrNoAdministrator Code = "NO_ADMINISTRATOR"
-	// ErrRightsChanged: your rights have just changed.
+	// ErrRightsChanged: your permissions have just changed.
 	ErrRightsChanged Code = "RIGHTS_CHANGED"
 	// ErrQuotaReached: you have reached your quota.
 	ErrQuotaReached Code = "QUOTA_REACHED"
-	// ErrTooManyWaiters: too many calls are waiting.
+	// ErrTooManyWaiters: too many requests are waiting.
 	ErrTooManyWaiters Code = "TOO_MANY_WAITERS"
 	// ErrOverloaded: the server is overloaded.
 	ErrOverloaded Code = "OVERLOADED"
@@ -176,19 +176,19 @@ const (
 	ErrShuttingDown Code = "SHUTTING_DOWN"
 	// ErrDiskFull: the disk is full.
 	ErrDiskFull Code = "DISK_FULL"
-	// ErrMemoryFull: the memory is full.
+	// ErrMemoryFull: the memory limit is reached.
 	ErrMemoryFull Code = "MEMORY_FULL"
 	// ErrStorageFailed: the log cannot be written.
 	ErrStorageFailed Code = "STORAGE_FAILED"
-	// ErrNotLeader: another node leads.
+	// ErrNotLeader: another node is the leader.
 	ErrNotLeader Code = "NOT_LEADER"
 	// ErrNoQuorum: the node cannot reach a majority.
 	ErrNoQuorum Code = "NO_QUORUM"
 	// ErrNoLeader: no leader is known.
 	ErrNoLeader Code = "NO_LEADER"
-	// ErrOutcomeUnknown: it is not known whether the change was made.
+	// ErrOutcomeUnknown: the outcome of the request is unknown.
 	ErrOutcomeUnknown Code = "OUTCOME_UNKNOWN"
-	// ErrInternal: there is a fault in Willow itself.
+	// ErrInternal: internal error.
 	ErrInternal Code = "INTERNAL"
 )
 

@@ -6,7 +6,7 @@ import "encoding/json"
 
 // AccessList has all identities and issuers.
 type AccessList struct {
-	// Whether callers have to prove who they are. They do as soon as there is an identity.
+	// Whether authentication is required. It is as soon as an identity exists.
 	IsOn bool `json:"is_on"`
 	// By name.
 	Identities []Identity `json:"identities"`
@@ -16,13 +16,13 @@ type AccessList struct {
 	Providers []Provider `json:"providers,omitzero"`
 }
 
-// AckBatchReply has one answer for each item, in order.
+// AckBatchReply has one result for each item, in order.
 type AckBatchReply struct {
 	// One for each item, in order.
 	Results []AckResult `json:"results"`
 }
 
-// AckBatchRequest reports several items as done. Each gets its own answer.
+// AckBatchRequest acknowledges several items. Each gets its own result.
 type AckBatchRequest struct {
 	// 1 to 1000 deliveries.
 	Items []Delivered `json:"items"`
@@ -30,7 +30,7 @@ type AckBatchRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// AckResult says what became of one ack of a batch.
+// AckResult is the result of one ack in a batch.
 type AckResult struct {
 	// The item.
 	Item ID `json:"item"`
@@ -44,7 +44,7 @@ type AckResult struct {
 type AcquireReply struct {
 	// The session that holds them. It is secret, and you need it to renew and release them.
 	Session SessionID `json:"session"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 	// The locks, in the order of the request.
 	Locks []LockGrant `json:"locks"`
@@ -63,12 +63,12 @@ type AcquireRequest struct {
 	Permits uint32 `json:"permits,omitzero"`
 	// Only for a semaphore, and required there: how many permits may be in use, with yours.
 	MaxPermits uint32 `json:"max_permits,omitzero"`
-	// The session that is to hold it. Without it, Willow starts a new one.
+	// The session that will hold it. Without it, Willow starts a new one.
 	Session SessionID `json:"session,omitzero"`
 	// The lease of the session, in ms. The default for a new session is 30 s. If you give a session, its lease changes
 	// to this.
 	TTL Millis `json:"ttl_ms,omitzero"`
-	// How long to wait in line, in ms. With 0, the default, the call does not wait.
+	// The timeout: how long to wait for the locks, in ms. With 0, the default, the request does not wait.
 	Wait Millis `json:"wait_ms,omitzero"`
 	// A name for the holder, shown to others. At most 256 bytes.
 	Owner string `json:"owner,omitzero"`
@@ -86,11 +86,11 @@ type Activity struct {
 type ActivityMinute struct {
 	// Items that were added.
 	Enqueued uint32 `json:"enqueued"`
-	// Items that consumers got. An item that is tried again counts again.
+	// Items that workers got. An item that is retried counts again.
 	Started uint32 `json:"started"`
 	// Items that were acknowledged.
 	Done uint32 `json:"done"`
-	// Attempts that failed. The item is tried again, or a newer version replaces it.
+	// Attempts that failed. The item is retried, or a newer version replaces it.
 	Failed uint32 `json:"failed"`
 	// Items that had their last attempt, or expired.
 	Dead uint32 `json:"dead"`
@@ -102,7 +102,7 @@ type ActivityMinute struct {
 	Worked Millis `json:"worked_ms"`
 }
 
-// AwaitedLimit is a limit that has no room for somebody.
+// AwaitedLimit is a limit that has no capacity for a waiter.
 type AwaitedLimit struct {
 	// The values for which it counts.
 	KeyValues KV `json:"key_values"`
@@ -116,7 +116,7 @@ type AwaitedLimit struct {
 	Used uint64 `json:"used"`
 }
 
-// AwaitedLock is a lock that somebody cannot have.
+// AwaitedLock is a lock that a waiter cannot acquire.
 type AwaitedLock struct {
 	// Its id.
 	ID ID `json:"id"`
@@ -137,7 +137,7 @@ type Backoff struct {
 	Jitter *float64 `json:"jitter,omitzero"`
 }
 
-// BeginLoginReply is a login that has begun.
+// BeginLoginReply is a login that has started.
 type BeginLoginReply struct {
 	// Finishes the login. Keep it secret.
 	Attempt string `json:"attempt"`
@@ -147,17 +147,17 @@ type BeginLoginReply struct {
 	URL string `json:"url"`
 }
 
-// BeginLoginRequest begins a login.
+// BeginLoginRequest starts a login.
 type BeginLoginRequest struct {
 	// Whether the provider asks who the person is, even if it remembers them. So they can choose another account.
 	AskAgain bool `json:"ask_again,omitzero"`
 	// The name of the provider.
 	Provider string `json:"provider"`
-	// Where the provider sends the browser afterwards. It must know this address.
+	// Where the provider sends the browser afterwards. It must be registered with the provider.
 	RedirectUri string `json:"redirect_uri"`
 }
 
-// Blocking is a limit that does not have enough room.
+// Blocking is a limit that does not have enough capacity.
 type Blocking struct {
 	// The id of the rule. Absent for a rule that you only try out.
 	Rule ID `json:"rule,omitzero"`
@@ -165,31 +165,31 @@ type Blocking struct {
 	RuleName string `json:"rule_name"`
 	// The name of this override.
 	OverrideName string `json:"override_name,omitzero"`
-	// The key values of the bucket. Absent if they would make the answer too long.
+	// The key values of the bucket. Absent if they would make the response too long.
 	Bucket KV `json:"bucket,omitzero"`
-	// The amount in use. If there is a window, this has begun within it.
+	// The amount in use. If there is a window, this has started within it.
 	Used uint64 `json:"used"`
 	// The amount that you ask for.
 	Requested uint64 `json:"requested"`
-	// The limit. If requested is larger, waiting helps only if somebody raises the limit.
+	// The limit. If requested is larger, waiting helps only if the limit is raised.
 	Limit uint64 `json:"limit"`
 	// The length of the window, in ms, if the rule has one.
 	Per *Millis `json:"per_ms,omitzero"`
 	// How many callers wait for this bucket, and go first.
 	Waiting uint32 `json:"waiting"`
-	// When there will be room, in ms: when enough leases have ended, unless they are renewed, or when enough has left
-	// the window. Absent if this is not known.
+	// When there will be capacity, in ms: when enough leases have expired, unless they are renewed, or when enough has
+	// left the window. Absent if this is not known.
 	RetryAfter *Millis `json:"retry_after_ms,omitzero"`
 	// Who uses the limit, if you ask why something waits. At most 10 that you may see, for each of the first 10 limits.
-	// If they use less than used, there are others. Absent if there is a window, which counts what has begun.
+	// If they use less than used, there are others. Absent if there is a window, which counts what has started.
 	Holders []LimitHolder `json:"holders,omitzero"`
 	// The override that replaces the limit of the rule, if there is one.
 	Override ID `json:"override,omitzero"`
-	// The period of the calendar that is the window, in place of per_ms.
+	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
 	// How much of this share others use. They are asked to give it back while you wait.
 	Lent *uint64 `json:"lent,omitzero"`
-	// The share that guarantees room to you, if others use this room now.
+	// The share that guarantees capacity to you, if others use this capacity now.
 	Share string `json:"share,omitzero"`
 }
 
@@ -207,7 +207,7 @@ type Bucket struct {
 	OverrideName string `json:"override_name,omitzero"`
 	// The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out.
 	KeyValues KV `json:"key_values"`
-	// The amount in use. If there is a window, this has begun within it.
+	// The amount in use. If there is a window, this has started within it.
 	Used uint64 `json:"used"`
 	// The limit. used can be larger if the limit was lowered.
 	Limit Limit `json:"limit"`
@@ -215,16 +215,16 @@ type Bucket struct {
 	Per *Millis `json:"per_ms,omitzero"`
 	// How much of the limit is used, in percent. Absent if it is unlimited.
 	Fullness *uint64 `json:"fullness,omitzero"`
-	// How many callers and channels wait for room in this bucket.
+	// How many callers and channels wait for capacity in this bucket.
 	Waiting uint64 `json:"waiting"`
-	// The period of the calendar that is the window, in place of per_ms.
+	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
-	// How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a
-	// worker has asked for them.
+	// How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count once
+	// a worker has asked for them.
 	HeldBack *uint64 `json:"held_back,omitzero"`
 }
 
-// CalendarPeriod is a period of the calendar.
+// CalendarPeriod is a calendar period.
 type CalendarPeriod string
 
 // The values of CalendarPeriod.
@@ -235,15 +235,15 @@ const (
 	CalendarPeriodMonth CalendarPeriod = "month"
 )
 
-// CallsReply is the answers to calls that have travelled together.
+// CallsReply is the responses to a batch of requests.
 type CallsReply struct {
-	// One for each call, in the same order.
+	// One for each request, in the same order.
 	Answers []InnerAnswer `json:"answers"`
 }
 
 // CallsRequest has calls that travel together.
 type CallsRequest struct {
-	// 1 to 1000 calls. They do not depend on each other, and have no order.
+	// 1 to 1000 requests. They do not depend on each other, and have no order.
 	Calls []InnerCall `json:"calls"`
 }
 
@@ -261,8 +261,8 @@ type CanReply struct {
 
 // CanRequest asks whether an identity may do something.
 type CanRequest struct {
-	// The identity. Without this, the question is about yourself. Only who may change access control can ask about
-	// others.
+	// The identity. Without this, the question is about yourself. Asking about others requires permission to change
+	// access control.
 	Identity string `json:"identity,omitzero"`
 	// The permission.
 	Permission string `json:"permission"`
@@ -282,8 +282,8 @@ type CancelItemReply struct {
 
 // CancelReply says whether something was taken back.
 type CancelReply struct {
-	// True if Willow has ended a wait, or has taken back what the request was given. If false, either the request has
-	// not arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
+	// True if Willow has ended a wait, or has revoked what the request was given. If false, either the request has not
+	// arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
 	Undone bool `json:"undone"`
 }
 
@@ -293,7 +293,7 @@ type CancelRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// CancelStatus says what became of a cancelled item.
+// CancelStatus is the outcome of cancelling an item.
 type CancelStatus string
 
 // The values of CancelStatus.
@@ -302,19 +302,19 @@ const (
 	CancelStatusStopping CancelStatus = "stopping"
 )
 
-// Cause something that keeps work from running, with how much waits because of it.
+// Cause is a cause that blocks work, with the amount of work that it blocks.
 type Cause struct {
 	// Without a worker: the workers that wait for other items of the queue.
 	ConsumersWaiting *uint64 `json:"consumers_waiting,omitzero"`
-	// Some of those who use the limit.
+	// Some of the holders that use the limit.
 	Holders []LimitHolder `json:"holders,omitzero"`
 	// Without a worker: the items of the queue that workers are busy with.
 	InFlight *uint64 `json:"in_flight,omitzero"`
 	// What it is.
 	Kind CauseKind `json:"kind"`
-	// The limit that has no room.
+	// The limit that is at capacity.
 	Limit *Bucket `json:"limit,omitzero"`
-	// The lock that somebody has, with its first holders and waiters.
+	// The lock that is held, with its first holders and waiters.
 	Lock *LockInfo `json:"lock,omitzero"`
 	// The channels that are paused. Absent if the whole queue is.
 	Query *Search `json:"query,omitzero"`
@@ -326,7 +326,7 @@ type Cause struct {
 	Waiting uint64 `json:"waiting"`
 }
 
-// CauseKind says what keeps work from running.
+// CauseKind says what blocks the work.
 type CauseKind string
 
 // The values of CauseKind.
@@ -339,17 +339,17 @@ const (
 	CauseKindNoWorker    CauseKind = "no_worker"
 )
 
-// Chain says what somebody waits for, who has it, what this one waits for, and so on.
+// Chain is a wait chain: what a client waits for, who holds it, what that holder waits for, and so on.
 type Chain struct {
-	// In a circle: the last party waits for what the link with this number names, from 0.
+	// In a deadlock: the last party waits for what the link with this number names, from 0.
 	BackTo *uint32 `json:"back_to,omitzero"`
-	// Why the chain does not go on.
+	// Why the chain ends.
 	End ChainEnd `json:"end"`
-	// The party of each link waits for what the next link names. There are none if no lock and no limit is in the way.
+	// The party of each link waits for what the next link names. There are none if no lock and no limit blocks the work.
 	Links []ChainLink `json:"links"`
 }
 
-// ChainEnd says why a chain does not go on.
+// ChainEnd says why a chain ends.
 type ChainEnd string
 
 // The values of ChainEnd.
@@ -363,30 +363,30 @@ const (
 	ChainEndHidden   ChainEnd = "hidden"
 )
 
-// ChainLink is a limit or a lock that somebody waits for, and somebody who is in the way there.
+// ChainLink is a limit or a lock that a client waits for, and the party that blocks it.
 type ChainLink struct {
 	// The limit, unless it is a lock.
 	Limit *AwaitedLimit `json:"limit,omitzero"`
 	// The lock, unless it is a limit.
 	Lock *AwaitedLock `json:"lock,omitzero"`
-	// How many others have a part of it, and wait for ever, too.
+	// How many other parties hold a part of it, and are also blocked forever.
 	OthersStuck uint64 `json:"others_stuck"`
-	// Who is in the way. It can only be absent in the last link.
+	// The blocking party. It can only be absent in the last link.
 	Party *Party `json:"party,omitzero"`
 }
 
-// Change something that somebody has changed.
+// Change is a change in the journal.
 type Change struct {
 	// Later changes in the same space have greater numbers.
 	Number uint64 `json:"number"`
 	// When it was, in UTC.
 	At string `json:"at"`
-	// Who it was: the name of the identity. Without access control, only whoever takes away a lock can give a name.
+	// Who it was: the name of the identity. Without access control, only a force-release of a lock can carry a name.
 	By string `json:"by,omitzero"`
-	// The kind of thing, and what was done with it, such as rule.created, queue.paused or lock.force_released. There may
-	// be new ones in the future.
+	// The kind of resource, and what was done with it, such as rule.created, queue.paused or lock.force_released. There
+	// may be new ones in the future.
 	What string `json:"what"`
-	// The id of the thing. Spaces have none.
+	// The id of the resource. Spaces have none.
 	ID ID `json:"id,omitzero"`
 	// Its name. For locks, channels and schedules, these are the key values as text.
 	Name string `json:"name"`
@@ -394,9 +394,9 @@ type Change struct {
 	Queue string `json:"queue,omitzero"`
 	// The name of the rule, for an override.
 	Rule string `json:"rule,omitzero"`
-	// What is different now, as text for people.
+	// A human-readable summary of the change.
 	Summary string `json:"summary,omitzero"`
-	// Why somebody has taken a lock away, if they said so.
+	// The reason for a force-release of a lock, if one was given.
 	Reason string `json:"reason,omitzero"`
 }
 
@@ -417,7 +417,7 @@ type ChangeItemsRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// Changed is a kind of thing that people change.
+// Changed is a kind of resource that users change.
 type Changed string
 
 // The values of Changed.
@@ -459,17 +459,17 @@ type Channel struct {
 	Idle *Millis `json:"idle_ms,omitzero"`
 }
 
-// ChannelExplanation says why consumers get no items from a channel. It lists all reasons.
+// ChannelExplanation says why workers get no items from a channel. It lists all reasons.
 type ChannelExplanation struct {
-	// The revision of the data behind this answer.
+	// The revision of the data behind this response.
 	Revision uint64 `json:"revision"`
 	// The channel.
 	Channel Channel `json:"channel"`
-	// Whether a consumer would get an item now, if its query and its tolerations match.
+	// Whether a worker would get an item now, if its query and its tolerations match.
 	Eligible bool `json:"eligible"`
 	// The reasons, and other facts that matter.
 	Reasons []Reason `json:"reasons"`
-	// How many waiting consumers match, by their query and their tolerations. Willow checks at most 5,000 different
+	// How many waiting workers match, by their query and their tolerations. Willow checks at most 5,000 different
 	// queries.
 	MatchingConsumers uint64 `json:"matching_consumers"`
 	// How many items are delivered before its next one. Absent if none waits.
@@ -480,7 +480,7 @@ type ChannelExplanation struct {
 type Claims struct {
 	// The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
 	Issuer string `json:"issuer"`
-	// Each claim must have this value. If a value ends with *, the claim must begin with it.
+	// Each claim must have this value. If a value ends with *, the claim must start with it.
 	Claims map[string]json.RawMessage `json:"claims"`
 }
 
@@ -488,10 +488,10 @@ type Claims struct {
 type ClusterGroup struct {
 	// Its id.
 	ID uint32 `json:"id"`
-	// What it has: catalogue (the lists of nodes, groups and spaces), data (the space default, and all others that were
-	// not isolated), or the name of a space that was isolated.
+	// What it stores: catalogue (the lists of nodes, groups and spaces), data (the space default, and all others that
+	// were not isolated), or the name of a space that was isolated.
 	Name string `json:"name"`
-	// The node that leads it. Absent if no node that answers says that it leads.
+	// Its leader. Absent if no reachable node reports that it is the leader.
 	Leader *uint64 `json:"leader,omitzero"`
 	// The newest term that any node is in.
 	Term uint64 `json:"term"`
@@ -505,21 +505,21 @@ type ClusterGroup struct {
 
 // ClusterInfo is the cluster, as the node that answers sees it.
 type ClusterInfo struct {
-	// Its id, drawn at random when it was founded.
+	// Its id, generated at random when it was created.
 	ID ID `json:"id"`
-	// The node that answers. All of this is what it knows.
+	// The node that answers. The response reflects its view.
 	AnsweredBy *uint64 `json:"answered_by,omitzero"`
 	// Version of the software of the node that answers.
 	Version string `json:"version"`
 	// The newest revision that the answering node knows of.
 	Revision uint64 `json:"revision"`
-	// How many calls wait for a lock, for room under a limit, or for an item, as far as the answering node knows.
+	// How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node knows.
 	Waiting uint64 `json:"waiting"`
 	// Its nodes, in the order of their ids, without those that were removed.
 	Nodes []Node `json:"nodes"`
 	// Its Raft groups, by id.
 	Groups []ClusterGroup `json:"groups,omitzero"`
-	// Problems that only a person can solve, each with its cause and what to do.
+	// Problems that only an operator can solve, each with its cause and what to do.
 	Problems []string `json:"problems,omitzero"`
 }
 
@@ -545,7 +545,8 @@ type Count struct {
 
 // CountHistoryRequest counts the entries of a history by the values of some keys.
 type CountHistoryRequest struct {
-	// Which entries to count. Leave it out for all. Its limit is the most groups in the answer, 100 by default.
+	// Which entries to count. Leave it out for all. Its limit is the maximum number of groups in the response, 100 by
+	// default.
 	Query *Search `json:"query,omitzero"`
 	// Entries with the same values of these keys are in the same group. 1 to 4 keys. By default, these are
 	// _willow_result and _willow_reason.
@@ -556,7 +557,7 @@ type CountHistoryRequest struct {
 type Counter struct {
 	// Its id.
 	ID ID `json:"id"`
-	// The name of its space. Only in answers about all spaces.
+	// The name of its space. Only in responses about all spaces.
 	Space string `json:"space,omitzero"`
 	// What it counts.
 	KeyValues KV `json:"key_values"`
@@ -574,14 +575,14 @@ type CreateIdentityRequest struct {
 	Name string `json:"name"`
 	// What it may do.
 	Grants []Grant `json:"grants,omitzero"`
-	// Names of client certificates that prove this identity.
+	// Names of client certificates that authenticate this identity.
 	Certificates []string `json:"certificates,omitzero"`
-	// Signed tokens that prove this identity.
+	// Signed tokens that authenticate this identity.
 	Claims []Claims `json:"claims,omitzero"`
-	// When its token ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
+	// When its token expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
 	// others. An identity with certificates or claims gets a token only if this is set.
 	TokenExpiresIn *Millis `json:"token_expires_in_ms,omitzero"`
-	// Its limits.
+	// Its quotas.
 	Quotas *Quotas `json:"quotas,omitzero"`
 }
 
@@ -596,7 +597,7 @@ type CreateOverrideRequest struct {
 	Limit Limit `json:"limit"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
-	// Makes this a share: so much of the rule's limit is guaranteed to counters with these key values. Others use it
+	// Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
 	// while it is idle. The keys of the rule can be left out.
 	Guarantee *uint64 `json:"guarantee,omitzero"`
 }
@@ -607,13 +608,14 @@ type CreateQueueRequest struct {
 	Name string `json:"name"`
 	// Labels by which queries find the queue. They never change.
 	KeyValues KV `json:"key_values,omitzero"`
-	// The most items that it may hold (waiting, delayed and in flight), or "unlimited", which is the default.
+	// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or "unlimited", which
+	// is the default.
 	MaxItems *Limit `json:"max_items,omitzero"`
-	// The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-	// identity that has added the most. The default is 10,000.
+	// The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest first.
+	// With access control, these are the oldest of the identity that has added the most. The default is 10,000.
 	MaxDeadLetters *uint64 `json:"max_dead_letters,omitzero"`
-	// The most bytes of its history. The default is 262144, which is enough for about a thousand entries. With 0, the
-	// queue has no history, and does not count its activity.
+	// The maximum number of bytes of its history. The default is 262144, which is enough for about a thousand entries.
+	// With 0, the queue has no history, and does not count its activity.
 	HistoryBytes *uint64 `json:"history_bytes,omitzero"`
 	// Options for items that do not set them.
 	Defaults *ItemDefaults `json:"defaults,omitzero"`
@@ -621,7 +623,7 @@ type CreateQueueRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// CreateRuleRequest adds a rule.
+// CreateRuleRequest adds a rule: a concurrency limit, or a rate limit if it has a window.
 type CreateRuleRequest struct {
 	// Unique among rules. 1 to 128 bytes; not a UUID.
 	Name string `json:"name"`
@@ -631,20 +633,21 @@ type CreateRuleRequest struct {
 	KeyValues KV `json:"key_values"`
 	// The limit of each bucket.
 	Limit Limit `json:"limit"`
-	// Gives the rule a window of this length, in ms. The limit then counts what begins within any time of this length,
-	// whatever has ended since. Without a window, it counts what is in use at the same time.
+	// Makes the rule a rate limit with a sliding window of this length, in ms. The limit then counts what starts within
+	// any interval of this length, even if it has finished since. Without a window, the rule is a concurrency limit: it
+	// counts what is in use at the same time.
 	Per Millis `json:"per_ms,omitzero"`
 	// Whether it refuses requests. The default is enforce.
 	Mode RuleMode `json:"mode,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
-	// Gives the rule a window of the calendar in place of per_ms. For example, a quota for each month is full again on
-	// its first day.
+	// Makes the rule a rate limit with a calendar window, instead of per_ms. For example, a quota for each month resets
+	// on the first day of the month.
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The time zone of each, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
-	// With true, other rules may have the same key values, if they have another window, or none. All of them are in
-	// force: 4 at once, and 100 a minute.
+	// With true, other rules may have the same key values, if they have another window, or none. All of them are
+	// enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
 	Beside bool `json:"beside,omitzero"`
 }
 
@@ -668,9 +671,10 @@ type CreateSpaceRequest struct {
 
 // CreateTokenRequest gives an identity a new token.
 type CreateTokenRequest struct {
-	// When it ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for others.
+	// When it expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
+	// others.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
-	// When the old token ends, in ms from now. Until then, both are valid. The default is one hour.
+	// When the old token expires, in ms from now. Until then, both are valid. The default is one hour.
 	OldExpiresIn *Millis `json:"old_expires_in_ms,omitzero"`
 }
 
@@ -680,21 +684,21 @@ type DeadLetterActionRequest struct {
 	Query *Search `json:"query,omitzero"`
 	// At most this many, 1 to 1000; 1000 when absent.
 	MaxItems uint32 `json:"max_items,omitzero"`
-	// Changes nothing. The answer says how many dead letters this would affect.
+	// Changes nothing. The response says how many dead letters this would affect.
 	DryRun bool `json:"dry_run,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// Deadlocks calls that wait for each other.
+// Deadlocks is the deadlocks: requests that wait for each other.
 type Deadlocks struct {
-	// At most 20. Of the circles through the same locks and limits, there is only one.
+	// At most 20 cycles. Cycles through the same locks and limits are listed once.
 	Circles []Chain `json:"circles"`
 	// Whether there may be more.
 	IsCutShort bool `json:"is_cut_short"`
 }
 
-// Death says why an item is dead.
+// Death says why an item was dead-lettered.
 type Death string
 
 // The values of Death.
@@ -704,7 +708,7 @@ const (
 	DeathGivenUp           Death = "given_up"
 )
 
-// DecrementRequest takes an amount from a counter. The part that belongs to holds and to items in flight stays.
+// DecrementRequest subtracts an amount from a counter. The part that belongs to holds and to items in flight stays.
 type DecrementRequest struct {
 	// Which counter.
 	KeyValues KV `json:"key_values"`
@@ -716,7 +720,7 @@ type DecrementRequest struct {
 
 // DeletedIdentity is the answer when an identity was deleted.
 type DeletedIdentity struct {
-	// Raft groups that could not be reached. A node that cannot be reached either may still serve the identity there.
+	// Raft groups that could not be reached. In these groups, an unreachable node may still serve the identity.
 	PendingGroups []uint32 `json:"pending_groups,omitzero"`
 }
 
@@ -734,7 +738,7 @@ type Delivered struct {
 	LeaseToken LeaseToken `json:"lease_token"`
 }
 
-// Delivery is an item that was handed to a consumer.
+// Delivery is an item that was handed to a worker.
 type Delivery struct {
 	// The item.
 	Item ID `json:"item"`
@@ -756,7 +760,7 @@ type Delivery struct {
 	Revision uint64 `json:"revision"`
 	// Needed to ack, nack, release or extend the delivery. The number before the hyphen is a fencing token.
 	LeaseToken LeaseToken `json:"lease_token"`
-	// The time left until the lease ends, in ms.
+	// The time left until the lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 	// Its priority.
 	Priority int32 `json:"priority"`
@@ -764,7 +768,7 @@ type Delivery struct {
 	Age Millis `json:"age_ms"`
 }
 
-// DequeueReply has the items that were taken. There are none if none came in time.
+// DequeueReply has the items that were taken. Empty if none arrived before the timeout.
 type DequeueReply struct {
 	// The items that were taken.
 	Items []Delivery `json:"items"`
@@ -782,16 +786,16 @@ type DequeueRequest struct {
 	// Which of them goes first: "priority" (the default), "oldest", "random", "longest_idle", {"round_robin": {"cursor":
 	// …}}, {"order_by": […]} or {"fair": "namespace"}.
 	Order *DequeueOrder `json:"order,omitzero"`
-	// Taints that the consumer tolerates, at most 32.
+	// Taints that the worker tolerates, at most 32.
 	Tolerations []Toleration `json:"tolerations,omitzero"`
-	// The most items to take, 1 to 1000. The default is 1. One call returns at most some hundred items, and fewer if
-	// their data exceeds 16 MiB. Call again to get more.
+	// The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
+	// few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
 	MaxItems uint32 `json:"max_items,omitzero"`
-	// The lease, in ms. The default is that of the item.
+	// The lease (visibility timeout), in ms. The default is that of the item.
 	Lease Millis `json:"lease_ms,omitzero"`
-	// How long to wait for the first item, in ms. With 0, the default, the call does not wait.
+	// The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not wait.
 	Wait Millis `json:"wait_ms,omitzero"`
-	// A name of the consumer, shown to people. At most 256 bytes.
+	// A display name for the worker. At most 256 bytes.
 	Consumer string `json:"consumer,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -816,9 +820,9 @@ type Disk struct {
 	FreeBytes *uint64 `json:"free_bytes,omitzero"`
 }
 
-// Earlier says what another item waits for. Give either item or key_values.
+// Earlier is a dependency of an item. Give either item or key_values.
 type Earlier struct {
-	// This item. If it is no longer there, it has ended.
+	// This item. If it no longer exists, it counts as finished.
 	Item ID `json:"item,omitzero"`
 	// All items that the channel with these key values has now.
 	KeyValues KV `json:"key_values,omitzero"`
@@ -830,13 +834,13 @@ type EndSessionReply struct {
 	Released uint32 `json:"released"`
 }
 
-// EnqueueBatchReply has one answer for each item, in order.
+// EnqueueBatchReply has one result for each item, in order.
 type EnqueueBatchReply struct {
 	// One for each item, in order.
 	Results []EnqueueResult `json:"results"`
 }
 
-// EnqueueBatchRequest adds several items. Each gets its own answer. If one is refused, the others are still added,
+// EnqueueBatchRequest adds several items. Each gets its own result. If one is refused, the others are still added,
 // unless it has a source.
 type EnqueueBatchRequest struct {
 	// 1 to 1000 items.
@@ -870,27 +874,28 @@ type EnqueueRequest struct {
 	ContentType string `json:"content_type,omitzero"`
 	// The item is not delivered before this time has passed, in ms. The default is 0.
 	Delay Millis `json:"delay_ms,omitzero"`
-	// If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due.
+	// Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
+	// it is due.
 	ExpiresIn Millis `json:"expires_in_ms,omitzero"`
-	// If you enqueue with the same key again within ten minutes, you get the first item as the answer, and nothing is
-	// added. At most 256 bytes.
+	// Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
+	// nothing is added. At most 256 bytes.
 	IdempotencyKey string `json:"idempotency_key,omitzero"`
-	// Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in the
-	// same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no difference
-	// whether it is done already.
+	// Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
+	// has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
+	// makes no difference whether it is done already.
 	OncePer CalendarPeriod `json:"once_per,omitzero"`
-	// The time zone in which once_per begins and ends, such as Europe/Berlin. The default is UTC.
+	// The time zone in which once_per starts and ends, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
-	// The trace to which the work on the item belongs, like the header traceparent of W3C Trace Context. Its consumer
-	// gets it with the item. By default, this is the header traceparent of the call.
+	// The trace to which the work on the item belongs, like the header traceparent of W3C Trace Context. Its worker gets
+	// it with the item. By default, this is the header traceparent of the request.
 	Traceparent string `json:"traceparent,omitzero"`
 	// If another item comes into its channel while it waits, that item replaces it.
 	Updatable *bool `json:"updatable,omitzero"`
-	// Deliveries before it is a dead letter, at least 1, or "unlimited".
+	// The retry limit: the number of deliveries before it is dead-lettered, at least 1, or "unlimited".
 	MaxAttempts Limit `json:"max_attempts,omitzero"`
-	// The delay between two attempts.
+	// The retry backoff: the delay between two attempts.
 	Backoff *Backoff `json:"backoff,omitzero"`
-	// Its new place in the channel if an attempt fails.
+	// Its new position in the channel if an attempt fails.
 	RetryPosition Position `json:"retry_position,omitzero"`
 	// The lease of a delivery (visibility timeout), in ms.
 	Lease Millis `json:"lease_ms,omitzero"`
@@ -902,26 +907,26 @@ type EnqueueRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 	// The item is not delivered before this time, such as 2026-12-24T08:00:00+01:00.
 	DueAt string `json:"due_at,omitzero"`
-	// Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-	// it is tried again.
+	// Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+	// wait until it is retried.
 	InOrder bool `json:"in_order,omitzero"`
-	// If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-	// after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
+	// Debounce: if this updates a delayed item, that item is postponed until this one would be due, but for no longer
+	// than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
 	// updatable. Without it, an update never postpones an item.
 	PostponeMax *Millis `json:"postpone_max_ms,omitzero"`
-	// The item is not delivered before the work on these items of the same queue has ended. At most 100.
+	// Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
 	After []Earlier `json:"after,omitzero"`
-	// What happens if one of them fails. The default is give_up.
+	// What happens if a dependency fails. The default is give_up.
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 	// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-	// item does not stand after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
-	// another reason, those after it in the same call are not added either. source_id changes both.
+	// item does not come after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
+	// another reason, those after it in the same request are not added either. source_id changes both.
 	Source *ItemSource `json:"source,omitzero"`
 	// When the item was created in its source, such as 2026-12-24T08:00:00Z. delay_ms, expires_in_ms and once_per count
-	// from then. An item that has expired already becomes a dead letter.
+	// from then. An item that has expired already is dead-lettered.
 	SourceCreatedAt string `json:"source_created_at,omitzero"`
 	// Identifies the item in its source, such as the primary key of a row. 1 to 128 bytes. With it, ALREADY_ADDED means
-	// that this very item was added, and a refusal holds back only the later items of its channel.
+	// that this very item was added, and a refusal blocks only the later items of its channel.
 	SourceID string `json:"source_id,omitzero"`
 }
 
@@ -943,13 +948,13 @@ type ExplainRequest struct {
 	// The amount, at least 1. The default is 1.
 	Amount uint64 `json:"amount,omitzero"`
 	// Rules that you want to try out, at most 100. They are not stored. If one has the name of a stored rule, it
-	// replaces that rule in this answer.
+	// replaces that rule in this response.
 	Rules []UnsavedRule `json:"rules,omitzero"`
 }
 
 // Explanation says whether an increment would succeed, and why.
 type Explanation struct {
-	// The revision of the data behind this answer.
+	// The revision of the data behind this response.
 	Revision uint64 `json:"revision"`
 	// Whether an increment would succeed.
 	Allowed bool `json:"allowed"`
@@ -1006,7 +1011,7 @@ type FacetsRequest struct {
 	// With key: only resources where its value is a string that starts with this. Without key: only keys that start with
 	// this.
 	Prefix string `json:"prefix,omitzero"`
-	// The most values of each key. The default is 10.
+	// The maximum number of values of each key. The default is 10.
 	Limit uint32 `json:"limit,omitzero"`
 }
 
@@ -1024,9 +1029,9 @@ type Filter struct {
 
 // FinishLoginRequest finishes a login.
 type FinishLoginRequest struct {
-	// What follows the ? in the address with which the browser has come back.
+	// The query string (after the ?) of the URL to which the browser was redirected.
 	Answer string `json:"answer"`
-	// From the beginning of the login.
+	// The value that was returned when the login started.
 	Attempt string `json:"attempt"`
 }
 
@@ -1036,14 +1041,14 @@ type ForceReleaseReply struct {
 	Holders uint32 `json:"holders"`
 }
 
-// Grant allows something. Grants only add, and nothing is allowed without one.
+// Grant is a set of permissions. Grants are additive, and nothing is allowed without one.
 type Grant struct {
 	// Permissions such as locks.use, and roles: admin, operator, reader, worker, producer.
 	Allow []string `json:"allow"`
-	// Only these queues. Then the grant is about nothing else.
+	// Only these queues. Then the grant applies to nothing else.
 	Queues []string `json:"queues,omitzero"`
-	// Only for reserved_keys.set: which reserved keys may be set. Each text is the beginning of some, such as _ci_.
-	// Without this, it is all of them.
+	// Only for reserved_keys.set: which reserved keys may be set. Each entry is a prefix, such as _ci_. Without this, it
+	// is all of them.
 	ReservedKeys []string `json:"reserved_keys,omitzero"`
 	// The space. Without this, the grant is for all spaces, and for the cluster.
 	Space string `json:"space,omitzero"`
@@ -1096,7 +1101,7 @@ type HeartbeatHoldRequest struct {
 type HeldLockRequest struct {
 	// The session that holds the lock.
 	Session SessionID `json:"session"`
-	// The fencing token of the lock. If the session does not hold the lock with this token, the call is refused.
+	// The fencing token of the lock. If the session does not hold the lock with this token, the request is refused.
 	Token uint64 `json:"token,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -1110,7 +1115,7 @@ type HistoryCounts struct {
 	Others uint64 `json:"others"`
 }
 
-// HistoryEntry is work that has ended. If an item is tried again, each attempt has an entry.
+// HistoryEntry is a finished attempt. If an item is retried, each attempt has an entry.
 type HistoryEntry struct {
 	// The item.
 	Item ID `json:"item"`
@@ -1118,21 +1123,21 @@ type HistoryEntry struct {
 	KeyValues KV `json:"key_values"`
 	// How the work ended.
 	Result WorkResult `json:"result"`
-	// Why it failed, if the consumer said so.
+	// Why it failed, if the worker said so.
 	Reason string `json:"reason,omitzero"`
-	// The name of the consumer, if it gave one.
+	// The name of the worker, if it gave one.
 	Consumer string `json:"consumer,omitzero"`
 	// Which attempt it was, from 1.
 	Attempt uint32 `json:"attempt"`
 	// How long the item had waited since it was due, in ms.
 	Waited Millis `json:"waited_ms"`
-	// How long the consumer had the item, in ms.
+	// How long the worker had the item, in ms.
 	Worked Millis `json:"worked_ms"`
 	// When the work ended, in ms before now.
 	EndedAgo Millis `json:"ended_ago_ms"`
-	// What the work has returned.
+	// The result that the worker returned.
 	Output json.RawMessage `json:"output,omitzero"`
-	// What the consumer has said last about how far the work is, such as a link to its log.
+	// The last progress that the worker reported, such as a link to its log.
 	Progress string `json:"progress,omitzero"`
 }
 
@@ -1142,15 +1147,15 @@ type HistoryGroup struct {
 	Values KV `json:"values"`
 	// The number of entries.
 	Count uint64 `json:"count"`
-	// How long the work took in all, in ms.
+	// How long the work took in total, in ms.
 	Worked Millis `json:"worked_ms"`
 }
 
 // HoldGrant is a hold as its owner sees it.
 type HoldGrant struct {
-	// Its id. Keep it secret, because everybody who knows it can renew or release the hold.
+	// Its id. Keep it secret, because any client that knows it can renew or release the hold.
 	ID ID `json:"id"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 }
 
@@ -1160,7 +1165,7 @@ type HoldSpec struct {
 	TTL Millis `json:"ttl_ms"`
 }
 
-// Holder is a holder of a lock, as everybody can see it.
+// Holder is a holder of a lock, in its public form.
 type Holder struct {
 	// The name that it gave itself.
 	Owner string `json:"owner,omitzero"`
@@ -1174,9 +1179,9 @@ type Holder struct {
 	Token uint64 `json:"token"`
 	// How many times it has acquired the lock without releasing it.
 	Depth uint32 `json:"depth"`
-	// How long it has had the lock, in ms.
+	// How long it has held the lock, in ms.
 	HeldFor Millis `json:"held_for_ms"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 }
 
@@ -1188,32 +1193,32 @@ type Identity struct {
 	Grants []Grant `json:"grants"`
 	// Its tokens.
 	Tokens []TokenInfo `json:"tokens,omitzero"`
-	// Names of client certificates that prove this identity.
+	// Names of client certificates that authenticate this identity.
 	Certificates []string `json:"certificates,omitzero"`
-	// Signed tokens that prove this identity.
+	// Signed tokens that authenticate this identity.
 	Claims []Claims `json:"claims,omitzero"`
-	// Its limits.
+	// Its quotas.
 	Quotas Quotas `json:"quotas"`
 	// Who changed it last. Empty if access control was off.
 	ChangedBy string `json:"changed_by"`
 	// How long ago, in ms.
 	ChangedAgo Millis `json:"changed_ago_ms"`
-	// Only in the answer to a change: Raft groups that could not be reached. What the identity has lost, a node that
-	// cannot be reached either may still allow there.
+	// Only in the response to a change: Raft groups that could not be reached. In these groups, an unreachable node may
+	// still honour the revoked permissions.
 	PendingGroups []uint32 `json:"pending_groups,omitzero"`
 	// Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
 	Person *Person `json:"person,omitzero"`
 }
 
-// IdentityWithToken is an identity with a new token. Nobody can read the token again.
+// IdentityWithToken is an identity with a new token. The token cannot be retrieved again.
 type IdentityWithToken struct {
 	// The name of the identity.
 	Name string `json:"name"`
-	// The token. Absent if the identity has other proofs.
+	// The token. Absent if the identity has other credentials.
 	Token string `json:"token,omitzero"`
 }
 
-// IfFailed says what happens to an item if one fails for which it waits: it becomes a dead letter, or is cancelled.
+// IfFailed says what happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled.
 type IfFailed string
 
 // The values of IfFailed.
@@ -1222,7 +1227,7 @@ const (
 	IfFailedContinue IfFailed = "continue"
 )
 
-// IfMissed says what happens if the cluster was not there at a due time.
+// IfMissed says what happens if the cluster was unavailable at a due time.
 type IfMissed string
 
 // The values of IfMissed.
@@ -1248,9 +1253,10 @@ type IncrementRequest struct {
 	KeyValues KV `json:"key_values"`
 	// The amount, at least 1. The default is 1.
 	Amount uint64 `json:"amount,omitzero"`
-	// Binds the amount to a lease. When the lease ends, the amount is given back.
+	// Binds the amount to a lease. When the lease expires, the amount is released.
 	Hold *HoldSpec `json:"hold,omitzero"`
-	// How long to wait for room under the limits, in ms. With 0, the default, the call does not wait.
+	// The timeout: how long to wait for capacity under the limits, in ms. With 0, the default, the request does not
+	// wait.
 	Wait Millis `json:"wait_ms,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -1258,15 +1264,15 @@ type IncrementRequest struct {
 	Owner string `json:"owner,omitzero"`
 }
 
-// InnerAnswer is the answer to one of several calls.
+// InnerAnswer is the response to one request of a batch.
 type InnerAnswer struct {
-	// Its reply, or a problem if the status is 400 or more.
+	// Its response, or a problem if the status is 400 or more.
 	Body json.RawMessage `json:"body"`
-	// The status that the call would have had alone.
+	// The status that the request would have had alone.
 	Status uint16 `json:"status"`
 }
 
-// InnerCall is one of several calls. Its method is POST.
+// InnerCall is one request of a batch. Its method is POST.
 type InnerCall struct {
 	// Its body.
 	Body any `json:"body,omitzero"`
@@ -1278,7 +1284,7 @@ type InnerCall struct {
 	Traceparent string `json:"traceparent,omitzero"`
 }
 
-// IsolateQueueRequest gives a queue a space and nodes of its own.
+// IsolateQueueRequest gives a queue its own space and dedicated nodes.
 type IsolateQueueRequest struct {
 	// The name of the new space. By default, it has the name of the queue.
 	Space string `json:"space,omitzero"`
@@ -1292,7 +1298,7 @@ type IsolateQueueRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// IsolateSpaceRequest gives a space nodes of its own.
+// IsolateSpaceRequest gives a space dedicated nodes.
 type IsolateSpaceRequest struct {
 	// The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
 	// the fewest groups.
@@ -1317,23 +1323,23 @@ type Issuer struct {
 type ItemCounts struct {
 	// They can be delivered.
 	Waiting uint64 `json:"waiting"`
-	// They wait for their time.
+	// They are not due yet.
 	Delayed uint64 `json:"delayed"`
-	// A consumer has them, and the lease has not ended.
+	// A worker holds them, and the lease has not expired.
 	InFlight uint64 `json:"in_flight"`
 }
 
 // ItemDefaults has options for the items of a queue that do not set them. If the queue does not set them either,
 // items are not updatable, have 5 max_attempts, a lease of 30 s, priority 0 and weight 1, and go to the back when
-// they fail. Replies contain all options.
+// they fail. Responses contain all options.
 type ItemDefaults struct {
 	// If another item comes into its channel while it waits, that item replaces it.
 	Updatable *bool `json:"updatable,omitzero"`
-	// Deliveries before it is a dead letter, at least 1, or "unlimited".
+	// The retry limit: the number of deliveries before it is dead-lettered, at least 1, or "unlimited".
 	MaxAttempts Limit `json:"max_attempts,omitzero"`
-	// The delay between two attempts.
+	// The retry backoff: the delay between two attempts.
 	Backoff *Backoff `json:"backoff,omitzero"`
-	// Its new place in the channel if an attempt fails.
+	// Its new position in the channel if an attempt fails.
 	RetryPosition Position `json:"retry_position,omitzero"`
 	// The lease of a delivery (visibility timeout), in ms.
 	Lease Millis `json:"lease_ms,omitzero"`
@@ -1341,22 +1347,22 @@ type ItemDefaults struct {
 	Priority *int32 `json:"priority,omitzero"`
 	// How much one delivery counts under the limits, at least 1. For example, the number of GPUs that a job needs.
 	Weight uint32 `json:"weight,omitzero"`
-	// Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-	// it is tried again.
+	// Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+	// wait until it is retried.
 	InOrder bool `json:"in_order,omitzero"`
 }
 
-// ItemExplanation says why an item is not being worked on.
+// ItemExplanation says why an item is not in flight.
 type ItemExplanation struct {
 	// The item, without its data.
 	Item ItemInfo `json:"item"`
 	// How many items are delivered before it. Absent if it does not wait.
 	Ahead *ItemsAhead `json:"ahead,omitzero"`
-	// Why consumers get no items from its channel. Absent for a dead letter, which has left its channel.
+	// Why workers get no items from its channel. Absent for a dead letter, which has left its channel.
 	Channel *ChannelExplanation `json:"channel,omitzero"`
 }
 
-// ItemInfo is an item as everybody can see it, without its lease token.
+// ItemInfo is an item in its public form, without its lease token.
 type ItemInfo struct {
 	// Its id.
 	ID ID `json:"id"`
@@ -1366,7 +1372,7 @@ type ItemInfo struct {
 	KeyValues KV `json:"key_values"`
 	// Its state.
 	State ItemState `json:"state"`
-	// Whether the work on it was cancelled. The consumer that has it hears this with its next call for the item, and
+	// Whether the work on it was cancelled. The worker that holds it is notified by its next request for the item, and
 	// then the item is gone.
 	Cancelled bool `json:"cancelled,omitzero"`
 	// Its data, if it is JSON. Lists contain data only if you ask for it by data=true.
@@ -1385,13 +1391,13 @@ type ItemInfo struct {
 	Updatable bool `json:"updatable"`
 	// How many times it was delivered.
 	Attempts uint32 `json:"attempts"`
-	// After this many deliveries, it becomes a dead letter.
+	// After this many deliveries, it is dead-lettered.
 	MaxAttempts Limit `json:"max_attempts"`
-	// The delay between two attempts.
+	// The retry backoff: the delay between two attempts.
 	Backoff Backoff `json:"backoff"`
-	// Its new place in the channel if an attempt fails.
+	// Its new position in the channel if an attempt fails.
 	RetryPosition Position `json:"retry_position"`
-	// Lease of a delivery, ms.
+	// The lease of a delivery (visibility timeout), in ms.
 	Lease Millis `json:"lease_ms"`
 	// Its priority.
 	Priority int32 `json:"priority"`
@@ -1403,35 +1409,35 @@ type ItemInfo struct {
 	DueIn *Millis `json:"due_in_ms,omitzero"`
 	// The time until it expires, in ms.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	LeaseExpiresIn *Millis `json:"lease_expires_in_ms,omitzero"`
-	// The consumer that has it.
+	// The worker that holds it.
 	Consumer string `json:"consumer,omitzero"`
 	// The reason for its last failure.
 	Reason string `json:"reason,omitzero"`
-	// Why it is dead.
+	// Why it was dead-lettered.
 	Death Death `json:"death,omitzero"`
-	// Whether the items of its channel are done strictly in order.
+	// Whether the items of its channel are processed in strict FIFO order.
 	InOrder bool `json:"in_order,omitzero"`
-	// How far the work is, as the consumer has said.
+	// The progress that the worker reported.
 	Progress string `json:"progress,omitzero"`
-	// The items that must end before it is due.
+	// Its dependencies: the items that must finish before it is due.
 	After []ID `json:"after,omitzero"`
-	// What happens if one of them fails. Absent for give_up.
+	// What happens if a dependency fails. Absent for give_up.
 	IfFailed IfFailed `json:"if_failed,omitzero"`
-	// How long it has waited since it was due, in ms. If a consumer has it, this is how long it had waited before.
+	// How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before.
 	Waited *Millis `json:"waited_ms,omitzero"`
-	// How long its consumer has had it, in ms.
+	// How long its worker has held it, in ms.
 	Worked *Millis `json:"worked_ms,omitzero"`
 }
 
-// ItemResult says how the work on an item has ended, or how far it is.
+// ItemResult is the result of an item, or its progress.
 type ItemResult struct {
-	// Whether the work has ended for good. If not, call again.
+	// Whether the work has finished permanently. If not, poll again.
 	Ended bool `json:"ended"`
-	// What the work has returned.
+	// The result that the worker returned.
 	Output json.RawMessage `json:"output,omitzero"`
-	// How far the work is.
+	// The progress of the work.
 	Progress string `json:"progress,omitzero"`
 	// Why the work has failed.
 	Reason string `json:"reason,omitzero"`
@@ -1440,25 +1446,25 @@ type ItemResult struct {
 	// The revision of the data that was worked on. If it is larger than that of your data, newer data has replaced
 	// yours.
 	Revision *uint64 `json:"revision,omitzero"`
-	// The state of the item, as long as the work has not ended.
+	// The state of the item, as long as the work has not finished.
 	State ItemState `json:"state,omitzero"`
 }
 
-// ItemSource is the place of an item in the system from which it comes, such as a table or a log. So nothing is added
-// twice, however often and however late it is sent again.
+// ItemSource is the position of an item in the system from which it comes, such as a table or a log. It provides
+// deduplication: nothing is added twice, however often and however late it is sent again.
 type ItemSource struct {
 	// The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources.
 	Name string `json:"name"`
-	// The place of the item in it. Later items have higher positions, and there can be gaps.
+	// The position of the item in it. Later items have higher positions, and there can be gaps.
 	Position uint64 `json:"position"`
 }
 
-// ItemStart when an item begins. It has either estimate or unknown.
+// ItemStart when an item will start. It has either estimate or unknown.
 type ItemStart struct {
-	// How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this
+	// How many of the items that wait now start before it, and could go to the same workers. Without an estimate, this
 	// is how many have their turn before it. Absent if it does not wait, or if too many are before it.
 	Ahead *uint64 `json:"ahead,omitzero"`
-	// When a consumer gets it.
+	// When a worker gets it.
 	Estimate *StartEstimate `json:"estimate,omitzero"`
 	// The item.
 	Item ID `json:"item"`
@@ -1466,13 +1472,13 @@ type ItemStart struct {
 	Unknown *UnknownStart `json:"unknown,omitzero"`
 }
 
-// ItemStarts when some items begin.
+// ItemStarts is the estimated starts of some items.
 type ItemStarts struct {
-	// An answer for each item, in the same order. Items that are gone have the reason not_waiting.
+	// One result for each item, in the same order. Items that are gone have the reason not_waiting.
 	Items []ItemStart `json:"items"`
 }
 
-// ItemStartsRequest asks when some items begin.
+// ItemStartsRequest asks when some items will start.
 type ItemStartsRequest struct {
 	// The items.
 	Items []ID `json:"items"`
@@ -1489,9 +1495,9 @@ const (
 	ItemStateDead     ItemState = "dead"
 )
 
-// ItemsAhead says how many waiting items are delivered before an item, if consumers take the most urgent first. Items
-// that a limit holds back count, too, but not those that are paused, or tainted for others. Only items that you may
-// see are counted.
+// ItemsAhead says how many waiting items are delivered before an item, if workers take the most urgent first. Items
+// that a limit blocks count, too, but not those that are paused, or tainted for others. Only items that you may see
+// are counted.
 type ItemsAhead struct {
 	// Items of the same channel.
 	InChannel uint64 `json:"in_channel"`
@@ -1523,7 +1529,7 @@ type LastDue struct {
 type LeaderReply struct {
 	// The group.
 	Group uint32 `json:"group"`
-	// The node that leads it.
+	// Its leader.
 	Leader uint64 `json:"leader"`
 }
 
@@ -1539,7 +1545,7 @@ type LeaseRequest struct {
 type LeavingReply struct {
 	// The node.
 	Node uint64 `json:"node"`
-	// leaving: it has left as soon as the cluster no longer lists it. removed: it had left before this call.
+	// leaving: it has left as soon as the cluster no longer lists it. removed: it had left before this request.
 	State NodeState `json:"state"`
 }
 
@@ -1547,9 +1553,9 @@ type LeavingReply struct {
 type LimitExplanation struct {
 	// The override's name.
 	OverrideName string `json:"override_name,omitzero"`
-	// The key values of the bucket. Absent if they would make the answer too long.
+	// The key values of the bucket. Absent if they would make the response too long.
 	Bucket KV `json:"bucket,omitzero"`
-	// The amount in use. If there is a window, this has begun within it.
+	// The amount in use. If there is a window, this has started within it.
 	Used uint64 `json:"used"`
 	// The amount that you ask for.
 	Requested uint64 `json:"requested"`
@@ -1559,15 +1565,15 @@ type LimitExplanation struct {
 	Per *Millis `json:"per_ms,omitzero"`
 	// How many callers wait for this bucket, and go first.
 	Waiting uint32 `json:"waiting"`
-	// Whether there is enough room, and nobody goes first.
+	// Whether there is enough capacity, and no waiter is ahead.
 	Allowed bool `json:"allowed"`
 	// The override that has this limit. Absent if the limit is that of the rule.
 	Override ID `json:"override,omitzero"`
-	// The period of the calendar that is the window, in place of per_ms.
+	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
 }
 
-// LimitHolder is somebody who uses a part of a limit.
+// LimitHolder is a holder of a part of a limit.
 type LimitHolder struct {
 	// What it is.
 	Kind LimitHolderKind `json:"kind"`
@@ -1579,12 +1585,12 @@ type LimitHolder struct {
 	Queue string `json:"queue,omitzero"`
 	// The id of an item.
 	Item ID `json:"item,omitzero"`
-	// The name of the consumer that has the item, or of the owner of the hold, if it gave one.
+	// The name of the worker that has the item, or of the owner of the hold, if it gave one.
 	Consumer string `json:"consumer,omitzero"`
 	// The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was
 	// delivered since.
 	HeldFor *Millis `json:"held_for_ms,omitzero"`
-	// The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none.
+	// The time until the lease expires, unless it is renewed, in ms. Absent for a counter, which has none.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
 }
 
@@ -1609,7 +1615,7 @@ type ListedHold struct {
 	Amount uint64 `json:"amount"`
 	// The length of its lease, in ms.
 	TTL Millis `json:"ttl_ms"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 	// The name of the holder, if it gave one.
 	Owner string `json:"owner,omitzero"`
@@ -1625,7 +1631,7 @@ type ListedSession struct {
 	Locks uint64 `json:"locks"`
 	// How many locks it waits for.
 	Waiting uint64 `json:"waiting"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 }
 
@@ -1641,21 +1647,21 @@ type LockGrant struct {
 	Permits *uint32 `json:"permits,omitzero"`
 	// For a semaphore: how many permits it has.
 	MaxPermits *uint32 `json:"max_permits,omitzero"`
-	// How many times you must release it until it is free.
+	// Reentrancy depth: how many times you must release it until it is free.
 	Depth uint32 `json:"depth"`
 }
 
-// LockInfo is a lock as everybody can see it, without secrets.
+// LockInfo is a lock in its public form, without secrets.
 type LockInfo struct {
 	// Its id.
 	ID ID `json:"id"`
-	// The name of its space. Only in answers about all spaces.
+	// The name of its space. Only in responses about all spaces.
 	Space string `json:"space,omitzero"`
 	// Its key values.
 	KeyValues KV `json:"key_values"`
 	// The revision at which it came into use.
 	Revision uint64 `json:"revision"`
-	// Who holds it. The first in the list has had it the longest. At most 100.
+	// Who holds it. The first in the list has held it the longest. At most 100.
 	Holders []Holder `json:"holders"`
 	// The number of all holders.
 	Holding uint32 `json:"holding"`
@@ -1689,13 +1695,13 @@ type LockSpec struct {
 
 // LockTotals are the locks of a space.
 type LockTotals struct {
-	// Locks that somebody holds.
+	// Locks that are held.
 	Held uint64 `json:"held"`
 	// Callers that wait for locks.
 	Waiting uint64 `json:"waiting"`
 }
 
-// LockWaiter is a waiter for a lock, as everybody can see it.
+// LockWaiter is a waiter for a lock, in its public form.
 type LockWaiter struct {
 	// The name that it gave itself.
 	Owner string `json:"owner,omitzero"`
@@ -1707,29 +1713,29 @@ type LockWaiter struct {
 	MaxPermits *uint32 `json:"max_permits,omitzero"`
 	// How long it has waited, in ms.
 	WaitingFor Millis `json:"waiting_for_ms"`
-	// Its place in line. 1 is the next.
+	// Its position in the wait queue. 1 is next.
 	Position uint32 `json:"position"`
 }
 
 // LogOutReply says whether a login has ended.
 type LogOutReply struct {
-	// False if the caller has another proof than a login. That one stays valid.
+	// False if the caller used a credential other than a login. That credential stays valid.
 	Ended bool `json:"ended"`
 }
 
 // Login is the token of a person who has logged in.
 type Login struct {
-	// When the login ends, in ms.
+	// When the login expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 	// The identities whose grants they have.
 	Groups []string `json:"groups"`
 	// The name of the person.
 	Name string `json:"name"`
-	// The token. Nobody can read it again.
+	// The token. It cannot be retrieved again.
 	Token string `json:"token"`
 }
 
-// Missing is the place of those that do not have the key.
+// Missing is the position of results that do not have the key.
 type Missing string
 
 // The values of Missing.
@@ -1739,11 +1745,11 @@ const (
 	MissingExclude Missing = "exclude"
 )
 
-// NackReply says what became of a failed item.
+// NackReply is the outcome of a nack.
 type NackReply struct {
 	// Where it went.
 	Status NackStatus `json:"status"`
-	// The time until it is tried again, in ms.
+	// The retry delay, in ms.
 	Delay *Millis `json:"delay_ms,omitzero"`
 }
 
@@ -1751,9 +1757,9 @@ type NackReply struct {
 type NackRequest struct {
 	// The lease token of the delivery.
 	LeaseToken LeaseToken `json:"lease_token"`
-	// The time until the next attempt, in ms. It replaces the backoff.
+	// The retry delay, in ms. It replaces the backoff.
 	Delay *Millis `json:"delay_ms,omitzero"`
-	// Its new place in the channel. It replaces retry_position.
+	// Its new position in the channel. It replaces retry_position.
 	Position Position `json:"position,omitzero"`
 	// Why it failed. Willow stores this text with the item. At most 256 bytes.
 	Reason string `json:"reason,omitzero"`
@@ -1785,27 +1791,28 @@ type NewItem struct {
 	ContentType string `json:"content_type,omitzero"`
 	// The item is not delivered before this time has passed, in ms. The default is 0.
 	Delay Millis `json:"delay_ms,omitzero"`
-	// If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due.
+	// Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
+	// it is due.
 	ExpiresIn Millis `json:"expires_in_ms,omitzero"`
-	// If you enqueue with the same key again within ten minutes, you get the first item as the answer, and nothing is
-	// added. At most 256 bytes.
+	// Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
+	// nothing is added. At most 256 bytes.
 	IdempotencyKey string `json:"idempotency_key,omitzero"`
-	// Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in the
-	// same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no difference
-	// whether it is done already.
+	// Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
+	// has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
+	// makes no difference whether it is done already.
 	OncePer CalendarPeriod `json:"once_per,omitzero"`
-	// The time zone in which once_per begins and ends, such as Europe/Berlin. The default is UTC.
+	// The time zone in which once_per starts and ends, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
-	// The trace to which the work on the item belongs, like the header traceparent of W3C Trace Context. Its consumer
-	// gets it with the item. By default, this is the header traceparent of the call.
+	// The trace to which the work on the item belongs, like the header traceparent of W3C Trace Context. Its worker gets
+	// it with the item. By default, this is the header traceparent of the request.
 	Traceparent string `json:"traceparent,omitzero"`
 	// If another item comes into its channel while it waits, that item replaces it.
 	Updatable *bool `json:"updatable,omitzero"`
-	// Deliveries before it is a dead letter, at least 1, or "unlimited".
+	// The retry limit: the number of deliveries before it is dead-lettered, at least 1, or "unlimited".
 	MaxAttempts Limit `json:"max_attempts,omitzero"`
-	// The delay between two attempts.
+	// The retry backoff: the delay between two attempts.
 	Backoff *Backoff `json:"backoff,omitzero"`
-	// Its new place in the channel if an attempt fails.
+	// Its new position in the channel if an attempt fails.
 	RetryPosition Position `json:"retry_position,omitzero"`
 	// The lease of a delivery (visibility timeout), in ms.
 	Lease Millis `json:"lease_ms,omitzero"`
@@ -1815,26 +1822,26 @@ type NewItem struct {
 	Weight uint32 `json:"weight,omitzero"`
 	// The item is not delivered before this time, such as 2026-12-24T08:00:00+01:00.
 	DueAt string `json:"due_at,omitzero"`
-	// Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-	// it is tried again.
+	// Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+	// wait until it is retried.
 	InOrder bool `json:"in_order,omitzero"`
-	// If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-	// after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
+	// Debounce: if this updates a delayed item, that item is postponed until this one would be due, but for no longer
+	// than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
 	// updatable. Without it, an update never postpones an item.
 	PostponeMax *Millis `json:"postpone_max_ms,omitzero"`
-	// The item is not delivered before the work on these items of the same queue has ended. At most 100.
+	// Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
 	After []Earlier `json:"after,omitzero"`
-	// What happens if one of them fails. The default is give_up.
+	// What happens if a dependency fails. The default is give_up.
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 	// Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-	// item does not stand after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
-	// another reason, those after it in the same call are not added either. source_id changes both.
+	// item does not come after it, the queue has it already, and you get ALREADY_ADDED. If such an item is refused for
+	// another reason, those after it in the same request are not added either. source_id changes both.
 	Source *ItemSource `json:"source,omitzero"`
 	// When the item was created in its source, such as 2026-12-24T08:00:00Z. delay_ms, expires_in_ms and once_per count
-	// from then. An item that has expired already becomes a dead letter.
+	// from then. An item that has expired already is dead-lettered.
 	SourceCreatedAt string `json:"source_created_at,omitzero"`
 	// Identifies the item in its source, such as the primary key of a row. 1 to 128 bytes. With it, ALREADY_ADDED means
-	// that this very item was added, and a refusal holds back only the later items of its channel.
+	// that this very item was added, and a refusal blocks only the later items of its channel.
 	SourceID string `json:"source_id,omitzero"`
 }
 
@@ -1868,7 +1875,7 @@ type NodeGroup struct {
 	Role NodeRole `json:"role"`
 	// The node's term.
 	Term uint64 `json:"term"`
-	// The node that leads the group, as far as this node knows.
+	// The leader of the group, as far as this node knows.
 	Leader *uint64 `json:"leader,omitzero"`
 	// Last entry in the node's log.
 	LastIndex uint64 `json:"last_index"`
@@ -1909,7 +1916,7 @@ type OrderBy struct {
 	Key string `json:"key"`
 	// The direction. The default is asc.
 	Direction Direction `json:"direction,omitzero"`
-	// The place of channels without the key. The default is last.
+	// The position of channels without the key. The default is last.
 	Missing Missing `json:"missing,omitzero"`
 }
 
@@ -1927,7 +1934,7 @@ type Override struct {
 	Limit Limit `json:"limit"`
 	// The length of the window of its rule, in ms, if that has one.
 	Per *Millis `json:"per_ms,omitzero"`
-	// Whether it is in force.
+	// Whether it is active.
 	State RuleState `json:"state"`
 	// Revision of its last change; also the ETag.
 	Revision uint64 `json:"revision"`
@@ -1935,7 +1942,7 @@ type Override struct {
 	// of them are enforced. There are at most 100 names. Willow checks the first 1,000 overrides of the rule, or fewer
 	// if the server is busy.
 	Overlaps []string `json:"overlaps"`
-	// The period of the calendar that is the window, in place of per_ms.
+	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
 	// How much of this is beyond its guarantee, and so borrowed.
 	Borrowed *uint64 `json:"borrowed,omitzero"`
@@ -1945,7 +1952,7 @@ type Override struct {
 	Used *uint64 `json:"used,omitzero"`
 }
 
-// Overview says what goes on in a space. Everything that you may not see is left out.
+// Overview is the activity in a space. Everything that you may not see is left out.
 type Overview struct {
 	// The sums of all queues. Absent if you may not see any.
 	Queues *QueueTotals `json:"queues,omitzero"`
@@ -1955,24 +1962,24 @@ type Overview struct {
 	Minutes []ActivityMinute `json:"minutes"`
 	// The channels whose next items have waited longest, the longest first. At most 5. Paused channels are left out.
 	OldestWaiting []WaitingChannel `json:"oldest_waiting"`
-	// The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
+	// The limits that block the most work, and then those of which the largest part is used. At most 5. Limits that
 	// refuse nothing are left out.
 	FullestLimits []Bucket `json:"fullest_limits"`
 	// How many isolated queues are missing here, because their nodes do not answer. Absent if there are none.
 	MissingQueues uint64 `json:"missing_queues,omitzero"`
-	// How old this answer is, in ms. Callers share it for some seconds.
+	// How old this response is, in ms. It is cached for a few seconds, and shared between callers.
 	Age Millis `json:"age_ms"`
 	// Whether you may see only a part of the space. Absent if you may see all.
 	IsRestricted bool `json:"is_restricted,omitzero"`
-	// What keeps work from running, the largest causes first. At most 10.
+	// What blocks work, the largest causes first. At most 10.
 	Causes []Cause `json:"causes,omitzero"`
-	// The calls that wait for each other, as GET /v1/deadlocks lists them.
+	// The requests that wait for each other, as GET /v1/deadlocks lists them.
 	Deadlocks *Deadlocks `json:"deadlocks,omitzero"`
 }
 
 // ParseQueryReply is the query, or what is wrong with its text.
 type ParseQueryReply struct {
-	// The query. Absent if the text has a mistake.
+	// The query. Absent if the text has an error.
 	Query *Search `json:"query,omitzero"`
 	// Absent if the text is correct.
 	Mistake *QueryMistake `json:"mistake,omitzero"`
@@ -1984,15 +1991,15 @@ type ParseQueryRequest struct {
 	Text string `json:"text"`
 }
 
-// Party is somebody who is in the way.
+// Party is a party that blocks a waiter.
 type Party struct {
-	// For how long it has had the item, the lock or the hold, in ms.
+	// For how long it has held the item, the lock or the hold, in ms.
 	For *Millis `json:"for_ms,omitzero"`
 	// The id of an item.
 	Item ID `json:"item,omitzero"`
 	// The key values of the item or the counter.
 	KeyValues KV `json:"key_values,omitzero"`
-	// How it is in the way.
+	// How it blocks the waiter.
 	Kind PartyKind `json:"kind"`
 	// The name that it gave itself, as consumer or owner.
 	Name string `json:"name,omitzero"`
@@ -2000,7 +2007,7 @@ type Party struct {
 	Queue string `json:"queue,omitzero"`
 }
 
-// PartyKind says how somebody is in the way.
+// PartyKind says how a party blocks a waiter.
 type PartyKind string
 
 // The values of PartyKind.
@@ -2012,15 +2019,15 @@ const (
 	PartyKindFirstInLine PartyKind = "first_in_line"
 )
 
-// PastHolder is somebody who has had a lock lately, or still has it.
+// PastHolder is a recent or current holder of a lock.
 type PastHolder struct {
 	// When it got the lock, in ms before now.
 	BeganAgo Millis `json:"began_ago_ms"`
 	// How this ended.
 	End GrantEnd `json:"end"`
-	// When this ended, in ms before now. 0 if it still has the lock.
+	// When this ended, in ms before now. 0 if it still holds the lock.
 	EndedAgo Millis `json:"ended_ago_ms"`
-	// For how long it had the lock, in ms.
+	// For how long it held the lock, in ms.
 	HeldFor Millis `json:"held_for_ms"`
 	// The key values of the lock.
 	KeyValues KV `json:"key_values"`
@@ -2052,12 +2059,12 @@ type PatchMetadataRequest struct {
 
 // PatchQueueRequest changes some settings of a queue. Those that you leave out stay as they are.
 type PatchQueueRequest struct {
-	// The most items that it may hold (waiting, delayed and in flight), or "unlimited".
+	// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or "unlimited".
 	MaxItems *Limit `json:"max_items,omitzero"`
-	// The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-	// identity that has added the most.
+	// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
+	// oldest of the identity that has added the most.
 	MaxDeadLetters *uint64 `json:"max_dead_letters,omitzero"`
-	// The most bytes of its history. With 0, the queue has none, and does not count its activity.
+	// The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity.
 	HistoryBytes *uint64 `json:"history_bytes,omitzero"`
 	// Options for items that do not set them. Those that you leave out here stay as they are, also inside backoff. An
 	// option cannot be null.
@@ -2088,7 +2095,7 @@ type PauseScope struct {
 	Query *Search `json:"query,omitzero"`
 }
 
-// Person is somebody who has logged in at a provider.
+// Person is a person who has logged in at a provider.
 type Person struct {
 	// The identities whose grants they have.
 	Groups []string `json:"groups"`
@@ -2109,7 +2116,7 @@ type Plan struct {
 	EstimatedRows uint64 `json:"estimated_rows"`
 	// How many rows were examined.
 	ActualRows uint64 `json:"actual_rows"`
-	// How many matches there should be in all, according to the indexes.
+	// How many matches there should be in total, according to the indexes.
 	EstimatedMatches uint64 `json:"estimated_matches"`
 	// How many matches were found for this page.
 	Found uint64 `json:"found"`
@@ -2140,7 +2147,7 @@ type PlanCondition struct {
 	Exact bool `json:"exact"`
 }
 
-// Position is a place in a channel.
+// Position is a position in a channel.
 type Position string
 
 // The values of Position.
@@ -2169,7 +2176,7 @@ type Provider struct {
 	GroupsClaim string `json:"groups_claim"`
 	// Whether the cluster has a secret for this id.
 	HasSecret bool `json:"has_secret"`
-	// What people call it.
+	// Its display name.
 	Label string `json:"label"`
 	// How long a login lasts, in ms.
 	Lifetime Millis `json:"lifetime_ms"`
@@ -2189,9 +2196,9 @@ type ProviderList struct {
 	Providers []ProviderName `json:"providers"`
 }
 
-// ProviderName says what everybody may know about a provider.
+// ProviderName is the public information about a provider.
 type ProviderName struct {
-	// What people call it.
+	// Its display name.
 	Label string `json:"label"`
 	// Its name.
 	Name string `json:"name"`
@@ -2209,15 +2216,15 @@ type PutIssuerRequest struct {
 	Keys json.RawMessage `json:"keys,omitzero"`
 }
 
-// PutProviderRequest adds a provider at which people log in, or replaces it.
+// PutProviderRequest adds or replaces an identity provider (OpenID Connect).
 type PutProviderRequest struct {
 	// The id under which the provider knows this cluster.
 	ClientID string `json:"client_id"`
-	// The secret for this id, if the provider wants one. Nobody can read it again.
+	// The secret for this id, if the provider requires one. It cannot be retrieved again.
 	ClientSecret string `json:"client_secret,omitzero"`
 	// The claim with their groups, such as realm_access.roles. The default is groups.
 	GroupsClaim string `json:"groups_claim,omitzero"`
-	// What people call the provider. The default is its name.
+	// The display name of the provider. The default is its name.
 	Label string `json:"label,omitzero"`
 	// How long a login lasts, in ms. The default is 12 hours.
 	Lifetime Millis `json:"lifetime_ms,omitzero"`
@@ -2229,11 +2236,11 @@ type PutProviderRequest struct {
 	URL string `json:"url"`
 }
 
-// QueryChangesRequest asks who has changed something. All fields are optional.
+// QueryChangesRequest queries the change journal. All fields are optional.
 type QueryChangesRequest struct {
-	// Only changes of this kind of thing.
+	// Only changes of this kind of resource.
 	Of Changed `json:"of,omitzero"`
-	// Only changes of the thing with this id or name, and of what belongs to it. It may be deleted by now. Locks,
+	// Only changes of the resource with this id or name, and of what belongs to it. It may be deleted by now. Locks,
 	// channels and schedules have no names.
 	ID string `json:"id,omitzero"`
 	// Only changes in the queue with this id or name. If it is isolated, only this finds its changes since then.
@@ -2244,7 +2251,7 @@ type QueryChangesRequest struct {
 	Limit uint32 `json:"limit,omitzero"`
 }
 
-// QueryMistake is a mistake in a text.
+// QueryMistake is an error in the text of a query.
 type QueryMistake struct {
 	// What is wrong, and how to correct it.
 	Reason string `json:"reason"`
@@ -2288,21 +2295,21 @@ type QueueInfo struct {
 	Name string `json:"name"`
 	// Its labels.
 	KeyValues KV `json:"key_values,omitzero"`
-	// The most items that it may hold. Absent if there is no such limit.
+	// The maximum number of items that it may hold. Absent if there is no such limit.
 	MaxItems *uint64 `json:"max_items,omitzero"`
-	// The most dead letters that it keeps.
+	// The maximum number of dead letters that it keeps.
 	MaxDeadLetters uint64 `json:"max_dead_letters"`
-	// The most bytes of its history. Only in answers about a single queue.
+	// The maximum number of bytes of its history. Only in responses about a single queue.
 	HistoryBytes *uint64 `json:"history_bytes,omitzero"`
 	// Options for items that do not set them.
 	Defaults ItemDefaults `json:"defaults"`
 	// Revision of its last change; also the ETag.
 	Revision uint64 `json:"revision"`
-	// Whether it works.
+	// Its state.
 	State QueueState `json:"state"`
 	// Its pauses and drains.
 	Pauses []StandingPause `json:"pauses"`
-	// Its taints for queries. Only in answers about a single queue, and absent if there are none.
+	// Its taints for queries. Only in responses about a single queue, and absent if there are none.
 	QueryTaints []QueryTaints `json:"query_taints,omitzero"`
 	// How many items are in each state.
 	Counts ItemCounts `json:"counts"`
@@ -2310,7 +2317,7 @@ type QueueInfo struct {
 	Channels uint64 `json:"channels"`
 	// How many dead letters it has.
 	DeadLetters uint64 `json:"dead_letters"`
-	// How many consumers wait for an item.
+	// How many workers wait for an item.
 	ConsumersWaiting uint64 `json:"consumers_waiting"`
 }
 
@@ -2322,7 +2329,7 @@ type QueueOfCause struct {
 	Waiting uint64 `json:"waiting"`
 }
 
-// QueueState says whether a queue works.
+// QueueState is the state of a queue.
 type QueueState string
 
 // The values of QueueState.
@@ -2341,19 +2348,19 @@ type QueueTotals struct {
 	Waiting uint64 `json:"waiting"`
 	// Items that are not due yet.
 	Delayed uint64 `json:"delayed"`
-	// Items that consumers work on.
+	// Items that workers hold.
 	InFlight uint64 `json:"in_flight"`
 	// Items that had their last attempt, or expired.
 	DeadLetters uint64 `json:"dead_letters"`
-	// Consumers that wait for items.
+	// Workers that wait for items.
 	ConsumersWaiting uint64 `json:"consumers_waiting"`
 }
 
 // Quotas are limits for an identity, at each node.
 type Quotas struct {
-	// The most calls per second.
+	// Rate limit: the maximum number of requests per second.
 	CallsPerSecond *uint32 `json:"calls_per_second,omitzero"`
-	// The most calls at the same time, including those that wait.
+	// Concurrency limit: the maximum number of concurrent requests, including those that wait.
 	CallsAtOnce *uint32 `json:"calls_at_once,omitzero"`
 }
 
@@ -2361,7 +2368,7 @@ type Quotas struct {
 type RedriveReply struct {
 	// How many were moved.
 	Items uint64 `json:"items"`
-	// True if more dead letters match. Then repeat the call.
+	// True if more dead letters match. If so, send the request again.
 	More bool `json:"more"`
 }
 
@@ -2390,7 +2397,7 @@ type RemoveItemsRequest struct {
 	// Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. ids are those of
 	// channels.
 	Query *Search `json:"query,omitzero"`
-	// Changes nothing. The answer says how many items would be removed.
+	// Changes nothing. The response says how many items would be removed.
 	DryRun bool `json:"dry_run,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -2406,16 +2413,16 @@ type RemovedReply struct {
 
 // RenewedReply says how long a renewed lease lasts.
 type RenewedReply struct {
-	// The time left until the lease ends, in ms.
+	// The time left until the lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
-	// Whether others need the room that a hold or an item has borrowed. Then save the work and end it: the lease is not
-	// renewed beyond this time.
+	// Whether others need the capacity that a hold or an item has borrowed (preemption). If so, save the work and
+	// release it: the lease is not renewed beyond this time.
 	WantedBack bool `json:"wanted_back,omitzero"`
 }
 
 // RescheduleReply says how many items were brought forward.
 type RescheduleReply struct {
-	// How many items so far. Items that a consumer has do not count.
+	// How many items so far. Items in flight do not count.
 	Items uint64 `json:"items"`
 	// True if more items follow in the background.
 	Continuing bool `json:"continuing"`
@@ -2430,7 +2437,7 @@ type RescheduleRequest struct {
 	// Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. ids are those of
 	// channels.
 	Query *Search `json:"query,omitzero"`
-	// Changes nothing. The answer says how many items would be brought forward.
+	// Changes nothing. The response says how many items would be brought forward.
 	DryRun bool `json:"dry_run,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -2445,7 +2452,7 @@ const (
 	RescheduleToNow   RescheduleTo = "now"
 )
 
-// ResolveSourcesReply says what became of items of a source.
+// ResolveSourcesReply is the outcomes for items of a source.
 type ResolveSourcesReply struct {
 	// One result for each item, in order.
 	Results []SourceResult `json:"results"`
@@ -2469,7 +2476,7 @@ type RoundRobin struct {
 type Rule struct {
 	// Its id.
 	ID ID `json:"id"`
-	// The name of its space. Only in answers about all spaces.
+	// The name of its space. Only in responses about all spaces.
 	Space string `json:"space,omitzero"`
 	// Its name.
 	Name string `json:"name"`
@@ -2477,11 +2484,12 @@ type Rule struct {
 	KeyValues KV `json:"key_values"`
 	// The limit of each bucket.
 	Limit Limit `json:"limit"`
-	// The length of its window, in ms, if it has one. The limit then counts what begins within any time of this length.
+	// The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
+	// interval of this length.
 	Per *Millis `json:"per_ms,omitzero"`
 	// Whether it refuses requests.
 	Mode RuleMode `json:"mode"`
-	// Whether it is in force.
+	// Whether it is active.
 	State RuleState `json:"state"`
 	// Revision of its last change; also the ETag.
 	Revision uint64 `json:"revision"`
@@ -2491,7 +2499,7 @@ type Rule struct {
 	Buckets uint32 `json:"buckets"`
 	// How many requests it would have refused while it was in the mode shadow.
 	ShadowDenials uint64 `json:"shadow_denials"`
-	// The period of the calendar that is the window, in place of per_ms.
+	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The time zone of each.
 	TimeZone string `json:"time_zone,omitzero"`
@@ -2544,9 +2552,9 @@ type Schedule struct {
 	Cron []string `json:"cron"`
 	// The time zone of these expressions.
 	TimeZone string `json:"time_zone"`
-	// What happens if the cluster was not there at a due time.
+	// What happens if the cluster was unavailable at a due time.
 	IfMissed IfMissed `json:"if_missed"`
-	// When the item is added next, in this time zone. Absent if the expressions name no time in the next years.
+	// When the item is added next, in this time zone. Absent if the expressions match no time in the coming years.
 	NextAt string `json:"next_at,omitzero"`
 	// What happened at the last due time.
 	Last *LastDue `json:"last,omitzero"`
@@ -2578,7 +2586,7 @@ type SentItem struct {
 type Session struct {
 	// The secret that identifies it.
 	Session SessionID `json:"session"`
-	// The time left until its lease ends, in ms.
+	// The time left until its lease expires, in ms.
 	ExpiresIn Millis `json:"expires_in_ms"`
 }
 
@@ -2600,12 +2608,12 @@ type SetCounterRequest struct {
 	Amount uint64 `json:"amount"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
-	// With true, the counter stays as it is, and amount is what has begun in the windows that count only these key
-	// values. So 0 gives a customer their whole quota back.
+	// With true, the counter stays as it is, and amount is what has started in the windows that count only these key
+	// values. So 0 resets the quota of a customer.
 	OnlyBegun bool `json:"only_begun,omitzero"`
 }
 
-// SetScheduleRequest adds an item again and again.
+// SetScheduleRequest adds an item on a cron schedule.
 type SetScheduleRequest struct {
 	// The item. Each time, it is added as by POST /v1/queues/{queue}/items. It cannot have an idempotency_key.
 	Item NewItem `json:"item"`
@@ -2614,7 +2622,7 @@ type SetScheduleRequest struct {
 	Cron []string `json:"cron"`
 	// The time zone of these expressions, by its IANA name. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
-	// What happens if the cluster was not there at a due time. The default is add_one.
+	// What happens if the cluster was unavailable at a due time. The default is add_one.
 	IfMissed IfMissed `json:"if_missed,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -2639,37 +2647,37 @@ type SettleReply struct {
 	Next []Delivery `json:"next"`
 }
 
-// SettleRequest settles several deliveries, and takes the next items in the same call.
+// SettleRequest settles several deliveries, and takes the next items in the same request.
 type SettleRequest struct {
 	// 1 to 1000 deliveries.
 	Items []Settlement `json:"items"`
-	// What to take afterwards. The call never waits for the next items, because you must know at once whether you have
-	// settled the others. So wait_ms is not allowed here.
+	// What to take afterwards. The request never waits for the next items, because you must know at once whether you
+	// have settled the others. So wait_ms is not allowed here.
 	Next *DequeueRequest `json:"next,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
 }
 
-// SettleResult says what became of one delivery. It has either status or error.
+// SettleResult is the outcome of one delivery. It has either status or error.
 type SettleResult struct {
 	// The item.
 	Item ID `json:"item"`
 	// What happened.
 	Status SettleStatus `json:"status,omitzero"`
-	// With retry: the time until it is tried again, in ms.
+	// With retry: the retry delay, in ms.
 	Delay *Millis `json:"delay_ms,omitzero"`
-	// With extended: the time left until the lease ends, in ms.
+	// With extended: the time left until the lease expires, in ms.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
 	// With extended: whether a newer item waits in its place. Then you may stop early.
 	Superseded bool `json:"superseded,omitzero"`
 	// Why nothing happened.
 	Error *Error `json:"error,omitzero"`
-	// With extended: whether others need the room that it has borrowed. Then save the work and return the item: its
-	// lease is not renewed beyond this time.
+	// With extended: whether others need the capacity that it has borrowed (preemption). If so, save the work and return
+	// the item: its lease is not renewed beyond this time.
 	WantedBack bool `json:"wanted_back,omitzero"`
 }
 
-// SettleStatus says what became of a delivery.
+// SettleStatus is the outcome of a delivery.
 type SettleStatus string
 
 // The values of SettleStatus.
@@ -2692,26 +2700,27 @@ type Settlement struct {
 	LeaseToken LeaseToken `json:"lease_token"`
 	// What to do with it.
 	Action SettleAction `json:"action"`
-	// With ack: the item has to be done again after so many ms. Earlier failures no longer count.
+	// With ack: the item is delivered again after this delay, in ms. Earlier failures no longer count.
 	AgainIn *Millis `json:"again_in_ms,omitzero"`
-	// With nack: the time until the next attempt, in ms. It replaces the backoff.
+	// With nack: the retry delay, in ms. It replaces the backoff.
 	Delay *Millis `json:"delay_ms,omitzero"`
-	// With nack: its new place in the channel. It replaces retry_position.
+	// With nack: its new position in the channel. It replaces retry_position.
 	Position Position `json:"position,omitzero"`
 	// With nack: why it failed. Willow stores this text with the item. At most 256 bytes.
 	Reason string `json:"reason,omitzero"`
 	// With extend: the new lease, in ms from now. By default, it is as long as the lease was.
 	Lease Millis `json:"lease_ms,omitzero"`
-	// With nack: the item is never tried again, and becomes a dead letter at once.
+	// With nack: the item is not retried, and is dead-lettered immediately.
 	GiveUp bool `json:"give_up,omitzero"`
-	// With ack or nack: what the work has returned, any JSON of at most 16 KiB. Whoever has added the item can get it,
-	// and the history keeps it.
+	// With ack or nack: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
+	// history keeps it.
 	Output any `json:"output,omitzero"`
-	// With extend: how far the work is, as a text for people, such as 40%, or a link to its log. At most 256 bytes.
+	// With extend: the progress of the work, as human-readable text, such as 40%, or a link to its log. At most 256
+	// bytes.
 	Progress string `json:"progress,omitzero"`
 }
 
-// SourceResult says what became of one item of a source.
+// SourceResult is the outcome for one item of a source.
 type SourceResult struct {
 	// The last position of its source. New items need higher ones.
 	LastPosition uint64 `json:"last_position"`
@@ -2739,11 +2748,11 @@ type Space struct {
 	Group uint32 `json:"group"`
 	// The new group that its data is moving to. Absent if it is not moving.
 	MovingTo *uint32 `json:"moving_to,omitzero"`
-	// What happens with it.
+	// Its state.
 	State SpaceState `json:"state"`
 	// The queue for which the space was made, when it was isolated.
 	Queue string `json:"queue,omitzero"`
-	// The space that the queue comes from. Calls that name the queue there are sent on.
+	// The space that the queue comes from. Requests that name the queue there are forwarded.
 	QueueFrom string `json:"queue_from,omitzero"`
 }
 
@@ -2753,7 +2762,7 @@ type SpaceList struct {
 	Spaces []Space `json:"spaces"`
 }
 
-// SpaceState says what happens with a space.
+// SpaceState is the state of a space.
 type SpaceState string
 
 // The values of SpaceState.
@@ -2771,17 +2780,17 @@ type StandingPause struct {
 	Query *Search `json:"query,omitzero"`
 }
 
-// StartEstimate when a consumer gets an item, in ms from now.
+// StartEstimate when a worker gets an item, in ms from now.
 type StartEstimate struct {
-	// The beginning of a range in which about four of five items begin.
+	// The start of a range in which about four out of five items start.
 	EarliestIn Millis `json:"earliest_in_ms"`
 	// The end of this range.
 	LatestIn Millis `json:"latest_in_ms"`
-	// It begins before this as often as after it.
+	// The median: the item is as likely to start before this as after it.
 	LikelyIn Millis `json:"likely_in_ms"`
 }
 
-// Taint is a mark on a channel. Only consumers that tolerate it get items from this channel.
+// Taint is a mark on a channel. Only workers that tolerate it get items from this channel.
 type Taint struct {
 	// Its key. 1 to 256 bytes.
 	Key string `json:"key"`
@@ -2821,13 +2830,13 @@ const (
 type TokenInfo struct {
 	// How old it is, in ms.
 	Age Millis `json:"age_ms"`
-	// When it ends, in ms. Absent if it does not.
+	// When it expires, in ms. Absent if it does not.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
 	// How long ago it was used, in ms. There may have been more uses in the hour after that. Absent if it never was.
 	LastUsedAgo *Millis `json:"last_used_ago_ms,omitzero"`
 }
 
-// Toleration selects taints that a consumer tolerates, as in Kubernetes.
+// Toleration selects taints that a worker tolerates, as in Kubernetes.
 type Toleration struct {
 	// The key of the taint. Without it, every key is tolerated. Then the operator must be Exists.
 	Key string `json:"key,omitzero"`
@@ -2850,13 +2859,13 @@ const (
 
 // TransferLeaderRequest makes another node the leader of a group.
 type TransferLeaderRequest struct {
-	// The node that is to lead. It must vote in the group.
+	// The new leader. It must be a voter in the group.
 	Node uint64 `json:"node"`
 }
 
-// UnknownStart says why nobody can say when an item begins.
+// UnknownStart says why the start of an item cannot be estimated.
 type UnknownStart struct {
-	// The same for people, as a part of a sentence.
+	// The reason as a human-readable phrase.
 	Detail string `json:"detail"`
 	// not_waiting, no_history, paused, no_worker, after_others, held_back or too_far. Later versions may have more.
 	Reason string `json:"reason"`
@@ -2871,25 +2880,25 @@ type UnsavedRule struct {
 	// The limit of each bucket.
 	Limit Limit `json:"limit"`
 	// The length of its window, in ms. A new rule counts from zero. If there is a stored rule with this name and these
-	// key values, the answer is as if that rule were changed: leave this out to keep its window, and 0 takes it away.
+	// key values, the response is as if that rule were changed: leave this out to keep its window, and 0 removes it.
 	Per *Millis `json:"per_ms,omitzero"`
 	// Whether it refuses requests. The default is enforce.
 	Mode RuleMode `json:"mode,omitzero"`
-	// Its window of the calendar, in place of per_ms, in UTC.
+	// Its calendar window, instead of per_ms, in UTC.
 	Each CalendarPeriod `json:"each,omitzero"`
 }
 
-// UpdateIdentityRequest changes an identity. What is absent stays as it is.
+// UpdateIdentityRequest changes an identity. Omitted fields are unchanged.
 type UpdateIdentityRequest struct {
 	// What it may do. This replaces all of its grants.
 	Grants []Grant `json:"grants,omitzero"`
 	// Names of client certificates. This replaces all of them.
 	Certificates []string `json:"certificates,omitzero"`
-	// Signed tokens that prove this identity. This replaces all of them.
+	// Signed tokens that authenticate this identity. This replaces all of them.
 	Claims []Claims `json:"claims,omitzero"`
-	// Whether all of its tokens end now.
+	// Whether to revoke all of its tokens now.
 	RevokeTokens bool `json:"revoke_tokens,omitzero"`
-	// Its limits.
+	// Its quotas.
 	Quotas *Quotas `json:"quotas,omitzero"`
 }
 
@@ -2909,12 +2918,14 @@ type UpdateOverrideRequest struct {
 
 // UpdateQueueRequest replaces all settings of a queue. Those that you leave out get their default.
 type UpdateQueueRequest struct {
-	// The most items that it may hold (waiting, delayed and in flight), or "unlimited", which is the default.
+	// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or "unlimited", which
+	// is the default.
 	MaxItems *Limit `json:"max_items,omitzero"`
-	// The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-	// identity that has added the most. The default is 10,000.
+	// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
+	// oldest of the identity that has added the most. The default is 10,000.
 	MaxDeadLetters *uint64 `json:"max_dead_letters,omitzero"`
-	// The most bytes of its history. If you leave it out, it stays as it is, because older clients do not know it.
+	// The maximum number of bytes of its history. If you leave it out, it stays as it is, because older clients do not
+	// know it.
 	HistoryBytes *uint64 `json:"history_bytes,omitzero"`
 	// Options for items that do not set them.
 	Defaults *ItemDefaults `json:"defaults,omitzero"`
@@ -2930,13 +2941,13 @@ type UpdateRuleRequest struct {
 	KeyValues KV `json:"key_values,omitzero"`
 	// New limit.
 	Limit Limit `json:"limit"`
-	// New length of the window, in ms. Leave it out to keep the old one. 0 takes the window away.
+	// New length of the window, in ms. Leave it out to keep the old one. 0 removes the window.
 	Per *Millis `json:"per_ms,omitzero"`
 	// New mode.
 	Mode RuleMode `json:"mode"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
-	// New window of the calendar, in place of per_ms.
+	// New calendar window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The new time zone of the calendar, such as Europe/Berlin. Leave it out to keep the old one.
 	TimeZone string `json:"time_zone,omitzero"`
@@ -2944,10 +2955,10 @@ type UpdateRuleRequest struct {
 
 // ValidateReply says whether a fencing token is valid.
 type ValidateReply struct {
-	// True if somebody holds the lock with this token now. In any case, the resource must refuse a token that is smaller
-	// than one it has seen before, because a lease alone does not keep others out.
+	// True if the lock is held with this token now. In any case, the resource must refuse a token that is smaller than
+	// one it has seen before, because a lease alone does not guarantee mutual exclusion.
 	Valid bool `json:"valid"`
-	// If it is valid: the time left until the holder's lease ends, in ms.
+	// If it is valid: the time left until the holder's lease expires, in ms.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
 	// The newest token of this lock. Absent if the lock is not in use.
 	NewestToken *uint64 `json:"newest_token,omitzero"`
@@ -2955,7 +2966,7 @@ type ValidateReply struct {
 
 // ValidateRequest asks whether a fencing token is valid. This renews nothing.
 type ValidateRequest struct {
-	// The token that somebody has shown to the protected resource.
+	// The token that a client has presented to the protected resource.
 	Token uint64 `json:"token"`
 }
 
@@ -2981,7 +2992,7 @@ type WaitingChannel struct {
 	Waits Millis `json:"waits_ms"`
 }
 
-// WaitingConsumer is a consumer that waits for items of a queue.
+// WaitingConsumer is a worker that waits for items of a queue.
 type WaitingConsumer struct {
 	// The name that it gave.
 	Consumer string `json:"consumer,omitzero"`
@@ -3008,13 +3019,13 @@ type WatchReply struct {
 type WatchRequest struct {
 	// 1 to 1000 deliveries.
 	Items []Delivered `json:"items"`
-	// How long to wait, in ms, at most 60000. With 0, the default, the call does not wait.
+	// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait.
 	Wait Millis `json:"wait_ms,omitzero"`
 }
 
-// WhatIfGap something that an answer could not know.
+// WhatIfGap is a limitation of a simulation.
 type WhatIfGap struct {
-	// The same for people, as a part of a sentence.
+	// The reason as a human-readable phrase.
 	Detail string `json:"detail"`
 	// short_history, poor_fit, rule_unused, too_much, other_users, places, queries, options, durations, cancelled or
 	// not_in_history. Later versions may have more.
@@ -3023,13 +3034,13 @@ type WhatIfGap struct {
 
 // WhatIfGroup is work with the same values.
 type WhatIfGroup struct {
-	// The same work, played with the changes.
+	// The same work, simulated with the changes.
 	Changed WhatIfWaits `json:"changed"`
 	// The number of attempts.
 	Count uint64 `json:"count"`
 	// What really happened.
 	Real WhatIfWaits `json:"real"`
-	// The same work, played without the changes. The nearer this is to real, the more you can trust changed.
+	// The same work, simulated without the changes. The closer this is to real, the more you can trust changed.
 	Unchanged WhatIfWaits `json:"unchanged"`
 	// The values by key. Keys that the work does not have are left out.
 	Values KV `json:"values"`
@@ -3045,39 +3056,40 @@ type WhatIfLimit struct {
 	Rule string `json:"rule"`
 }
 
-// WhatIfQueue is a queue that was played.
+// WhatIfQueue is a queue that was simulated.
 type WhatIfQueue struct {
 	// The same with the changes.
 	ChangedPlaces uint32 `json:"changed_places"`
 	// Its name.
 	Name string `json:"name"`
-	// How many items its workers can have at once, as far as they have shown it.
+	// The number of slots of its workers, as far as it was observed.
 	Places uint32 `json:"places"`
 }
 
-// WhatIfReply who waited how long, and how long they would have waited.
+// WhatIfReply is the actual and the simulated wait times.
 type WhatIfReply struct {
-	// What the answer could not know, the most important first.
+	// The limitations of the simulation, the most important first.
 	Gaps []WhatIfGap `json:"gaps"`
 	// The keys of the groups.
 	GroupBy []string `json:"group_by"`
-	// At most 100 groups. Those for which most changes come first.
+	// At most 100 groups. Those that change most come first.
 	Groups []WhatIfGroup `json:"groups"`
-	// The queues that were played.
+	// The queues that were simulated.
 	Queues []WhatIfQueue `json:"queues"`
-	// How far the answer reaches back, in ms.
+	// How far the response reaches back, in ms.
 	Since Millis `json:"since_ms"`
 	// All work.
 	Total WhatIfGroup `json:"total"`
 }
 
-// WhatIfRequest asks who would have waited how long with other limits, shares or workers.
+// WhatIfRequest simulates past wait times with other limits, shares or workers.
 type WhatIfRequest struct {
 	// Work with the same values of these keys is one group. By default, these are the keys of the changed rules.
 	GroupBy []string `json:"group_by,omitzero"`
 	// Other limits.
 	Limits []WhatIfLimit `json:"limits,omitzero"`
-	// The name or id of the queue. Without it, the queues are played whose history has work under the changed rules.
+	// The name or id of the queue. Without it, the simulation covers the queues whose history has work under the changed
+	// rules.
 	Queue string `json:"queue,omitzero"`
 	// Other shares.
 	Shares []WhatIfShare `json:"shares,omitzero"`
@@ -3097,29 +3109,29 @@ type WhatIfShare struct {
 	Rule string `json:"rule"`
 }
 
-// WhatIfWaits says how long some work waited, in ms. Work that has not begun counts with its wait until now.
+// WhatIfWaits says how long some work waited, in ms. Work that has not started counts with its wait until now.
 type WhatIfWaits struct {
 	// The longest wait.
 	Max Millis `json:"max_ms"`
 	// The average.
 	Mean Millis `json:"mean_ms"`
-	// Half waited no longer.
+	// The median.
 	Median Millis `json:"median_ms"`
-	// Nine in ten waited no longer.
+	// The 90th percentile.
 	P90 Millis `json:"p90_ms"`
-	// How many have not begun until now.
+	// How many have not started yet.
 	StillWaiting uint64 `json:"still_waiting"`
 }
 
-// WhatIfWorkers other places of workers. A worker has a place for each item that it can have at the same time. Give
-// either add or places.
+// WhatIfWorkers is a different number of worker slots. A worker has a slot for each item that it can have at the same
+// time. Give either add or places.
 type WhatIfWorkers struct {
-	// So many more, or fewer if it is negative.
+	// The number of slots to add, or to remove if it is negative.
 	Add *int32 `json:"add,omitzero"`
-	// The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their
+	// The name of a worker. Only workers that ask for the same items change. Without it, all kinds of workers keep their
 	// proportions.
 	Like string `json:"like,omitzero"`
-	// So many in all.
+	// The total number of slots.
 	Places *uint32 `json:"places,omitzero"`
 }
 

@@ -9,8 +9,8 @@ import type * as t from "./types.js";
 export class Locks extends Part {
   /**
    * Acquires one or several locks for a session. You get either all of them or none. Without `session`, Willow starts
-   * a new session. With `wait_ms`, the call waits in line. Each lock comes with a fencing token, which is larger than
-   * all earlier ones. In case the reply gets lost, send a `request_id`, and repeat the call with the same one.
+   * a new session. With `wait_ms`, the request joins the wait queue. Each lock comes with a fencing token, which is
+   * larger than all earlier ones. In case the response is lost, send a `request_id`, and retry with the same one.
    */
   acquire(request: t.AcquireRequest = {}, options: CallOptions = {}): Promise<t.AcquireReply> {
     return this.core.grant("POST /v1/locks", [], request, options);
@@ -31,15 +31,15 @@ export class Locks extends Part {
   }
 
   /**
-   * Turns an exclusive lock into a shared one. Nobody else can get it in between, and the token stays the same.
+   * Turns an exclusive lock into a shared one. No other session can get it in between, and the token stays the same.
    */
   downgrade(lock: string, request: t.HeldLockRequest, options: CallOptions = {}): Promise<t.LockGrant> {
     return this.core.change("POST /v1/locks/{lock}/downgrade", [lock], request, options);
   }
 
   /**
-   * Says whether somebody holds the lock with this token now. The resource that the lock protects can ask this. The
-   * answer is never out of date, and nothing is renewed. If nobody holds the lock, no token is valid.
+   * Reports whether the lock is held with this token now. The resource that the lock protects can ask this. The
+   * response is never out of date, and nothing is renewed. If the lock is not held, no token is valid.
    */
   validate(lock: string, request: t.ValidateRequest, options: CallOptions = {}): Promise<t.ValidateReply> {
     return this.core.repeatable("POST /v1/locks/{lock}/validate", [lock], request, options);
@@ -53,8 +53,8 @@ export class Locks extends Part {
   }
 
   /**
-   * Finds locks that somebody holds or waits for. The query can also use `_willow_holding`, `_willow_waiting`, and of
-   * the first holder `_willow_owner` and `_willow_held_for_ms`.
+   * Finds locks that have holders or waiters. The query can also use `_willow_holding`, `_willow_waiting`, and of the
+   * first holder `_willow_owner` and `_willow_held_for_ms`.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.LockInfo> {
     return new Results<t.LockInfo>(this.core, query, "POST /v1/locks/query", [], options);
@@ -62,16 +62,16 @@ export class Locks extends Part {
 
   /**
    * Sends an event whenever a matching lock gets another holder or waiter, or is not used any more. A renewed lease
-   * is no event. The stream begins with the locks that are in use now. This is `text/event-stream`, so a browser can
-   * read it with `EventSource`, and `curl` needs `-N`. The data of each event is JSON. To continue a stream after an
-   * interruption, send the last id that you got in the header `Last-Event-ID`, to any node.
+   * is not an event. The stream starts with the locks that are in use now. These are server-sent events (`text/event-
+   * stream`), so a browser can read it with `EventSource`, and `curl` needs `-N`. The data of each event is JSON. To
+   * resume a stream after an interruption, send the last id that you got in the header `Last-Event-ID`, to any node.
    */
   follow(query: string = "", options: CallOptions = {}): Events<t.LockInfo> {
     return new Events<t.LockInfo>(this.core, query, "GET /v1/locks/events", [], options);
   }
 
   /**
-   * Takes a lock away from all its holders. The next in line gets it. Willow writes this to the audit log. The old
+   * Revokes a lock from all its holders. The next waiter gets it. Willow writes this to the audit log. The old
    * holders notice it only at their next heartbeat. Until then, only the fencing token protects the resource from
    * them.
    */
@@ -80,14 +80,14 @@ export class Locks extends Part {
   }
 
   /**
-   * Says which keys the locks have that match a query, and the most frequent values of each key.
+   * Returns the keys of the locks that match a query, and the most frequent values of each key.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/locks/query/facets", [], request, options);
   }
 
   /**
-   * Says who has the lock, which lock or limit this one waits for, who has that, and so on.
+   * Returns the wait chain: who holds the lock, which lock or limit that holder waits for, who holds that, and so on.
    */
   chain(lock: string, options: CallOptions = {}): Promise<t.Chain> {
     return this.core.read("GET /v1/locks/{lock}/chain", [lock], undefined, options);
@@ -97,10 +97,10 @@ export class Locks extends Part {
 /** The calls for lock history. */
 export class LockHistory extends Part {
   /**
-   * Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first. The
-   * keys of the query are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`,
-   * `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
-   * last 100 grants, and a space some ten thousand.
+   * Finds recent and current lock holders. Without `order_by`, the latest grants come first. The keys of the query
+   * are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`, `_willow_began_ago_ms`,
+   * `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its last 100 grants, and a
+   * space some ten thousand.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.PastHolder> {
     return new Results<t.PastHolder>(this.core, query, "POST /v1/locks/history/query", [], options);
@@ -117,14 +117,14 @@ export class Sessions extends Part {
   }
 
   /**
-   * Renews the lease of the session. So it keeps its locks, and its places in line.
+   * Renews the lease of the session. So it keeps its locks, and its positions in wait queues.
    */
   heartbeat(request: t.SessionRequest, options: CallOptions = {}): Promise<t.RenewedReply> {
     return this.core.repeatable("POST /v1/sessions/heartbeat", [], request, options);
   }
 
   /**
-   * Releases all locks of the session, and gives up its places in line.
+   * Releases all locks of the session, and removes it from all wait queues.
    */
   end(request: t.SessionRequest, options: CallOptions = {}): Promise<t.EndSessionReply> {
     return this.core.change("POST /v1/sessions/end", [], request, options);
@@ -142,12 +142,13 @@ export class Sessions extends Part {
 /** The calls for rules. */
 export class Rules extends Part {
   /**
-   * The rule applies to all counters that have its keys with the same values. `any` stands for every value. Each
-   * combination of values has a bucket of its own, with a count of its own. Counters that exist already are included.
+   * Creates a concurrency limit or a rate limit. The rule applies to all counters that have its keys with the same
+   * values. `any` stands for every value. Each combination of values has a bucket of its own, with a count of its
+   * own. Counters that exist already are included.
    *
-   * With `per_ms`, the rule has a window: it limits what begins within any time of this length, such as 100 a minute.
-   * With `each`, the window is a period of the calendar, such as a month. It counts from its creation. Another rule
-   * with the same key values can limit what is in use at the same time.
+   * With `per_ms`, the rule is a rate limit with a sliding window: it limits what starts within any interval of this
+   * length, such as 100 per minute. With `each`, the window is a calendar period, such as a month. It counts from its
+   * creation. Another rule with the same key values can add a concurrency limit.
    */
   create(request: t.CreateRuleRequest, options: CallOptions = {}): Promise<t.Rule> {
     return this.core.change("POST /v1/limiter/rules", [], request, options);
@@ -162,17 +163,17 @@ export class Rules extends Part {
 
   /**
    * Replaces the limit and the mode, and the name and the window if you give them. If more than a lowered limit is in
-   * use, it stays in use until it is given back.
+   * use, it stays in use until it is released.
    *
-   * A window of another length applies at once to all that has begun and was still in the old window. If a rule gets
-   * its first window, it counts from zero.
+   * A window of another length applies at once to all that has started and was still in the old window. If a rule
+   * gets its first window, it counts from zero.
    */
   update(rule: string, request: t.UpdateRuleRequest, options: CallOptions & { ifRevision?: number; } = {}): Promise<t.Rule> {
     return this.core.change("PUT /v1/limiter/rules/{rule}", [rule], request, options);
   }
 
   /**
-   * Removes the rule and all its overrides. Callers that waited for room under it go on.
+   * Removes the rule and all its overrides. Callers that waited for capacity under it proceed.
    */
   delete(rule: string, options: CallOptions & { ifRevision?: number; } = {}): Promise<void> {
     return this.core.change("DELETE /v1/limiter/rules/{rule}", [rule], undefined, options);
@@ -186,15 +187,15 @@ export class Rules extends Part {
   }
 
   /**
-   * Says whether an increment would succeed, and why. It lists every rule that has a key in common with the counter,
-   * and changes nothing. With `rules`, you can try out new rules.
+   * Reports whether an increment would succeed, and why. It lists every rule that has a key in common with the
+   * counter, and changes nothing. With `rules`, you can try out new rules.
    */
   explain(request: t.ExplainRequest, options: CallOptions = {}): Promise<t.Explanation> {
     return this.core.read("POST /v1/limiter/explain", [], request, options);
   }
 
   /**
-   * Says which keys the rules have that match a query, and the most frequent values of each key.
+   * Returns the keys of the rules that match a query, and the most frequent values of each key.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/limiter/rules/query/facets", [], request, options);
@@ -207,7 +208,7 @@ export class Overrides extends Part {
    * Gives some counters of the rule another limit. Where an override applies, it replaces the limit of the rule. If
    * several overrides apply, all of them are enforced.
    *
-   * With `guarantee`, it is a share. It replaces nothing: so much of the rule's own limit is guaranteed to these
+   * With `guarantee`, it is a share. It replaces nothing: this much of the rule's own limit is guaranteed to these
    * counters. Others use this part while it is idle.
    */
   create(request: t.CreateOverrideRequest, options: CallOptions = {}): Promise<t.Override> {
@@ -246,17 +247,17 @@ export class Overrides extends Part {
 /** The calls for counters. */
 export class Counters extends Part {
   /**
-   * Adds an amount to a counter, but only if all limits allow it. With `hold`, the amount has a lease, and is given
-   * back when the lease ends. With `wait_ms`, the call waits in line until there is room. If it is refused, the
-   * answer lists every limit that does not have enough room.
+   * Adds an amount to a counter, but only if all limits allow it. With `hold`, the amount has a lease, and is
+   * released when the lease expires. With `wait_ms`, the request waits until there is capacity. If it is refused, the
+   * response lists every limit that does not have enough capacity.
    */
   increment(request: t.IncrementRequest, options: CallOptions = {}): Promise<t.IncrementReply> {
     return this.core.grant("POST /v1/limiter/counters/increment", [], request, options);
   }
 
   /**
-   * Takes an amount from a counter. The part that belongs to holds and to items in flight stays. A counter disappears
-   * when it reaches 0.
+   * Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays. A counter
+   * disappears when it reaches 0.
    */
   decrement(request: t.DecrementRequest, options: CallOptions = {}): Promise<t.Counter> {
     return this.core.change("POST /v1/limiter/counters/decrement", [], request, options);
@@ -264,7 +265,7 @@ export class Counters extends Part {
 
   /**
    * Sets a counter without checking any limit. This is for repairs. The part that belongs to holds and to items in
-   * flight stays. With `only_begun`, it gives somebody a quota back.
+   * flight stays. With `only_begun`, it resets a quota.
    */
   set(request: t.SetCounterRequest, options: CallOptions = {}): Promise<t.Counter> {
     return this.core.change("PUT /v1/limiter/counters", [], request, options);
@@ -285,7 +286,7 @@ export class Counters extends Part {
   }
 
   /**
-   * Says which keys the counters have that match a query, and the most frequent values of each key.
+   * Returns the keys of the counters that match a query, and the most frequent values of each key.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/limiter/counters/query/facets", [], request, options);
@@ -302,7 +303,7 @@ export class Holds extends Part {
   }
 
   /**
-   * Gives back the amount of a hold.
+   * Releases the amount of a hold.
    */
   release(request: t.ReleaseHoldRequest, options: CallOptions = {}): Promise<t.ReleaseHoldReply> {
     return this.core.change("POST /v1/limiter/holds/release", [], request, options);
@@ -323,7 +324,7 @@ export class Buckets extends Part {
    * Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come
    * first. A query can also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`,
    * `_willow_fullness` (in percent), `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that
-   * count nothing, and for which nobody waits, are left out.
+   * count nothing, and have no waiters, are left out.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.Bucket> {
     return new Results<t.Bucket>(this.core, query, "POST /v1/limiter/buckets/query", [], options);
@@ -347,15 +348,15 @@ export class Queues extends Part {
   }
 
   /**
-   * Says which keys the queues have that match a query, and the most frequent values of each key.
+   * Returns the keys of the queues that match a query, and the most frequent values of each key.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/queues/query/facets", [], request, options);
   }
 
   /**
-   * Plays the history of queues again, with other limits, shares or workers, and says who would have waited how long.
-   * Nothing is changed. You must be allowed to see the rules that you name, and everything in the queues.
+   * Replays the history of queues with other limits, shares or workers, and returns the simulated wait times. Nothing
+   * is changed. You must be allowed to see the rules that you name, and everything in the queues.
    */
   whatIf(request: t.WhatIfRequest = {}, options: CallOptions = {}): Promise<t.WhatIfReply> {
     return this.core.read("POST /v1/what-if", [], request, options);
@@ -387,19 +388,19 @@ export class Queue extends Part {
   }
 
   /**
-   * Removes the queue and its contents. The answer comes at once, and callers no longer see the queue. Willow removes
-   * its contents in the background.
+   * Removes the queue and its contents. The response is sent immediately, and callers no longer see the queue. Willow
+   * removes its contents in the background.
    */
   delete(options: CallOptions & { ifRevision?: number; } = {}): Promise<t.DeletingReply> {
     return this.core.change("DELETE /v1/queues/{queue}", [...this.scope], undefined, options);
   }
 
   /**
-   * Gives a queue nodes of its own, so that its load does not affect others. The queue goes to a new space, with
-   * copies of the rules that can count its items. Everybody can go on to use it from its old space. Only new rules
-   * for it belong in the new one. As with a space, the answer comes as soon as the move is certain, and the queue has
-   * arrived when `moving_to` is gone from the new space. If the queue was isolated before, it moves to the given
-   * nodes.
+   * Gives a queue dedicated nodes, so that its load does not affect others. The queue goes to a new space, with
+   * copies of the rules that can count its items. Clients can continue to use it through its old space. Only new
+   * rules for it belong in the new one. As with a space, the response is sent as soon as the move is certain, and the
+   * queue has arrived when `moving_to` is gone from the new space. If the queue was isolated before, it moves to the
+   * given nodes.
    */
   isolate(request: t.IsolateQueueRequest = {}, options: CallOptions = {}): Promise<t.Space> {
     return this.core.change("POST /v1/queues/{queue}/isolate", [...this.scope], request, options);
@@ -422,7 +423,7 @@ export class Queue extends Part {
   }
 
   /**
-   * Refuses new items for the whole queue, or for the channels that match, so that they get empty.
+   * Refuses new items for the whole queue, or for the channels that match, so that they become empty.
    */
   drain(request: t.QueueActionRequest = {}, options: CallOptions = {}): Promise<t.PauseReply> {
     return this.core.change("POST /v1/queues/{queue}/drain", [...this.scope], request, options);
@@ -437,7 +438,7 @@ export class Queue extends Part {
 
   /**
    * Replaces the taints for all channels that match a query, or for the whole queue. This includes channels that are
-   * created later. From now on, only consumers that tolerate the taints get items of these channels. An empty list of
+   * created later. From now on, only workers that tolerate the taints get items of these channels. An empty list of
    * taints removes the old ones; the query must be exactly the same.
    */
   taint(request: t.TaintChannelsRequest, options: CallOptions = {}): Promise<t.TaintChannelsReply> {
@@ -468,9 +469,9 @@ export class Queue extends Part {
   }
 
   /**
-   * Adds up to 1000 items. Each gets its own answer. If one is refused, the others are still added, unless it has a
-   * `source`. But if one is malformed, the whole call is refused. If the items have more than 1 MiB together, Willow
-   * adds them in several steps.
+   * Adds up to 1000 items. Each gets its own result. If one is refused, the others are still added, unless it has a
+   * `source`. But if one is malformed, the whole request is refused. If the items have more than 1 MiB together,
+   * Willow adds them in several steps.
    */
   enqueueBatch(request: t.EnqueueBatchRequest, options: CallOptions = {}): Promise<t.EnqueueBatchReply> {
     return this.core.change("POST /v1/queues/{queue}/items/batch", [...this.scope], request, options);
@@ -478,16 +479,16 @@ export class Queue extends Part {
 
   /**
    * Takes items from the channels that match, in the order that you choose. You only get items that all limits allow
-   * now, and they count under these limits at once. With `wait_ms`, the call waits for the first item. Each item has
-   * a lease token. Acknowledge the item before its lease ends, or extend the lease.
+   * now, and they count under these limits at once. With `wait_ms`, the request waits for the first item (long
+   * polling). Each item has a lease token. Acknowledge the item before its lease expires, or extend the lease.
    */
   dequeue(request: t.DequeueRequest = {}, options: CallOptions = {}): Promise<t.DequeueReply> {
     return this.core.grant("POST /v1/queues/{queue}/dequeue", [...this.scope], request, options);
   }
 
   /**
-   * Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own answer. With `next`, the same call
-   * takes the next items, so that a worker needs one call for each item. It never waits for them.
+   * Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own result. With `next`, the same request
+   * takes the next items, so that a worker needs one request for each item. It never waits for them.
    */
   settle(request: t.SettleRequest, options: CallOptions = {}): Promise<t.SettleReply> {
     return this.core.grant("POST /v1/queues/{queue}/settle", [...this.scope], request, options);
@@ -501,29 +502,29 @@ export class Queue extends Part {
   }
 
   /**
-   * Reports up to 1000 items as done. Each gets its own answer. If there are many, Willow does this in several steps.
+   * Reports up to 1000 items as done. Each gets its own result. If there are many, Willow does this in several steps.
    */
   ackBatch(request: t.AckBatchRequest, options: CallOptions = {}): Promise<t.AckBatchReply> {
     return this.core.change("POST /v1/queues/{queue}/items/ack", [...this.scope], request, options);
   }
 
   /**
-   * Reports an item as failed. It is tried again after its backoff. After its last attempt, it becomes a dead letter.
-   * If it is updatable and a newer item waits, it is removed.
+   * Reports an item as failed. It is retried after its backoff. After its last attempt, it is dead-lettered. If it is
+   * updatable and a newer item waits, it is removed.
    */
   nack(item: string, request: t.NackRequest, options: CallOptions = {}): Promise<t.NackReply> {
     return this.core.change("POST /v1/queues/{queue}/items/{item}/nack", [...this.scope, item], request, options);
   }
 
   /**
-   * Returns an item to its old place in its channel. This does not count as an attempt.
+   * Returns an item to its old position in its channel. This does not count as an attempt.
    */
   release(item: string, request: t.LeaseRequest, options: CallOptions = {}): Promise<void> {
     return this.core.change("POST /v1/queues/{queue}/items/{item}/release", [...this.scope, item], request, options);
   }
 
   /**
-   * The heartbeat of whoever works on the item.
+   * Renews the lease (visibility timeout) of an item. This is the heartbeat of its worker.
    */
   extend(item: string, request: t.ExtendRequest, options: CallOptions = {}): Promise<t.RenewedReply> {
     return this.core.repeatable("POST /v1/queues/{queue}/items/{item}/extend", [...this.scope, item], request, options);
@@ -537,7 +538,7 @@ export class Queue extends Part {
   }
 
   /**
-   * Says why nobody works on this item yet: how many items are delivered before it, and why consumers get no items
+   * Reports why this item is not in flight yet: how many items are delivered before it, and why workers get no items
    * from its channel.
    */
   explainItem(item: string, options: CallOptions = {}): Promise<t.ItemExplanation> {
@@ -545,8 +546,8 @@ export class Queue extends Part {
   }
 
   /**
-   * Removes an item, or a dead letter. If a consumer works on it, the next call of this consumer for the item says
-   * that it has to stop, and nothing of the item comes back.
+   * Removes an item, or a dead letter. If it is in flight, the next request of its worker for the item tells the
+   * worker to stop, and the item is never redelivered.
    */
   cancelItem(item: string, options: CallOptions = {}): Promise<t.CancelItemReply> {
     return this.core.change("DELETE /v1/queues/{queue}/items/{item}", [...this.scope, item], undefined, options);
@@ -561,18 +562,18 @@ export class Queue extends Part {
   }
 
   /**
-   * Sends an event whenever a matching item is added, delivered, changed or removed. A renewed lease is no event. An
-   * item is removed when it is acknowledged, when it becomes a dead letter, and when somebody deletes it. The stream
-   * begins with the items that the queue has now. They come without their data. See `GET /v1/locks/events` for the
-   * format, and how to continue.
+   * Sends an event whenever a matching item is added, delivered, changed or removed. A renewed lease is not an event.
+   * An item is removed when it is acknowledged, when it is dead-lettered, and when it is deleted. The stream starts
+   * with the items that the queue has now. They come without their data. See `GET /v1/locks/events` for the format,
+   * and how to resume.
    */
   follow(query: string = "", options: CallOptions = {}): Events<t.ItemInfo> {
     return new Events<t.ItemInfo>(this.core, query, "GET /v1/queues/{queue}/items/events", [...this.scope], options);
   }
 
   /**
-   * Removes all items of the queue, or those that match. Consumers that work on some of them are told to stop with
-   * their next call for the item, and nothing of these items comes back.
+   * Removes all items of the queue, or those that match. Workers that hold some of them are told to stop with their
+   * next request for the item, and these items are never redelivered.
    */
   cancel(request: t.RemoveItemsRequest = {}, options: CallOptions = {}): Promise<t.RemovedReply> {
     return this.core.change("POST /v1/queues/{queue}/cancel", [...this.scope], request, options);
@@ -580,50 +581,50 @@ export class Queue extends Part {
 
   /**
    * Moves waiting and delayed items to the front of the queue, or makes delayed ones due now: one item, those that
-   * match, or all. Items that a consumer has stay as they are.
+   * match, or all. Items in flight stay as they are.
    */
   reschedule(request: t.RescheduleRequest, options: CallOptions = {}): Promise<t.RescheduleReply> {
     return this.core.change("POST /v1/queues/{queue}/reschedule", [...this.scope], request, options);
   }
 
   /**
-   * Says for up to 1000 items of a source whether they were added. The answer is final: the queue accepts nothing
-   * more at these positions, or below them. So you can send an item that was not added again, with a new position,
-   * even if an earlier call is still on its way. The queue keeps receipts for the last 1000 items of each source.
+   * Reports for up to 1000 items of a source whether they were added. The response is final: the queue accepts
+   * nothing more at these positions, or below them. So you can send an item that was not added again, with a new
+   * position, even if an earlier request is still in transit. The queue keeps receipts for the last 1000 items of
+   * each source.
    */
   resolveSources(request: t.ResolveSourcesRequest, options: CallOptions = {}): Promise<t.ResolveSourcesReply> {
     return this.core.change("POST /v1/queues/{queue}/sources/resolve", [...this.scope], request, options);
   }
 
   /**
-   * Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items that
-   * a consumer has stay as they are, and so do items that would expire before they are due.
+   * Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items in
+   * flight stay as they are, and so do items that would expire before they are due.
    */
   changeItems(request: t.ChangeItemsRequest = {}, options: CallOptions = {}): Promise<t.RescheduleReply> {
     return this.core.change("POST /v1/queues/{queue}/items/change", [...this.scope], request, options);
   }
 
   /**
-   * Says which keys the items have that match a query, and the most frequent values of each key. The numbers are
-   * those of items, not of channels.
+   * Returns the keys of the items that match a query, and the most frequent values of each key. The numbers are those
+   * of items, not of channels.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/queues/{queue}/items/query/facets", [...this.scope], request, options);
   }
 
   /**
-   * Finds the consumers that wait for items of the queue. They have no key values. A query can use
-   * `_willow_consumer`, `_willow_max_items`, `_willow_waits_ms` and `_willow_ends_in_ms`. You must be allowed to see
-   * the whole queue.
+   * Finds the workers that wait for items of the queue. They have no key values. A query can use `_willow_consumer`,
+   * `_willow_max_items`, `_willow_waits_ms` and `_willow_ends_in_ms`. You must be allowed to see the whole queue.
    */
   consumers(query: string | t.Query = "", options: CallOptions = {}): Results<t.WaitingConsumer> {
     return new Results<t.WaitingConsumer>(this.core, query, "POST /v1/queues/{queue}/consumers/query", [...this.scope], options);
   }
 
   /**
-   * Says when a consumer will probably get this item, or why nobody can know this. The estimate comes from the
-   * history of like work, the limits, the workers, and what is ahead. Callers share it for up to a minute. It depends
-   * on the whole queue, so you must be allowed to see all of it.
+   * Reports when a worker will probably get this item, or why there is no estimate. The estimate comes from the
+   * history of similar work, the limits, the workers, and what is ahead. It is cached for up to five minutes, and
+   * shared between callers. It depends on the whole queue, so you must be allowed to see all of it.
    */
   when(item: string, options: CallOptions = {}): Promise<t.ItemStart> {
     return this.core.read("GET /v1/queues/{queue}/items/{item}/when", [...this.scope, item], undefined, options);
@@ -637,9 +638,9 @@ export class Queue extends Part {
   }
 
   /**
-   * Says which limit has no room for the item, who uses it, which lock or limit this one waits for, and so on. If a
-   * worker has the item, the chain begins with what this worker waits for. It ends with somebody who works, or in a
-   * circle.
+   * Returns the wait chain: which limit has no capacity for the item, who uses that limit, which lock or limit that
+   * holder waits for, and so on. If the item is in flight, the chain starts with what its worker waits for. It ends
+   * with a party that is working, or in a deadlock.
    */
   itemChain(item: string, options: CallOptions = {}): Promise<t.Chain> {
     return this.core.read("GET /v1/queues/{queue}/items/{item}/chain", [...this.scope, item], undefined, options);
@@ -664,8 +665,8 @@ export class Channels extends Part {
   }
 
   /**
-   * Says why consumers get no items from this channel. It can be empty, delayed, paused, tainted, or at a limit. Or
-   * no waiting consumer matches, or an updatable item is in flight. The answer lists all reasons. It also says who
+   * Reports why workers get no items from this channel. It can be empty, delayed, paused, tainted, or at a limit. Or
+   * no waiting worker matches, or an updatable item is in flight. The response lists all reasons. It also says who
    * uses the limits, and how many items of the queue are delivered before the next one of this channel.
    */
   explain(channel: string, options: CallOptions = {}): Promise<t.ChannelExplanation> {
@@ -681,8 +682,8 @@ export class Channels extends Part {
   }
 
   /**
-   * Removes a channel with its items and its metadata. If a consumer works on one of them, its next call for the item
-   * says that it has to stop.
+   * Removes a channel with its items and its metadata. If one of them is in flight, the next request of its worker
+   * for the item tells the worker to stop.
    */
   delete(channel: string, options: CallOptions = {}): Promise<t.RemovedReply> {
     return this.core.change("DELETE /v1/queues/{queue}/channels/{channel}", [...this.scope, channel], undefined, options);
@@ -696,7 +697,7 @@ export class Channels extends Part {
   }
 
   /**
-   * Says which keys the channels have that match a query, and the most frequent values of each key.
+   * Returns the keys of the channels that match a query, and the most frequent values of each key.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
     return this.core.read("POST /v1/queues/{queue}/channels/query/facets", [...this.scope], request, options);
@@ -706,7 +707,7 @@ export class Channels extends Part {
 /** The calls for dead letters. */
 export class DeadLetters extends Part {
   /**
-   * Finds items that had their last attempt, or expired.
+   * Lists the dead-letter queue: items that had their last attempt, or expired.
    */
   find(query: string | t.Query = "", options: CallOptions & { data?: boolean; } = {}): Results<t.ItemInfo> {
     return new Results<t.ItemInfo>(this.core, query, "POST /v1/queues/{queue}/dead-letters/query", [...this.scope], options);
@@ -734,7 +735,7 @@ export class DeadLetters extends Part {
   }
 
   /**
-   * Says which keys the dead letters have that match a query, and the most frequent values of each key. With the key
+   * Returns the keys of the dead letters that match a query, and the most frequent values of each key. With the key
    * `_willow_reason`, it says why most of them failed.
    */
   facets(request: t.FacetsRequest = {}, options: CallOptions = {}): Promise<t.FacetsReply> {
@@ -745,16 +746,16 @@ export class DeadLetters extends Part {
 /** The calls for history. */
 export class History extends Part {
   /**
-   * Finds work that has ended lately, the newest first. A query can also use `_willow_result`, `_willow_reason`,
+   * Finds work that has finished recently, the newest first. A query can also use `_willow_result`, `_willow_reason`,
    * `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its `ids` are those of items.
-   * The queue forgets its oldest entries when it has `history_bytes`.
+   * The queue drops its oldest entries when it reaches `history_bytes`.
    */
   find(query: string | t.Query = "", options: CallOptions = {}): Results<t.HistoryEntry> {
     return new Results<t.HistoryEntry>(this.core, query, "POST /v1/queues/{queue}/history/query", [...this.scope], options);
   }
 
   /**
-   * Says how often work has ended in which way lately, or counts the entries of the history by other keys.
+   * Counts recently finished work by outcome, or counts the entries of the history by other keys.
    */
   count(request: t.CountHistoryRequest = {}, options: CallOptions = {}): Promise<t.HistoryCounts> {
     return this.core.read("POST /v1/queues/{queue}/history/count", [...this.scope], request, options);
@@ -764,8 +765,8 @@ export class History extends Part {
 /** The calls for schedules. */
 export class Schedules extends Part {
   /**
-   * Adds an item again and again, at the times that cron expressions say, once for each due time. Replaces the
-   * schedule for the same key values, if there is one. Items that were added already stay.
+   * Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if there
+   * is one. Items that were added already stay.
    */
   set(request: t.SetScheduleRequest, options: CallOptions = {}): Promise<t.Schedule> {
     return this.core.change("PUT /v1/queues/{queue}/schedules", [...this.scope], request, options);
@@ -796,26 +797,26 @@ export class Schedules extends Part {
 /** The calls for an overview. */
 export class Overview extends Part {
   /**
-   * Says what is in the way of the work that waits, and what runs and fails in the space. Callers who may see the
-   * same share an answer for some seconds, so it costs little to ask often. What you may not see is left out.
+   * Reports what blocks waiting work, and what is in flight or fails in the space. Callers with the same visibility
+   * share a cached response for a few seconds, so polling is cheap. What you may not see is left out.
    */
   get(options: CallOptions = {}): Promise<t.Overview> {
     return this.core.read("GET /v1/overview", [], undefined, options);
   }
 
   /**
-   * Says who has changed rules, queues and other settings, and when, the newest first. It also has pauses, purges and
-   * locks that were taken away, but no normal work. You see the changes of what you may see. A space remembers about
-   * a thousand changes.
+   * Reports who has changed rules, queues and other settings, and when, the newest first. It also has pauses, purges
+   * and force-released locks, but no normal work. You see the changes of what you may see. A space remembers about a
+   * thousand changes.
    */
   changes(request: t.QueryChangesRequest = {}, options: CallOptions = {}): Promise<t.Changes> {
     return this.core.read("POST /v1/changes/query", [], request, options);
   }
 
   /**
-   * Finds calls that wait for each other in a circle. A call that would close one is refused, but a circle can also
-   * come about if a limit is lowered, for example. Only calls with the header `Willow-Within` count. Circles of which
-   * you may not see a part are left out.
+   * Finds requests that wait for each other in a cycle. A request that would deadlock is refused, but a deadlock can
+   * also arise when a limit is lowered, for example. Only requests with the header `Willow-Within` count. Deadlocks
+   * that you may not see completely are left out.
    */
   deadlocks(options: CallOptions = {}): Promise<t.Deadlocks> {
     return this.core.read("GET /v1/deadlocks", [], undefined, options);
@@ -832,23 +833,23 @@ export class Access extends Part {
   }
 
   /**
-   * Says whether you, or somebody else, may do something, and which grants decide this.
+   * Reports whether you, or another identity, may do something, and which grants decide this.
    */
   can(request: t.CanRequest, options: CallOptions = {}): Promise<t.CanReply> {
     return this.core.repeatable("POST /v1/access/can", [], request, options);
   }
 
   /**
-   * Adds somebody who can call the server, and returns a token. Only this answer has the token. With the first
-   * identity, access control begins: from then on, every call needs a proof. So the first one must be an
-   * administrator.
+   * Adds an identity that can call the server, and returns a token. Only this response has the token. With the first
+   * identity, access control is enabled: from then on, every request requires authentication. So the first one must
+   * be an administrator.
    */
   createIdentity(request: t.CreateIdentityRequest, options: CallOptions = {}): Promise<t.IdentityWithToken> {
     return this.core.change("POST /v1/access/identities", [], request, options);
   }
 
   /**
-   * What it loses, it loses at once, at every server that can be reached.
+   * Revoked permissions take effect immediately at every server that can be reached.
    */
   updateIdentity(identity: string, request: t.UpdateIdentityRequest = {}, options: CallOptions = {}): Promise<t.Identity> {
     return this.core.change("PATCH /v1/access/identities/{identity}", [identity], request, options);
@@ -862,14 +863,14 @@ export class Access extends Part {
   }
 
   /**
-   * Only this answer has the token. The old one is valid for another hour, so that you can replace it everywhere.
+   * Only this response has the token. The old one is valid for another hour, so that you can replace it everywhere.
    */
   createToken(identity: string, request: t.CreateTokenRequest = {}, options: CallOptions = {}): Promise<t.IdentityWithToken> {
     return this.core.change("POST /v1/access/identities/{identity}/tokens", [identity], request, options);
   }
 
   /**
-   * Adds somebody who signs tokens (JWT), such as a CI system or Kubernetes. Identities with matching `claims` can
+   * Adds an issuer of signed tokens (JWT), such as a CI system or Kubernetes. Identities with matching `claims` can
    * then use these tokens.
    */
   putIssuer(issuer: string, request: t.PutIssuerRequest, options: CallOptions = {}): Promise<void> {
@@ -893,7 +894,7 @@ export class Access extends Part {
   }
 
   /**
-   * All logins from there end at once.
+   * All logins from this provider are revoked immediately.
    */
   deleteProvider(provider: string, options: CallOptions = {}): Promise<void> {
     return this.core.change("DELETE /v1/access/providers/{provider}", [provider], undefined, options);
@@ -907,23 +908,23 @@ export class Access extends Part {
   }
 
   /**
-   * Returns the page of the provider to which you send the browser. The server remembers nothing, so any node can
-   * finish the login.
+   * Returns the page of the provider to which you send the browser. The server keeps no state, so any node can finish
+   * the login.
    */
   beginLogin(request: t.BeginLoginRequest, options: CallOptions = {}): Promise<t.BeginLoginReply> {
     return this.core.repeatable("POST /v1/access/login/begin", [], request, options);
   }
 
   /**
-   * Checks the answer with which the browser has come back, asks the provider who the person is, and returns a token
-   * for them. An answer can be used only once, so after an error, begin again.
+   * Checks the authorization response with which the browser was redirected, asks the provider who the person is, and
+   * returns a token for them. An authorization response can be used only once, so after an error, start again.
    */
   finishLogin(request: t.FinishLoginRequest, options: CallOptions = {}): Promise<t.Login> {
     return this.core.change("POST /v1/access/login/finish", [], request, options);
   }
 
   /**
-   * Ends the login with whose token you make this call. Other logins of the same person go on.
+   * Ends the login whose token authenticates this request. Other logins of the same person stay valid.
    */
   logOut(options: CallOptions = {}): Promise<t.LogOutReply> {
     return this.core.change("POST /v1/access/logout", [], undefined, options);
@@ -941,15 +942,15 @@ export class Cluster extends Part {
   }
 
   /**
-   * Removes a node from all groups, even if it is down for good. The answer comes as soon as this is decided. The
-   * node is `leaving` until it is done. No other node ever gets its id.
+   * Removes a node from all groups, even if it is permanently down. The response is sent as soon as this is decided.
+   * The node is `leaving` until it is done. No other node ever gets its id.
    */
   removeNode(node: string, options: CallOptions = {}): Promise<t.LeavingReply> {
     return this.core.change("DELETE /v1/cluster/nodes/{node}", [node], undefined, options);
   }
 
   /**
-   * The answer comes when the node leads.
+   * The response is sent when the node has become the leader.
    */
   transferLeader(group: string, request: t.TransferLeaderRequest, options: CallOptions = {}): Promise<t.LeaderReply> {
     return this.core.change("POST /v1/cluster/groups/{group}/transfer-leader", [group], request, options);
@@ -959,8 +960,8 @@ export class Cluster extends Part {
 /** The calls for spaces. */
 export class Spaces extends Part {
   /**
-   * Adds a separate set of locks, sessions, rules, counters and queues. Its calls have the same paths as those under
-   * `/v1`, but begin with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
+   * Adds a separate set of locks, sessions, rules, counters and queues. Its endpoints have the same paths as those
+   * under `/v1`, but start with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
    */
   create(request: t.CreateSpaceRequest, options: CallOptions = {}): Promise<t.Space> {
     return this.core.change("POST /v1/spaces", [], request, options);
@@ -974,25 +975,25 @@ export class Spaces extends Part {
   }
 
   /**
-   * Lists all spaces by name. `default` always exists. Its paths begin with `/v1`.
+   * Lists all spaces by name. `default` always exists. Its paths start with `/v1`.
    */
   list(options: CallOptions = {}): Promise<t.SpaceList> {
     return this.core.repeatable("GET /v1/spaces", [], undefined, options);
   }
 
   /**
-   * Gives a space nodes of its own, so that its load does not affect other spaces, and theirs does not affect it. The
-   * space can be used all the time. Its callers notice a pause of less than a second. The answer comes as soon as the
-   * move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to
-   * the given nodes.
+   * Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it. The
+   * space stays available. Its callers notice a pause of less than a second. The response is sent as soon as the move
+   * is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to the
+   * given nodes.
    */
   isolate(space: string, request: t.IsolateSpaceRequest = {}, options: CallOptions = {}): Promise<t.Space> {
     return this.core.change("POST /v1/spaces/{space}/isolate", [space], request, options);
   }
 
   /**
-   * Deletes a space with all its locks, rules, counters and queues. Its waiting calls end with `SPACE_NOT_FOUND`. A
-   * new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
+   * Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with `SPACE_NOT_FOUND`.
+   * A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
    */
   delete(space: string, options: CallOptions & { force?: boolean; } = {}): Promise<t.Space> {
     return this.core.change("DELETE /v1/spaces/{space}", [space], undefined, options);

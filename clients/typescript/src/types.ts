@@ -11,7 +11,7 @@ export type PlanAccess = "walk" | "sort" | "walk_then_sort" | "sample";
 export interface AccessList {
   /** By name. */
   identities: Identity[];
-  /** Whether callers have to prove who they are. They do as soon as there is an identity. */
+  /** Whether authentication is required. It is as soon as an identity exists. */
   is_on: boolean;
   /** By name. */
   issuers: Issuer[];
@@ -19,23 +19,24 @@ export interface AccessList {
   providers?: Provider[];
 }
 
-/** One answer for each item, in order. */
+/** One result for each item, in order. */
 export interface AckBatchReply {
   /** One for each item, in order. */
   results: AckResult[];
 }
 
-/** Reports several items as done. Each gets its own answer. */
+/** Acknowledges several items. Each gets its own result. */
 export interface AckBatchRequest {
   /** 1 to 1000 deliveries. */
   items: Delivered[];
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
-/** What became of one ack of a batch. */
+/** The result of one ack in a batch. */
 export interface AckResult {
   /** Whether it is done. */
   acked: boolean;
@@ -47,7 +48,7 @@ export interface AckResult {
 
 /** The locks were acquired. */
 export interface AcquireReply {
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
   /** The locks, in the order of the request. */
   locks: LockGrant[];
@@ -70,17 +71,18 @@ export interface AcquireRequest {
   /** Only for a semaphore: how many permits to take, 1 to `max_permits`. The default is 1. */
   permits?: number;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
-  /** The session that is to hold it. Without it, Willow starts a new one. */
+  /** The session that will hold it. Without it, Willow starts a new one. */
   session?: SessionId;
   /**
    * The lease of the session, in ms. The default for a new session is 30 s. If you give a `session`, its lease
    * changes to this.
    */
   ttl_ms?: number;
-  /** How long to wait in line, in ms. With 0, the default, the call does not wait. */
+  /** The timeout: how long to wait for the locks, in ms. With 0, the default, the request does not wait. */
   wait_ms?: number;
 }
 
@@ -90,7 +92,7 @@ export interface Activity {
   minutes: ActivityMinute[];
 }
 
-/** A limit that has no room for somebody. */
+/** A limit that has no capacity for a waiter. */
 export interface AwaitedLimit {
   /** The values for which it counts. */
   key_values: KeyValues;
@@ -104,7 +106,7 @@ export interface AwaitedLimit {
   used: Integer;
 }
 
-/** A lock that somebody cannot have. */
+/** A lock that a waiter cannot acquire. */
 export interface AwaitedLock {
   /** Its id. */
   id: Id;
@@ -113,9 +115,9 @@ export interface AwaitedLock {
 }
 
 /**
- * Exponential backoff: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then changed at
- * random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the queue
- * leaves out, too, are as in the example.
+ * Exponential backoff for retries: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then
+ * changed at random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the
+ * queue leaves out, too, are as in the example.
  */
 export interface Backoff {
   /** By this factor, each delay is longer than the one before: 1 to 1000, in steps of 0.001. */
@@ -128,7 +130,7 @@ export interface Backoff {
   max_ms?: number;
 }
 
-/** A login that has begun. */
+/** A login that has started. */
 export interface BeginLoginReply {
   /** Finishes the login. Keep it secret. */
   attempt: string;
@@ -138,30 +140,30 @@ export interface BeginLoginReply {
   url: string;
 }
 
-/** Begins a login. */
+/** Starts a login. */
 export interface BeginLoginRequest {
   /** Whether the provider asks who the person is, even if it remembers them. So they can choose another account. */
   ask_again?: boolean;
   /** The name of the provider. */
   provider: string;
-  /** Where the provider sends the browser afterwards. It must know this address. */
+  /** Where the provider sends the browser afterwards. It must be registered with the provider. */
   redirect_uri: string;
 }
 
-/** A limit that does not have enough room. */
+/** A limit that does not have enough capacity. */
 export interface Blocking {
-  /** The key values of the bucket. Absent if they would make the answer too long. */
+  /** The key values of the bucket. Absent if they would make the response too long. */
   bucket?: KeyValues;
-  /** The period of the calendar that is the window, in place of `per_ms`. */
+  /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /**
    * Who uses the limit, if you ask why something waits. At most 10 that you may see, for each of the first 10 limits.
-   * If they use less than `used`, there are others. Absent if there is a window, which counts what has begun.
+   * If they use less than `used`, there are others. Absent if there is a window, which counts what has started.
    */
   holders?: LimitHolder[];
   /** How much of this share others use. They are asked to give it back while you wait. */
   lent?: number;
-  /** The limit. If `requested` is larger, waiting helps only if somebody raises the limit. */
+  /** The limit. If `requested` is larger, waiting helps only if the limit is raised. */
   limit: Integer;
   /** The override that replaces the limit of the rule, if there is one. */
   override?: Id;
@@ -172,17 +174,17 @@ export interface Blocking {
   /** The amount that you ask for. */
   requested: Integer;
   /**
-   * When there will be room, in ms: when enough leases have ended, unless they are renewed, or when enough has left
-   * the window. Absent if this is not known.
+   * When there will be capacity, in ms: when enough leases have expired, unless they are renewed, or when enough has
+   * left the window. Absent if this is not known.
    */
   retry_after_ms?: number;
   /** The id of the rule. Absent for a rule that you only try out. */
   rule?: Id;
   /** Its name. */
   rule_name: string;
-  /** The share that guarantees room to you, if others use this room now. */
+  /** The share that guarantees capacity to you, if others use this capacity now. */
   share?: string;
-  /** The amount in use. If there is a window, this has begun within it. */
+  /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
   /** How many callers wait for this bucket, and go first. */
   waiting: number;
@@ -190,13 +192,13 @@ export interface Blocking {
 
 /** The count of a limit for one combination of values. */
 export interface Bucket {
-  /** The period of the calendar that is the window, in place of `per_ms`. */
+  /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** How much of the limit is used, in percent. Absent if it is unlimited. */
   fullness?: number;
   /**
-   * How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a
-   * worker has asked for them.
+   * How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count
+   * once a worker has asked for them.
    */
   held_back?: number;
   /** The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out. */
@@ -215,24 +217,24 @@ export interface Bucket {
   rule: Id;
   /** The rule's name. */
   rule_name: string;
-  /** The amount in use. If there is a window, this has begun within it. */
+  /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
-  /** How many callers and channels wait for room in this bucket. */
+  /** How many callers and channels wait for capacity in this bucket. */
   waiting: number;
 }
 
-/** A period of the calendar. */
+/** A calendar period. */
 export type CalendarPeriod = "hour" | "day" | "week" | "month";
 
-/** The answers to calls that have travelled together. */
+/** The responses to a batch of requests. */
 export interface CallsReply {
-  /** One for each call, in the same order. */
+  /** One for each request, in the same order. */
   answers: InnerAnswer[];
 }
 
-/** Calls that travel together. */
+/** A batch of requests. */
 export interface CallsRequest {
-  /** 1 to 1000 calls. They do not depend on each other, and have no order. */
+  /** 1 to 1000 requests. They do not depend on each other, and have no order. */
   calls: InnerCall[];
 }
 
@@ -251,8 +253,8 @@ export interface CanReply {
 /** Asks whether an identity may do something. */
 export interface CanRequest {
   /**
-   * The identity. Without this, the question is about yourself. Only who may change access control can ask about
-   * others.
+   * The identity. Without this, the question is about yourself. Asking about others requires permission to change
+   * access control.
    */
   identity?: string;
   /** The key values of the resource. Without this, the question is about everything. */
@@ -265,7 +267,7 @@ export interface CanRequest {
   space?: string;
 }
 
-/** What became of a cancelled item. */
+/** The outcome of cancelling an item. */
 export interface CancelItemReply {
   /** Where it went. */
   status: CancelStatus;
@@ -274,8 +276,8 @@ export interface CancelItemReply {
 /** The result. */
 export interface CancelReply {
   /**
-   * True if Willow has ended a wait, or has taken back what the request was given. If false, either the request has
-   * not arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
+   * True if Willow has ended a wait, or has revoked what the request was given. If false, either the request has not
+   * arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
    */
   undone: boolean;
 }
@@ -286,22 +288,22 @@ export interface CancelRequest {
   request_id?: string;
 }
 
-/** What became of a cancelled item. */
+/** The outcome of cancelling an item. */
 export type CancelStatus = "removed" | "stopping";
 
-/** Something that keeps work from running, with how much waits because of it. */
+/** A cause that blocks work, with the amount of work that it blocks. */
 export interface Cause {
   /** Without a worker: the workers that wait for other items of the queue. */
   consumers_waiting?: number;
-  /** Some of those who use the limit. */
+  /** Some of the holders that use the limit. */
   holders?: LimitHolder[];
   /** Without a worker: the items of the queue that workers are busy with. */
   in_flight?: number;
   /** What it is. */
   kind: CauseKind;
-  /** The limit that has no room. */
+  /** The limit that is at capacity. */
   limit?: Bucket;
-  /** The lock that somebody has, with its first holders and waiters. */
+  /** The lock that is held, with its first holders and waiters. */
   lock?: LockInfo;
   /** The channels that are paused. Absent if the whole queue is. */
   query?: Query;
@@ -313,43 +315,46 @@ export interface Cause {
   waiting: number;
 }
 
-/** What keeps work from running. */
+/** What blocks the work. */
 export type CauseKind = "limit" | "lock" | "pause" | "taints" | "earlier_item" | "no_worker";
 
-/** What somebody waits for, who has it, what this one waits for, and so on. */
+/** A wait chain: what a client waits for, who holds it, what that holder waits for, and so on. */
 export interface Chain {
-  /** In a circle: the last party waits for what the link with this number names, from 0. */
+  /** In a deadlock: the last party waits for what the link with this number names, from 0. */
   back_to?: number;
-  /** Why the chain does not go on. */
+  /** Why the chain ends. */
   end: ChainEnd;
   /**
-   * The party of each link waits for what the next link names. There are none if no lock and no limit is in the way.
+   * The party of each link waits for what the next link names. There are none if no lock and no limit blocks the
+   * work.
    */
   links: ChainLink[];
 }
 
-/** Why a chain does not go on. */
+/** Why a chain ends. */
 export type ChainEnd = "works" | "circle" | "unnamed" | "unlinked" | "nobody" | "too_long" | "hidden";
 
-/** A limit or a lock that somebody waits for, and somebody who is in the way there. */
+/** A limit or a lock that a client waits for, and the party that blocks it. */
 export interface ChainLink {
   /** The limit, unless it is a lock. */
   limit?: AwaitedLimit;
   /** The lock, unless it is a limit. */
   lock?: AwaitedLock;
-  /** How many others have a part of it, and wait for ever, too. */
+  /** How many other parties hold a part of it, and are also blocked forever. */
   others_stuck: number;
-  /** Who is in the way. It can only be absent in the last link. */
+  /** The blocking party. It can only be absent in the last link. */
   party?: Party;
 }
 
-/** Something that somebody has changed. */
+/** A change in the journal. */
 export interface Change {
   /** When it was, in UTC. */
   at: string;
-  /** Who it was: the name of the identity. Without access control, only whoever takes away a lock can give a name. */
+  /**
+   * Who it was: the name of the identity. Without access control, only a force-release of a lock can carry a name.
+   */
   by?: string;
-  /** The id of the thing. Spaces have none. */
+  /** The id of the resource. Spaces have none. */
   id?: Id;
   /** Its name. For locks, channels and schedules, these are the key values as text. */
   name: string;
@@ -357,14 +362,14 @@ export interface Change {
   number: number;
   /** The name of the queue, for a queue, a channel and a schedule. */
   queue?: string;
-  /** Why somebody has taken a lock away, if they said so. */
+  /** The reason for a force-release of a lock, if one was given. */
   reason?: string;
   /** The name of the rule, for an override. */
   rule?: string;
-  /** What is different now, as text for people. */
+  /** A human-readable summary of the change. */
   summary?: string;
   /**
-   * The kind of thing, and what was done with it, such as `rule.created`, `queue.paused` or `lock.force_released`.
+   * The kind of resource, and what was done with it, such as `rule.created`, `queue.paused` or `lock.force_released`.
    * There may be new ones in the future.
    */
   what: string;
@@ -386,12 +391,13 @@ export interface ChangeItemsRequest {
    */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
-/** A kind of thing that people change. */
+/** A kind of resource that users change. */
 export type Changed = "rule" | "override" | "lock" | "queue" | "channel" | "schedule" | "space";
 
 /** Changes, the newest first. */
@@ -422,28 +428,28 @@ export interface Channel {
   taints: Taint[];
 }
 
-/** Why consumers get no items from a channel. It lists all reasons. */
+/** Why workers get no items from a channel. It lists all reasons. */
 export interface ChannelExplanation {
   /** How many items are delivered before its next one. Absent if none waits. */
   ahead?: ItemsAhead;
   /** The channel. */
   channel: Channel;
-  /** Whether a consumer would get an item now, if its query and its tolerations match. */
+  /** Whether a worker would get an item now, if its query and its tolerations match. */
   eligible: boolean;
   /**
-   * How many waiting consumers match, by their query and their tolerations. Willow checks at most 5,000 different
+   * How many waiting workers match, by their query and their tolerations. Willow checks at most 5,000 different
    * queries.
    */
   matching_consumers: number;
   /** The reasons, and other facts that matter. */
   reasons: Reason[];
-  /** The revision of the data behind this answer. */
+  /** The revision of the data behind this response. */
   revision: number;
 }
 
-/** A signed token (JWT) that proves an identity. */
+/** A signed token (JWT) that authenticates an identity. */
 export interface Claims {
-  /** Each claim must have this value. If a value ends with `*`, the claim must begin with it. */
+  /** Each claim must have this value. If a value ends with `*`, the claim must start with it. */
   claims: Record<string, string>;
   /**
    * The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
@@ -453,21 +459,24 @@ export interface Claims {
 
 /** The cluster. */
 export interface ClusterInfo {
-  /** The node that answers. All of this is what it knows. */
+  /** The node that answers. The response reflects its view. */
   answered_by?: number;
   /** Its Raft groups, by id. */
   groups?: ClusterGroup[];
-  /** Its id, drawn at random when it was founded. */
+  /** Its id, generated at random when it was created. */
   id: Id;
   /** Its nodes, in the order of their ids, without those that were removed. */
   nodes: Node[];
-  /** Problems that only a person can solve, each with its cause and what to do. */
+  /** Problems that only an operator can solve, each with its cause and what to do. */
   problems?: string[];
   /** The newest revision that the answering node knows of. */
   revision: number;
   /** Version of the software of the node that answers. */
   version: string;
-  /** How many calls wait for a lock, for room under a limit, or for an item, as far as the answering node knows. */
+  /**
+   * How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node
+   * knows.
+   */
   waiting: number;
 }
 
@@ -490,7 +499,8 @@ export interface CorrectItemRequest {
   /** Its new data in base64, if it is not JSON. */
   data_base64?: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -510,7 +520,10 @@ export interface CountHistoryRequest {
    * `_willow_result` and `_willow_reason`.
    */
   group_by?: string[];
-  /** Which entries to count. Leave it out for all. Its `limit` is the most groups in the answer, 100 by default. */
+  /**
+   * Which entries to count. Leave it out for all. Its `limit` is the maximum number of groups in the response, 100 by
+   * default.
+   */
   query?: Query | string;
 }
 
@@ -526,25 +539,25 @@ export interface Counter {
   key_values: KeyValues;
   /** Revision of its last change. */
   revision: number;
-  /** The name of its space. Only in answers about all spaces. */
+  /** The name of its space. Only in responses about all spaces. */
   space?: string;
 }
 
 /** Adds an identity. */
 export interface CreateIdentityRequest {
-  /** Names of client certificates that prove this identity. */
+  /** Names of client certificates that authenticate this identity. */
   certificates?: string[];
-  /** Signed tokens that prove this identity. */
+  /** Signed tokens that authenticate this identity. */
   claims?: Claims[];
   /** What it may do. */
   grants?: Grant[];
   /** Unique in the cluster. Letters, digits, `-`, `_`, `.`, `@` and `:`. */
   name: string;
-  /** Its limits. */
+  /** Its quotas. */
   quotas?: Quotas;
   /**
-   * When its token ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
-   * others. An identity with certificates or claims gets a token only if this is set.
+   * When its token expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days
+   * for others. An identity with certificates or claims gets a token only if this is set.
    */
   token_expires_in_ms?: number;
 }
@@ -552,7 +565,7 @@ export interface CreateIdentityRequest {
 /** Adds an override to a rule. */
 export interface CreateOverrideRequest {
   /**
-   * Makes this a share: so much of the rule's limit is guaranteed to counters with these key values. Others use it
+   * Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
    * while it is idle. The keys of the rule can be left out.
    */
   guarantee?: number;
@@ -566,7 +579,8 @@ export interface CreateOverrideRequest {
   /** Unique among the rule's overrides. 1 to 128 bytes; not a UUID. */
   name: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -576,37 +590,41 @@ export interface CreateQueueRequest {
   /** Options for items that do not set them. */
   defaults?: ItemDefaults;
   /**
-   * The most bytes of its history. The default is 262144, which is enough for about a thousand entries. With 0, the
-   * queue has no history, and does not count its activity.
+   * The maximum number of bytes of its history. The default is 262144, which is enough for about a thousand entries.
+   * With 0, the queue has no history, and does not count its activity.
    */
   history_bytes?: number;
   /** Labels by which queries find the queue. They never change. */
   key_values?: KeyValues;
   /**
-   * The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of
-   * the identity that has added the most. The default is 10,000.
+   * The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest first.
+   * With access control, these are the oldest of the identity that has added the most. The default is 10,000.
    */
   max_dead_letters?: number;
-  /** The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`, which is the default. */
+  /**
+   * Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
+   * which is the default.
+   */
   max_items?: Limit;
   /** Unique among queues. 1 to 128 bytes; not a UUID. */
   name: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
-/** Adds a rule. */
+/** Adds a rule: a concurrency limit, or a rate limit if it has a window. */
 export interface CreateRuleRequest {
   /**
-   * With `true`, other rules may have the same key values, if they have another window, or none. All of them are in
-   * force: 4 at once, and 100 a minute.
+   * With `true`, other rules may have the same key values, if they have another window, or none. All of them are
+   * enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
    */
   beside?: boolean;
   /**
-   * Gives the rule a window of the calendar in place of `per_ms`. For example, a quota for each `month` is full again
-   * on its first day.
+   * Makes the rule a rate limit with a calendar window, instead of `per_ms`. For example, a quota for each `month`
+   * resets on the first day of the month.
    */
   each?: CalendarPeriod;
   /**
@@ -622,12 +640,14 @@ export interface CreateRuleRequest {
   /** Unique among rules. 1 to 128 bytes; not a UUID. */
   name: string;
   /**
-   * Gives the rule a window of this length, in ms. The limit then counts what begins within any time of this length,
-   * whatever has ended since. Without a window, it counts what is in use at the same time.
+   * Makes the rule a rate limit with a sliding window of this length, in ms. The limit then counts what starts within
+   * any interval of this length, even if it has finished since. Without a window, the rule is a concurrency limit: it
+   * counts what is in use at the same time.
    */
   per_ms?: number;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The time zone of `each`, such as `Europe/Berlin`. The default is `UTC`. */
@@ -639,7 +659,8 @@ export interface CreateSessionRequest {
   /** A name for the holder, shown to others. At most 256 bytes. */
   owner?: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The lease, in ms. The default is 30 s. */
@@ -650,62 +671,63 @@ export interface CreateSessionRequest {
 export interface CreateSpaceRequest {
   /** Unique in the cluster. 1 to 64 letters, digits, `-`, `_` and `.`. The first one is a letter or a digit. */
   name: string;
-  /** Identifies the request, so that a repeat is not done twice. */
+  /** Idempotency key: a retry with the same id is not applied twice. */
   request_id?: string;
 }
 
 /** Gives an identity a new token. */
 export interface CreateTokenRequest {
   /**
-   * When it ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for others.
+   * When it expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
+   * others.
    */
   expires_in_ms?: number;
-  /** When the old token ends, in ms from now. Until then, both are valid. The default is one hour. */
+  /** When the old token expires, in ms from now. Until then, both are valid. The default is one hour. */
   old_expires_in_ms?: number;
 }
 
 /** Moves dead letters back to their channels, or removes them. */
 export interface DeadLetterActionRequest {
-  /** Changes nothing. The answer says how many dead letters this would affect. */
+  /** Changes nothing. The response says how many dead letters this would affect. */
   dry_run?: boolean;
   /** At most this many, 1 to 1000; 1000 when absent. */
   max_items?: number;
   /** Selects dead letters. Leave it out for all. */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
-/** Calls that wait for each other. */
+/** The deadlocks: requests that wait for each other. */
 export interface Deadlocks {
-  /** At most 20. Of the circles through the same locks and limits, there is only one. */
+  /** At most 20 cycles. Cycles through the same locks and limits are listed once. */
   circles: Chain[];
   /** Whether there may be more. */
   is_cut_short: boolean;
 }
 
-/** Why an item is dead. */
+/** Why an item was dead-lettered. */
 export type Death = "attempts_exhausted" | "expired" | "given_up";
 
-/** Takes an amount from a counter. The part that belongs to holds and to items in flight stays. */
+/** Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays. */
 export interface DecrementRequest {
   /** The amount, at least 1. The default is 1. */
   amount?: Integer;
   /** Which counter. */
   key_values: KeyValues;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
 /** The identity was deleted. */
 export interface DeletedIdentity {
-  /**
-   * Raft groups that could not be reached. A node that cannot be reached either may still serve the identity there.
-   */
+  /** Raft groups that could not be reached. In these groups, an unreachable node may still serve the identity. */
   pending_groups?: number[];
 }
 
@@ -723,7 +745,7 @@ export interface Delivered {
   lease_token: LeaseToken;
 }
 
-/** An item that was handed to a consumer. */
+/** An item that was handed to a worker. */
 export interface Delivery {
   /** The time since it was enqueued, in ms. */
   age_ms: number;
@@ -737,7 +759,7 @@ export interface Delivery {
   data?: any;
   /** Its data in base64, if it is not JSON. */
   data_base64?: string;
-  /** The time left until the lease ends, in ms. */
+  /** The time left until the lease expires, in ms. */
   expires_in_ms: number;
   /** The item. */
   item: Id;
@@ -772,15 +794,15 @@ export interface DequeueOrderOrderBy {
 }
 
 /**
- * The values of a key take turns, such as one item for each namespace, however many a namespace has queued. In its
- * turn, a value gives its item with the highest priority. Among equals, the oldest item goes first. Channels without
- * the key count as one value. Consumers with the same query and tolerations share their turns.
+ * Fair queuing: the values of a key take turns, such as one item for each namespace, however many a namespace has
+ * queued. In its turn, a value gives its item with the highest priority. Among equals, the oldest item goes first.
+ * Channels without the key count as one value. Workers with the same query and tolerations share their turns.
  */
 export interface DequeueOrderFair {
   /**
-   * The values of a key take turns, such as one item for each namespace, however many a namespace has queued. In its
-   * turn, a value gives its item with the highest priority. Among equals, the oldest item goes first. Channels
-   * without the key count as one value. Consumers with the same query and tolerations share their turns.
+   * Fair queuing: the values of a key take turns, such as one item for each namespace, however many a namespace has
+   * queued. In its turn, a value gives its item with the highest priority. Among equals, the oldest item goes first.
+   * Channels without the key count as one value. Workers with the same query and tolerations share their turns.
    */
   fair: Fair;
 }
@@ -795,7 +817,7 @@ export type DequeueOrder =
   | DequeueOrderOrderBy
   | DequeueOrderFair;
 
-/** The items that were taken. There are none if none came in time. */
+/** The items that were taken. Empty if none arrived before the timeout. */
 export interface DequeueReply {
   /** The items that were taken. */
   items: Delivery[];
@@ -810,13 +832,13 @@ export interface DequeueReply {
 
 /** Takes items of the channels that match. */
 export interface DequeueRequest {
-  /** A name of the consumer, shown to people. At most 256 bytes. */
+  /** A display name for the worker. At most 256 bytes. */
   consumer?: string;
-  /** The lease, in ms. The default is that of the item. */
+  /** The lease (visibility timeout), in ms. The default is that of the item. */
   lease_ms?: number;
   /**
-   * The most items to take, 1 to 1000. The default is 1. One call returns at most some hundred items, and fewer if
-   * their data exceeds 16 MiB. Call again to get more.
+   * The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
+   * few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
    */
   max_items?: number;
   /**
@@ -827,12 +849,16 @@ export interface DequeueRequest {
   /** Selects channels. Leave it out for all channels. Only the filter of the query matters here. */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
-  /** Taints that the consumer tolerates, at most 32. */
+  /** Taints that the worker tolerates, at most 32. */
   tolerations?: Toleration[];
-  /** How long to wait for the first item, in ms. With 0, the default, the call does not wait. */
+  /**
+   * The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not
+   * wait.
+   */
   wait_ms?: number;
 }
 
@@ -849,12 +875,12 @@ export interface Disk {
   snapshot_bytes: number;
 }
 
-/** An empty answer. The call has succeeded. */
+/** An empty response. The request has succeeded. */
 export type DoneReply = Record<string, any>;
 
-/** What another item waits for. Give either `item` or `key_values`. */
+/** A dependency of an item. Give either `item` or `key_values`. */
 export interface Earlier {
-  /** This item. If it is no longer there, it has ended. */
+  /** This item. If it no longer exists, it counts as finished. */
   item?: Id;
   /** All items that the channel with these key values has now. */
   key_values?: KeyValues;
@@ -866,21 +892,22 @@ export interface EndSessionReply {
   released: number;
 }
 
-/** One answer for each item, in order. */
+/** One result for each item, in order. */
 export interface EnqueueBatchReply {
   /** One for each item, in order. */
   results: EnqueueResult[];
 }
 
 /**
- * Adds several items. Each gets its own answer. If one is refused, the others are still added, unless it has a
+ * Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
  * `source`.
  */
 export interface EnqueueBatchRequest {
   /** 1 to 1000 items. */
   items: NewItem[];
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -899,9 +926,11 @@ export interface EnqueueReply {
 
 /** Adds one item. Options that you leave out come from the queue's defaults. */
 export interface EnqueueRequest {
-  /** The item is not delivered before the work on these items of the same queue has ended. At most 100. */
+  /**
+   * Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
+   */
   after?: Earlier[];
-  /** The delay between two attempts. */
+  /** The retry backoff: the delay between two attempts. */
   backoff?: Backoff;
   /** The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`. */
   content_type?: string;
@@ -916,67 +945,71 @@ export interface EnqueueRequest {
   delay_ms?: number;
   /** The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`. */
   due_at?: string;
-  /** If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due. */
+  /**
+   * Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
+   * it is due.
+   */
   expires_in_ms?: number;
   /**
-   * If you enqueue with the same key again within ten minutes, you get the first item as the answer, and nothing is
-   * added. At most 256 bytes.
+   * Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
+   * nothing is added. At most 256 bytes.
    */
   idempotency_key?: string;
-  /** What happens if one of them fails. The default is `give_up`. */
+  /** What happens if a dependency fails. The default is `give_up`. */
   if_failed?: IfFailed;
   /**
-   * Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-   * it is tried again.
+   * Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+   * wait until it is retried.
    */
   in_order?: boolean;
   /** The key values of its channel. The channel is created with its first item. */
   key_values: KeyValues;
   /** The lease of a delivery (visibility timeout), in ms. */
   lease_ms?: number;
-  /** Deliveries before it is a dead letter, at least 1, or `"unlimited"`. */
+  /** The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`. */
   max_attempts?: Limit;
   /**
-   * Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in
-   * the same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no difference
-   * whether it is done already.
+   * Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
+   * has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
+   * makes no difference whether it is done already.
    */
   once_per?: CalendarPeriod;
   /**
-   * If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-   * after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
+   * Debounce: if this updates a delayed item, that item is postponed until this one would be due, but for no longer
+   * than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
    * updatable. Without it, an update never postpones an item.
    */
   postpone_max_ms?: number;
   /** Items with a larger priority go first. */
   priority?: number;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
-  /** Its new place in the channel if an attempt fails. */
+  /** Its new position in the channel if an attempt fails. */
   retry_position?: Position;
   /**
    * Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-   * item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-   * for another reason, those after it in the same call are not added either. `source_id` changes both.
+   * item does not come after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
+   * for another reason, those after it in the same request are not added either. `source_id` changes both.
    */
   source?: ItemSource;
   /**
    * When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-   * `once_per` count from then. An item that has expired already becomes a dead letter.
+   * `once_per` count from then. An item that has expired already is dead-lettered.
    */
   source_created_at?: string;
   /**
    * Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
-   * means that this very item was added, and a refusal holds back only the later items of its channel.
+   * means that this very item was added, and a refusal blocks only the later items of its channel.
    */
   source_id?: string;
-  /** The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`. */
+  /** The time zone in which `once_per` starts and ends, such as `Europe/Berlin`. The default is `UTC`. */
   time_zone?: string;
   /**
-   * The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its consumer
-   * gets it with the item. By default, this is the header `traceparent` of the call.
+   * The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its worker
+   * gets it with the item. By default, this is the header `traceparent` of the request.
    */
   traceparent?: string;
   /** If another item comes into its channel while it waits, that item replaces it. */
@@ -987,7 +1020,7 @@ export interface EnqueueRequest {
   weight?: number;
 }
 
-/** The answer for one item of a batch. A refused item has only `error`. */
+/** The result for one item of a batch. A refused item has only `error`. */
 export type EnqueueResult = EnqueueReply | ItemError;
 
 /** Whether an item was created or updated, or existed already. */
@@ -1100,7 +1133,7 @@ export interface ExplainRequest {
   key_values: KeyValues;
   /**
    * Rules that you want to try out, at most 100. They are not stored. If one has the name of a stored rule, it
-   * replaces that rule in this answer.
+   * replaces that rule in this response.
    */
   rules?: UnsavedRule[];
 }
@@ -1111,7 +1144,7 @@ export interface Explanation {
   allowed: boolean;
   /** Every limit that would refuse the increment. */
   denied_by: Blocking[];
-  /** The revision of the data behind this answer. */
+  /** The revision of the data behind this response. */
   revision: number;
   /**
    * One entry for each rule that has a key in common with the counter, in the order of their names. At most 1000
@@ -1129,7 +1162,8 @@ export interface ExtendRequest {
   /** The lease token of the delivery. */
   lease_token: LeaseToken;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -1173,7 +1207,7 @@ export interface FacetsReply {
 export interface FacetsRequest {
   /** Only this key. It can also be a field, such as `_willow_state`. */
   key?: string;
-  /** The most values of each key. The default is 10. */
+  /** The maximum number of values of each key. The default is 10. */
   limit?: Integer;
   /**
    * With `key`: only resources where its value is a string that starts with this. Without `key`: only keys that start
@@ -1187,24 +1221,24 @@ export interface FacetsRequest {
 /** Facts of a `Problem`. The code decides which of them are present. */
 export interface Facts {
   /**
-   * What to do. The fields, headers and calls of the API in it are in backticks, such as `` `wait_ms` `` and `` `POST
-   * /v1/queues` ``. So a client can show the names that its callers use for them.
+   * What to do. The fields, headers and endpoints of the API in it are in backticks, such as `` `wait_ms` `` and ``
+   * `POST /v1/queues` ``. So a client can show the names that its callers use for them.
    */
   advice?: string;
-  /** How much you can take from the counter. */
+  /** How much you can subtract from the counter. */
   available?: Integer;
   /** What the field may be, such as `1 to 1000`. */
   bounds?: string;
   /**
-   * The call was refused without waiting, because it would wait for itself. The circle begins with what the call
-   * wants, and ends with its caller.
+   * The request was refused without waiting, because it would deadlock. The cycle starts with what the request wants,
+   * and ends with its caller.
    */
   circle?: Chain;
   /** The current revision of the resource. */
   current_revision?: number;
-  /** Every limit that does not have enough room. */
+  /** Every limit that does not have enough capacity. */
   denied_by?: Blocking[];
-  /** The resource that is in the way. */
+  /** The conflicting resource. */
   existing?: Id;
   /** The field, parameter or header that is wrong. It is a path, such as `items[3].key_values`. */
   field?: string;
@@ -1212,26 +1246,26 @@ export interface Facts {
   holders?: Holder[];
   /** The item concerned. */
   item?: Id;
-  /** The node that leads. */
+  /** The leader. */
   leader?: number;
   /** The lock concerned. */
   lock?: Id;
-  /** The most bytes that a body may have. */
+  /** The maximum number of bytes that a body may have. */
   max_bytes?: number;
-  /** The most items that the queue may hold. */
+  /** The maximum number of items that the queue may hold. */
   max_items?: number;
-  /** The place in line that the caller had, or would have had. */
+  /** The position in the wait queue that the caller had, or would have had. */
   position?: number;
   /** What has happened, without what to do. It comes with `advice`, and `detail` has both. */
   reason?: string;
   /**
-   * The time after which it may help to try again, in ms. The header `Retry-After` has the same time in seconds,
-   * rounded up.
+   * The time after which a retry may succeed, in ms. The header `Retry-After` has the same time in seconds, rounded
+   * up.
    */
   retry_after_ms?: number;
 }
 
-/** A key, or `metadata.` and a metadata key. Or an object, if some of its values have weights. */
+/** A key, or `metadata.` and a metadata key. Use an object to give weights to some of its values. */
 export type Fair = string | WeightedFair;
 
 /** How many turns in a row a value has. */
@@ -1256,27 +1290,27 @@ export interface Filter {
 
 /** Finishes a login. */
 export interface FinishLoginRequest {
-  /** What follows the `?` in the address with which the browser has come back. */
+  /** The query string (after the `?`) of the URL to which the browser was redirected. */
   answer: string;
-  /** From the beginning of the login. */
+  /** The value that was returned when the login started. */
   attempt: string;
 }
 
-/** A lock was taken away by force. */
+/** A lock was force-released. */
 export interface ForceReleaseReply {
   /** How many sessions have lost it. */
   holders: number;
 }
 
-/** Allows something. Grants only add, and nothing is allowed without one. */
+/** A set of permissions. Grants are additive, and nothing is allowed without one. */
 export interface Grant {
   /** Permissions such as `locks.use`, and roles: `admin`, `operator`, `reader`, `worker`, `producer`. */
   allow: string[];
-  /** Only these queues. Then the grant is about nothing else. */
+  /** Only these queues. Then the grant applies to nothing else. */
   queues?: string[];
   /**
-   * Only for `reserved_keys.set`: which reserved keys may be set. Each text is the beginning of some, such as `_ci_`.
-   * Without this, it is all of them.
+   * Only for `reserved_keys.set`: which reserved keys may be set. Each entry is a prefix, such as `_ci_`. Without
+   * this, it is all of them.
    */
   reserved_keys?: string[];
   /** The space. Without this, the grant is for all spaces, and for the cluster. */
@@ -1296,12 +1330,12 @@ export interface ClusterGroup {
   committed_index: number;
   /** Its id. */
   id: number;
-  /** The node that leads it. Absent if no node that answers says that it leads. */
+  /** Its leader. Absent if no reachable node reports that it is the leader. */
   leader?: number;
   /** The nodes that follow it without a vote, because they are catching up. */
   learners?: number[];
   /**
-   * What it has: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
+   * What it stores: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
    * that were not isolated), or the name of a space that was isolated.
    */
   name: string;
@@ -1313,7 +1347,7 @@ export interface ClusterGroup {
   voters?: number[];
 }
 
-/** Answer of `/livez` and `/readyz`. */
+/** The response of `/livez` and `/readyz`. */
 export interface HealthReply {
   /** If it does not: why, and what to do. */
   reason?: string;
@@ -1329,7 +1363,8 @@ export interface HeartbeatHoldRequest {
   /** Which hold. */
   hold: Id;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The new lease, in ms. By default, it is as long as before. */
@@ -1339,12 +1374,13 @@ export interface HeartbeatHoldRequest {
 /** The body of `heartbeat`, `release` and `downgrade`. */
 export interface HeldLockRequest {
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The session that holds the lock. */
   session: SessionId;
-  /** The fencing token of the lock. If the session does not hold the lock with this token, the call is refused. */
+  /** The fencing token of the lock. If the session does not hold the lock with this token, the request is refused. */
   token?: number;
 }
 
@@ -1356,11 +1392,11 @@ export interface HistoryCounts {
   others: number;
 }
 
-/** Work that has ended. If an item is tried again, each attempt has an entry. */
+/** A finished attempt. If an item is retried, each attempt has an entry. */
 export interface HistoryEntry {
   /** Which attempt it was, from 1. */
   attempt: number;
-  /** The name of the consumer, if it gave one. */
+  /** The name of the worker, if it gave one. */
   consumer?: string;
   /** When the work ended, in ms before now. */
   ended_ago_ms: number;
@@ -1368,17 +1404,17 @@ export interface HistoryEntry {
   item: Id;
   /** The key values of its channel. */
   key_values: KeyValues;
-  /** What the work has returned. */
+  /** The result that the worker returned. */
   output?: any;
-  /** What the consumer has said last about how far the work is, such as a link to its log. */
+  /** The last progress that the worker reported, such as a link to its log. */
   progress?: string;
-  /** Why it failed, if the consumer said so. */
+  /** Why it failed, if the worker said so. */
   reason?: string;
   /** How the work ended. */
   result: WorkResult;
   /** How long the item had waited since it was due, in ms. */
   waited_ms: number;
-  /** How long the consumer had the item, in ms. */
+  /** How long the worker had the item, in ms. */
   worked_ms: number;
 }
 
@@ -1388,15 +1424,15 @@ export interface HistoryGroup {
   count: number;
   /** The values by key. Keys that the entries do not have are left out. */
   values: Record<string, any>;
-  /** How long the work took in all, in ms. */
+  /** How long the work took in total, in ms. */
   worked_ms: number;
 }
 
 /** A hold as its owner sees it. */
 export interface HoldGrant {
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
-  /** Its id. Keep it secret, because everybody who knows it can renew or release the hold. */
+  /** Its id. Keep it secret, because any client that knows it can renew or release the hold. */
   id: Id;
 }
 
@@ -1406,13 +1442,13 @@ export interface HoldSpec {
   ttl_ms: number;
 }
 
-/** A holder of a lock, as everybody can see it. */
+/** A holder of a lock, in its public form. */
 export interface Holder {
   /** How many times it has acquired the lock without releasing it. */
   depth: number;
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
-  /** How long it has had the lock, in ms. */
+  /** How long it has held the lock, in ms. */
   held_for_ms: number;
   /** For a semaphore: how many permits it has. */
   max_permits?: number;
@@ -1431,45 +1467,45 @@ export type Id = string;
 
 /** An identity. */
 export interface Identity {
-  /** Names of client certificates that prove this identity. */
+  /** Names of client certificates that authenticate this identity. */
   certificates?: string[];
   /** How long ago, in ms. */
   changed_ago_ms: number;
   /** Who changed it last. Empty if access control was off. */
   changed_by: string;
-  /** Signed tokens that prove this identity. */
+  /** Signed tokens that authenticate this identity. */
   claims?: Claims[];
   /** What it may do. */
   grants: Grant[];
   /** Its name. */
   name: string;
   /**
-   * Only in the answer to a change: Raft groups that could not be reached. What the identity has lost, a node that
-   * cannot be reached either may still allow there.
+   * Only in the response to a change: Raft groups that could not be reached. In these groups, an unreachable node may
+   * still honour the revoked permissions.
    */
   pending_groups?: number[];
   /**
    * Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
    */
   person?: Person;
-  /** Its limits. */
+  /** Its quotas. */
   quotas: Quotas;
   /** Its tokens. */
   tokens?: TokenInfo[];
 }
 
-/** An identity with a new token. Nobody can read the token again. */
+/** An identity with a new token. The token cannot be retrieved again. */
 export interface IdentityWithToken {
   /** The name of the identity. */
   name: string;
-  /** The token. Absent if the identity has other proofs. */
+  /** The token. Absent if the identity has other credentials. */
   token?: string;
 }
 
-/** What happens to an item if one fails for which it waits: it becomes a dead letter, or is cancelled. */
+/** What happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled. */
 export type IfFailed = "give_up" | "continue";
 
-/** What happens if the cluster was not there at a due time. */
+/** What happens if the cluster was unavailable at a due time. */
 export type IfMissed = "add_one" | "add_each" | "skip";
 
 /** The counter was incremented. */
@@ -1486,29 +1522,33 @@ export interface IncrementReply {
 export interface IncrementRequest {
   /** The amount, at least 1. The default is 1. */
   amount?: Integer;
-  /** Binds the amount to a lease. When the lease ends, the amount is given back. */
+  /** Binds the amount to a lease. When the lease expires, the amount is released. */
   hold?: HoldSpec;
   /** Which counter. */
   key_values: KeyValues;
   /** With `hold`: a name for the holder, shown to others. At most 256 bytes. */
   owner?: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
-  /** How long to wait for room under the limits, in ms. With 0, the default, the call does not wait. */
+  /**
+   * The timeout: how long to wait for capacity under the limits, in ms. With 0, the default, the request does not
+   * wait.
+   */
   wait_ms?: number;
 }
 
-/** The answer to one of several calls. */
+/** The response to one request of a batch. */
 export interface InnerAnswer {
-  /** Its reply, or a problem if the status is 400 or more. */
+  /** Its response, or a problem if the status is 400 or more. */
   body: any;
-  /** The status that the call would have had alone. */
+  /** The status that the request would have had alone. */
   status: number;
 }
 
-/** One of several calls. Its method is `POST`. */
+/** One request of a batch. Its method is `POST`. */
 export interface InnerCall {
   /** Its body. */
   body?: any;
@@ -1520,7 +1560,7 @@ export interface InnerCall {
   traceparent?: string;
 }
 
-/** Gives a queue a space and nodes of its own. */
+/** Gives a queue its own space and dedicated nodes. */
 export interface IsolateQueueRequest {
   /**
    * Some rules may count the items of the queue together with others. This gives the queue its own copies, so that it
@@ -1532,20 +1572,20 @@ export interface IsolateQueueRequest {
    * the fewest groups.
    */
   nodes?: number[];
-  /** Identifies the request, so that a repeat is not done twice. */
+  /** Idempotency key: a retry with the same id is not applied twice. */
   request_id?: string;
   /** The name of the new space. By default, it has the name of the queue. */
   space?: string;
 }
 
-/** Gives a space nodes of its own. */
+/** Gives a space dedicated nodes. */
 export interface IsolateSpaceRequest {
   /**
    * The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
    * the fewest groups.
    */
   nodes?: number[];
-  /** Identifies the request, so that a repeat is not done twice. */
+  /** Idempotency key: a retry with the same id is not applied twice. */
   request_id?: string;
 }
 
@@ -1561,24 +1601,24 @@ export interface Issuer {
   url: string;
 }
 
-/** An item as everybody can see it, without its lease token. */
+/** An item in its public form, without its lease token. */
 export interface ItemInfo {
-  /** The items that must end before it is due. */
+  /** Its dependencies: the items that must finish before it is due. */
   after?: Id[];
   /** The time since it was enqueued, in ms. */
   age_ms: number;
   /** How many times it was delivered. */
   attempts: number;
-  /** The delay between two attempts. */
+  /** The retry backoff: the delay between two attempts. */
   backoff: Backoff;
   /**
-   * Whether the work on it was cancelled. The consumer that has it hears this with its next call for the item, and
+   * Whether the work on it was cancelled. The worker that holds it is notified by its next request for the item, and
    * then the item is gone.
    */
   cancelled?: boolean;
   /** Its channel. */
   channel: Id;
-  /** The consumer that has it. */
+  /** The worker that holds it. */
   consumer?: string;
   /** The content type of the data. */
   content_type: string;
@@ -1588,7 +1628,7 @@ export interface ItemInfo {
   data_base64?: string;
   /** Size of the data. */
   data_bytes: number;
-  /** Why it is dead. */
+  /** Why it was dead-lettered. */
   death?: Death;
   /** The time until it can be delivered, in ms. */
   due_in_ms?: number;
@@ -1596,25 +1636,25 @@ export interface ItemInfo {
   expires_in_ms?: number;
   /** Its id. */
   id: Id;
-  /** What happens if one of them fails. Absent for `give_up`. */
+  /** What happens if a dependency fails. Absent for `give_up`. */
   if_failed?: IfFailed;
-  /** Whether the items of its channel are done strictly in order. */
+  /** Whether the items of its channel are processed in strict FIFO order. */
   in_order?: boolean;
   /** The channel's key values. */
   key_values: KeyValues;
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   lease_expires_in_ms?: number;
-  /** Lease of a delivery, ms. */
+  /** The lease of a delivery (visibility timeout), in ms. */
   lease_ms: number;
-  /** After this many deliveries, it becomes a dead letter. */
+  /** After this many deliveries, it is dead-lettered. */
   max_attempts: Limit;
   /** Its priority. */
   priority: number;
-  /** How far the work is, as the consumer has said. */
+  /** The progress that the worker reported. */
   progress?: string;
   /** The reason for its last failure. */
   reason?: string;
-  /** Its new place in the channel if an attempt fails. */
+  /** Its new position in the channel if an attempt fails. */
   retry_position: Position;
   /** The revision of its data. Newer data has a larger one. */
   revision: number;
@@ -1624,19 +1664,19 @@ export interface ItemInfo {
   traceparent?: string;
   /** Whether a newer item replaces it while it waits. */
   updatable: boolean;
-  /** How long it has waited since it was due, in ms. If a consumer has it, this is how long it had waited before. */
+  /** How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before. */
   waited_ms?: number;
   /** How much it counts under the limits. */
   weight: number;
-  /** How long its consumer has had it, in ms. */
+  /** How long its worker has held it, in ms. */
   worked_ms?: number;
 }
 
 /** How many items are in each state. */
 export interface ItemCounts {
-  /** They wait for their time. */
+  /** They are not due yet. */
   delayed: number;
-  /** A consumer has them, and the lease has not ended. */
+  /** A worker holds them, and the lease has not expired. */
   in_flight: number;
   /** They can be delivered. */
   waiting: number;
@@ -1645,23 +1685,23 @@ export interface ItemCounts {
 /**
  * Options for the items of a queue that do not set them. If the queue does not set them either, items are not
  * `updatable`, have 5 `max_attempts`, a lease of 30 s, `priority` 0 and `weight` 1, and go to the `back` when they
- * fail. Replies contain all options.
+ * fail. Responses contain all options.
  */
 export interface ItemDefaults {
-  /** The delay between two attempts. */
+  /** The retry backoff: the delay between two attempts. */
   backoff?: Backoff;
   /**
-   * Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-   * it is tried again.
+   * Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+   * wait until it is retried.
    */
   in_order?: boolean;
   /** The lease of a delivery (visibility timeout), in ms. */
   lease_ms?: number;
-  /** Deliveries before it is a dead letter, at least 1, or `"unlimited"`. */
+  /** The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`. */
   max_attempts?: Limit;
   /** Items with a larger priority go first. */
   priority?: number;
-  /** Its new place in the channel if an attempt fails. */
+  /** Its new position in the channel if an attempt fails. */
   retry_position?: Position;
   /** If another item comes into its channel while it waits, that item replaces it. */
   updatable?: boolean;
@@ -1677,23 +1717,23 @@ export interface ItemError {
   error: Problem;
 }
 
-/** Why an item is not being worked on. */
+/** Why an item is not in flight. */
 export interface ItemExplanation {
   /** How many items are delivered before it. Absent if it does not wait. */
   ahead?: ItemsAhead;
-  /** Why consumers get no items from its channel. Absent for a dead letter, which has left its channel. */
+  /** Why workers get no items from its channel. Absent for a dead letter, which has left its channel. */
   channel?: ChannelExplanation;
   /** The item, without its data. */
   item: ItemInfo;
 }
 
-/** How the work on an item has ended, or how far it is. */
+/** The result of an item, or its progress. */
 export interface ItemResult {
-  /** Whether the work has ended for good. If not, call again. */
+  /** Whether the work has finished permanently. If not, poll again. */
   ended: boolean;
-  /** What the work has returned. */
+  /** The result that the worker returned. */
   output?: any;
-  /** How far the work is. */
+  /** The progress of the work. */
   progress?: string;
   /** Why the work has failed. */
   reason?: string;
@@ -1704,29 +1744,29 @@ export interface ItemResult {
    * yours.
    */
   revision?: number;
-  /** The state of the item, as long as the work has not ended. */
+  /** The state of the item, as long as the work has not finished. */
   state?: ItemState;
 }
 
 /**
- * The place of an item in the system from which it comes, such as a table or a log. So nothing is added twice,
- * however often and however late it is sent again.
+ * The position of an item in the system from which it comes, such as a table or a log. It provides deduplication:
+ * nothing is added twice, however often and however late it is sent again.
  */
 export interface ItemSource {
   /** The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources. */
   name: string;
-  /** The place of the item in it. Later items have higher positions, and there can be gaps. */
+  /** The position of the item in it. Later items have higher positions, and there can be gaps. */
   position: number;
 }
 
-/** When an item begins. It has either `estimate` or `unknown`. */
+/** When an item will start. It has either `estimate` or `unknown`. */
 export interface ItemStart {
   /**
-   * How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this
+   * How many of the items that wait now start before it, and could go to the same workers. Without an estimate, this
    * is how many have their turn before it. Absent if it does not wait, or if too many are before it.
    */
   ahead?: number;
-  /** When a consumer gets it. */
+  /** When a worker gets it. */
   estimate?: StartEstimate;
   /** The item. */
   item: Id;
@@ -1734,13 +1774,13 @@ export interface ItemStart {
   unknown?: UnknownStart;
 }
 
-/** When some items begin. */
+/** The estimated starts of some items. */
 export interface ItemStarts {
-  /** An answer for each item, in the same order. Items that are gone have the reason `not_waiting`. */
+  /** One result for each item, in the same order. Items that are gone have the reason `not_waiting`. */
   items: ItemStart[];
 }
 
-/** Asks when some items begin. */
+/** Asks when some items will start. */
 export interface ItemStartsRequest {
   /** The items. */
   items: Id[];
@@ -1750,9 +1790,8 @@ export interface ItemStartsRequest {
 export type ItemState = "waiting" | "delayed" | "in_flight" | "dead";
 
 /**
- * How many waiting items are delivered before an item, if consumers take the most urgent first. Items that a limit
- * holds back count, too, but not those that are paused, or tainted for others. Only items that you may see are
- * counted.
+ * How many waiting items are delivered before an item, if workers take the most urgent first. Items that a limit
+ * blocks count, too, but not those that are paused, or tainted for others. Only items that you may see are counted.
  */
 export interface ItemsAhead {
   /** Items of the same channel. */
@@ -1774,7 +1813,7 @@ export interface KeyCount {
 /**
  * 1 to 32 keys with their values. Keys are 1 to 128 bytes. Keys that start with `_` are reserved: to set them, you
  * need the permission `reserved_keys.set`. Up to 7 of them do not count. Whether the wildcard `{"any": true}` is
- * allowed depends on the call: only patterns (rules and overrides) may have it.
+ * allowed depends on the endpoint: only patterns (rules and overrides) may have it.
  */
 export type KeyValues = Record<string, Value>;
 
@@ -1788,11 +1827,11 @@ export interface LastDue {
   was_due_at: string;
 }
 
-/** A node leads a group. */
+/** The leader of a group. */
 export interface LeaderReply {
   /** The group. */
   group: number;
-  /** The node that leads it. */
+  /** Its leader. */
   leader: number;
 }
 
@@ -1801,7 +1840,8 @@ export interface LeaseRequest {
   /** The lease token of the delivery. */
   lease_token: LeaseToken;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -1813,7 +1853,7 @@ export type LeaseToken = string;
 export interface LeavingReply {
   /** The node. */
   node: number;
-  /** `leaving`: it has left as soon as the cluster no longer lists it. `removed`: it had left before this call. */
+  /** `leaving`: it has left as soon as the cluster no longer lists it. `removed`: it had left before this request. */
   state: NodeState;
 }
 
@@ -1822,11 +1862,11 @@ export type Limit = Integer | "unlimited";
 
 /** A limit of a rule that applies. */
 export interface LimitExplanation {
-  /** Whether there is enough room, and nobody goes first. */
+  /** Whether there is enough capacity, and no waiter is ahead. */
   allowed: boolean;
-  /** The key values of the bucket. Absent if they would make the answer too long. */
+  /** The key values of the bucket. Absent if they would make the response too long. */
   bucket?: KeyValues;
-  /** The period of the calendar that is the window, in place of `per_ms`. */
+  /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** The limit. */
   limit: Limit;
@@ -1838,19 +1878,19 @@ export interface LimitExplanation {
   per_ms?: number;
   /** The amount that you ask for. */
   requested: Integer;
-  /** The amount in use. If there is a window, this has begun within it. */
+  /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
   /** How many callers wait for this bucket, and go first. */
   waiting: number;
 }
 
-/** Somebody who uses a part of a limit. */
+/** A holder of a part of a limit. */
 export interface LimitHolder {
   /** How much of the limit it uses. */
   amount: Integer;
-  /** The name of the consumer that has the item, or of the owner of the hold, if it gave one. */
+  /** The name of the worker that has the item, or of the owner of the hold, if it gave one. */
   consumer?: string;
-  /** The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none. */
+  /** The time until the lease expires, unless it is renewed, in ms. Absent for a counter, which has none. */
   expires_in_ms?: number;
   /**
    * The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was
@@ -1874,7 +1914,7 @@ export type LimitHolderKind = "item" | "hold" | "counter";
 export interface ListedHold {
   /** How much it holds. */
   amount: Integer;
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
   /**
    * Identifies the hold in lists. This is not the id with which its owner renews and releases it, because that one is
@@ -1891,7 +1931,7 @@ export interface ListedHold {
 
 /** A session in a list. */
 export interface ListedSession {
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
   /** Identifies the session in lists. This is not the id with which its owner uses it, because that one is secret. */
   id: Id;
@@ -1903,9 +1943,9 @@ export interface ListedSession {
   waiting: number;
 }
 
-/** A lock as everybody can see it, without secrets. */
+/** A lock in its public form, without secrets. */
 export interface LockInfo {
-  /** Who holds it. The first in the list has had it the longest. At most 100. */
+  /** Who holds it. The first in the list has held it the longest. At most 100. */
   holders: Holder[];
   /** The number of all holders. */
   holding: number;
@@ -1915,7 +1955,7 @@ export interface LockInfo {
   key_values: KeyValues;
   /** The revision at which it came into use. */
   revision: number;
-  /** The name of its space. Only in answers about all spaces. */
+  /** The name of its space. Only in responses about all spaces. */
   space?: string;
   /** Who waits for it. The first in the list is the next. At most 100. */
   waiters: LockWaiter[];
@@ -1925,7 +1965,7 @@ export interface LockInfo {
 
 /** An acquired lock. */
 export interface LockGrant {
-  /** How many times you must release it until it is free. */
+  /** Reentrancy depth: how many times you must release it until it is free. */
   depth: number;
   /** The id of the lock. */
   lock: Id;
@@ -1956,13 +1996,13 @@ export interface LockSpec {
 
 /** The locks of a space. */
 export interface LockTotals {
-  /** Locks that somebody holds. */
+  /** Locks that are held. */
   held: Integer;
   /** Callers that wait for locks. */
   waiting: number;
 }
 
-/** A waiter for a lock, as everybody can see it. */
+/** A waiter for a lock, in its public form. */
 export interface LockWaiter {
   /** For a semaphore: how many permits it has. */
   max_permits?: number;
@@ -1972,7 +2012,7 @@ export interface LockWaiter {
   owner?: string;
   /** For a semaphore: how many permits it wants. */
   permits?: number;
-  /** Its place in line. 1 is the next. */
+  /** Its position in the wait queue. 1 is next. */
   position: number;
   /** How long it has waited, in ms. */
   waiting_for_ms: number;
@@ -1980,19 +2020,19 @@ export interface LockWaiter {
 
 /** Whether a login has ended. */
 export interface LogOutReply {
-  /** False if the caller has another proof than a login. That one stays valid. */
+  /** False if the caller used a credential other than a login. That credential stays valid. */
   ended: boolean;
 }
 
 /** The token of a person who has logged in. */
 export interface Login {
-  /** When the login ends, in ms. */
+  /** When the login expires, in ms. */
   expires_in_ms: number;
   /** The identities whose grants they have. */
   groups: string[];
   /** The name of the person. */
   name: string;
-  /** The token. Nobody can read it again. */
+  /** The token. It cannot be retrieved again. */
   token: string;
 }
 
@@ -2006,9 +2046,9 @@ export interface ActivityMinute {
   done: number;
   /** Items that were added. */
   enqueued: number;
-  /** Attempts that failed. The item is tried again, or a newer version replaces it. */
+  /** Attempts that failed. The item is retried, or a newer version replaces it. */
   failed: number;
-  /** Items that consumers got. An item that is tried again counts again. */
+  /** Items that workers got. An item that is retried counts again. */
   started: number;
   /**
    * How long all `started` items had waited together since they were due, in ms. Divide it by `started` for the
@@ -2019,10 +2059,10 @@ export interface ActivityMinute {
   worked_ms: number;
 }
 
-/** The place of those that do not have the key. */
+/** The position of results that do not have the key. */
 export type Missing = "last" | "first" | "exclude";
 
-/** A mistake in a text. */
+/** An error in the text of a query. */
 export interface QueryMistake {
   /** The first wrong character in the line, starting with 1. */
   column: number;
@@ -2032,9 +2072,9 @@ export interface QueryMistake {
   reason: string;
 }
 
-/** What became of a failed item. */
+/** The outcome of a nack. */
 export interface NackReply {
-  /** The time until it is tried again, in ms. */
+  /** The retry delay, in ms. */
   delay_ms?: number;
   /** Where it went. */
   status: NackStatus;
@@ -2042,16 +2082,17 @@ export interface NackReply {
 
 /** Reports an item as failed. */
 export interface NackRequest {
-  /** The time until the next attempt, in ms. It replaces the backoff. */
+  /** The retry delay, in ms. It replaces the backoff. */
   delay_ms?: number;
   /** The lease token of the delivery. */
   lease_token: LeaseToken;
-  /** Its new place in the channel. It replaces `retry_position`. */
+  /** Its new position in the channel. It replaces `retry_position`. */
   position?: Position;
   /** Why it failed. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2061,9 +2102,11 @@ export type NackStatus = "retry" | "dead_letter" | "superseded" | "cancelled";
 
 /** An item of a batch. Options that you leave out come from the queue's defaults. */
 export interface NewItem {
-  /** The item is not delivered before the work on these items of the same queue has ended. At most 100. */
+  /**
+   * Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
+   */
   after?: Earlier[];
-  /** The delay between two attempts. */
+  /** The retry backoff: the delay between two attempts. */
   backoff?: Backoff;
   /** The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`. */
   content_type?: string;
@@ -2078,63 +2121,66 @@ export interface NewItem {
   delay_ms?: number;
   /** The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`. */
   due_at?: string;
-  /** If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due. */
+  /**
+   * Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
+   * it is due.
+   */
   expires_in_ms?: number;
   /**
-   * If you enqueue with the same key again within ten minutes, you get the first item as the answer, and nothing is
-   * added. At most 256 bytes.
+   * Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
+   * nothing is added. At most 256 bytes.
    */
   idempotency_key?: string;
-  /** What happens if one of them fails. The default is `give_up`. */
+  /** What happens if a dependency fails. The default is `give_up`. */
   if_failed?: IfFailed;
   /**
-   * Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-   * it is tried again.
+   * Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+   * wait until it is retried.
    */
   in_order?: boolean;
   /** The key values of its channel. The channel is created with its first item. */
   key_values: KeyValues;
   /** The lease of a delivery (visibility timeout), in ms. */
   lease_ms?: number;
-  /** Deliveries before it is a dead letter, at least 1, or `"unlimited"`. */
+  /** The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`. */
   max_attempts?: Limit;
   /**
-   * Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in
-   * the same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no difference
-   * whether it is done already.
+   * Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
+   * has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
+   * makes no difference whether it is done already.
    */
   once_per?: CalendarPeriod;
   /**
-   * If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-   * after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
+   * Debounce: if this updates a delayed item, that item is postponed until this one would be due, but for no longer
+   * than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
    * updatable. Without it, an update never postpones an item.
    */
   postpone_max_ms?: number;
   /** Items with a larger priority go first. */
   priority?: number;
-  /** Its new place in the channel if an attempt fails. */
+  /** Its new position in the channel if an attempt fails. */
   retry_position?: Position;
   /**
    * Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-   * item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-   * for another reason, those after it in the same call are not added either. `source_id` changes both.
+   * item does not come after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
+   * for another reason, those after it in the same request are not added either. `source_id` changes both.
    */
   source?: ItemSource;
   /**
    * When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-   * `once_per` count from then. An item that has expired already becomes a dead letter.
+   * `once_per` count from then. An item that has expired already is dead-lettered.
    */
   source_created_at?: string;
   /**
    * Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
-   * means that this very item was added, and a refusal holds back only the later items of its channel.
+   * means that this very item was added, and a refusal blocks only the later items of its channel.
    */
   source_id?: string;
-  /** The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`. */
+  /** The time zone in which `once_per` starts and ends, such as `Europe/Berlin`. The default is `UTC`. */
   time_zone?: string;
   /**
-   * The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its consumer
-   * gets it with the item. By default, this is the header `traceparent` of the call.
+   * The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its worker
+   * gets it with the item. By default, this is the header `traceparent` of the request.
    */
   traceparent?: string;
   /** If another item comes into its channel while it waits, that item replaces it. */
@@ -2179,7 +2225,7 @@ export interface NodeGroup {
   lag: number;
   /** Last entry in the node's log. */
   last_index: number;
-  /** The node that leads the group, as far as this node knows. */
+  /** The leader of the group, as far as this node knows. */
   leader?: number;
   /** What the node does in it. */
   role: NodeRole;
@@ -2198,7 +2244,7 @@ export interface OrderBy {
   direction?: Direction;
   /** The key, or `metadata.` and a metadata key. */
   key: string;
-  /** The place of channels without the key. The default is `last`. */
+  /** The position of channels without the key. The default is `last`. */
   missing?: Missing;
 }
 
@@ -2206,7 +2252,7 @@ export interface OrderBy {
 export interface Override {
   /** How much of this is beyond its guarantee, and so borrowed. */
   borrowed?: number;
-  /** The period of the calendar that is the window, in place of `per_ms`. */
+  /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** If this is a share: how much of the rule's limit is guaranteed to it. */
   guarantee?: number;
@@ -2230,7 +2276,7 @@ export interface Override {
   revision: number;
   /** The id of its rule. */
   rule: Id;
-  /** Whether it is in force. */
+  /** Whether it is active. */
   state: RuleState;
   /**
    * What the share uses now. Absent if the rule has a bucket for each value of a key: then see the list of buckets.
@@ -2238,16 +2284,16 @@ export interface Override {
   used?: Integer;
 }
 
-/** What goes on in a space. Everything that you may not see is left out. */
+/** The activity in a space. Everything that you may not see is left out. */
 export interface Overview {
-  /** How old this answer is, in ms. Callers share it for some seconds. */
+  /** How old this response is, in ms. It is cached for a few seconds, and shared between callers. */
   age_ms: number;
-  /** What keeps work from running, the largest causes first. At most 10. */
+  /** What blocks work, the largest causes first. At most 10. */
   causes?: Cause[];
-  /** The calls that wait for each other, as `GET /v1/deadlocks` lists them. */
+  /** The requests that wait for each other, as `GET /v1/deadlocks` lists them. */
   deadlocks?: Deadlocks;
   /**
-   * The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
+   * The limits that block the most work, and then those of which the largest part is used. At most 5. Limits that
    * refuse nothing are left out.
    */
   fullest_limits: Bucket[];
@@ -2271,7 +2317,7 @@ export interface Overview {
 export interface ParseQueryReply {
   /** Absent if the text is correct. */
   mistake?: QueryMistake;
-  /** The query. Absent if the text has a mistake. */
+  /** The query. Absent if the text has an error. */
   query?: Query;
 }
 
@@ -2281,15 +2327,15 @@ export interface ParseQueryRequest {
   text: string;
 }
 
-/** Somebody who is in the way. */
+/** A party that blocks a waiter. */
 export interface Party {
-  /** For how long it has had the item, the lock or the hold, in ms. */
+  /** For how long it has held the item, the lock or the hold, in ms. */
   for_ms?: number;
   /** The id of an item. */
   item?: Id;
   /** The key values of the item or the counter. */
   key_values?: KeyValues;
-  /** How it is in the way. */
+  /** How it blocks the waiter. */
   kind: PartyKind;
   /** The name that it gave itself, as `consumer` or `owner`. */
   name?: string;
@@ -2297,18 +2343,18 @@ export interface Party {
   queue?: string;
 }
 
-/** How somebody is in the way. */
+/** How a party blocks a waiter. */
 export type PartyKind = "item" | "holder" | "hold" | "counter" | "first_in_line";
 
-/** Somebody who has had a lock lately, or still has it. */
+/** A recent or current holder of a lock. */
 export interface PastHolder {
   /** When it got the lock, in ms before now. */
   began_ago_ms: number;
   /** How this ended. */
   end: GrantEnd;
-  /** When this ended, in ms before now. 0 if it still has the lock. */
+  /** When this ended, in ms before now. 0 if it still holds the lock. */
   ended_ago_ms: number;
-  /** For how long it had the lock, in ms. */
+  /** For how long it held the lock, in ms. */
   held_for_ms: number;
   /** The key values of the lock. */
   key_values: KeyValues;
@@ -2331,7 +2377,8 @@ export interface PatchMetadataReply {
 /** Changes a channel's metadata and taints. */
 export interface PatchMetadataRequest {
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The new values of some keys. `null` removes a key. Keys that you leave out keep their values. */
@@ -2347,17 +2394,20 @@ export interface PatchQueueRequest {
    * option cannot be `null`.
    */
   defaults?: ItemDefaults;
-  /** The most bytes of its history. With 0, the queue has none, and does not count its activity. */
+  /** The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity. */
   history_bytes?: number;
   /**
-   * The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of
-   * the identity that has added the most.
+   * The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
+   * oldest of the identity that has added the most.
    */
   max_dead_letters?: number;
-  /** The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`. */
+  /**
+   * Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`.
+   */
   max_items?: Limit;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2380,7 +2430,7 @@ export interface PauseScope {
   query?: Query;
 }
 
-/** Somebody who has logged in at a provider. */
+/** A person who has logged in at a provider. */
 export interface Person {
   /** The identities whose grants they have. */
   groups: string[];
@@ -2414,7 +2464,7 @@ export interface Plan {
   conditions: PlanCondition[];
   /** The index that was used to find the rows. */
   driver: string;
-  /** How many matches there should be in all, according to the indexes. */
+  /** How many matches there should be in total, according to the indexes. */
   estimated_matches: number;
   /** How many rows were expected to be examined. */
   estimated_rows: number;
@@ -2422,7 +2472,7 @@ export interface Plan {
   found: number;
 }
 
-/** A place in a channel. */
+/** A position in a channel. */
 export type Position = "front" | "back";
 
 /** Changes the metadata and taints of a channel, which is created if it does not exist. */
@@ -2430,7 +2480,8 @@ export interface PrepareChannelRequest {
   /** The key values of the channel. */
   key_values: KeyValues;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The new values of some keys. `null` removes a key. Keys that you leave out keep their values. */
@@ -2439,13 +2490,13 @@ export interface PrepareChannelRequest {
   taints?: Taint[];
 }
 
-/** Why a call failed (RFC 9457), with a stable code and the facts that belong to it. */
+/** Why a request failed (RFC 9457), with a stable code and the facts that belong to it. */
 export interface Problem extends Facts {
-  /** The stable code, to match on. */
+  /** The stable error code, to match on. */
   code: ErrorCode;
   /** What has happened this time, and what to do. */
   detail: string;
-  /** Whether the same call may succeed later. */
+  /** Whether the same request may succeed later. */
   retryable: boolean;
   /** The HTTP status. */
   status: number;
@@ -2463,7 +2514,7 @@ export interface Provider {
   groups_claim: string;
   /** Whether the cluster has a secret for this id. */
   has_secret: boolean;
-  /** What people call it. */
+  /** Its display name. */
   label: string;
   /** How long a login lasts, in ms. */
   lifetime_ms: number;
@@ -2483,9 +2534,9 @@ export interface ProviderList {
   providers: ProviderName[];
 }
 
-/** What everybody may know about a provider. */
+/** The public information about a provider. */
 export interface ProviderName {
-  /** What people call it. */
+  /** Its display name. */
   label: string;
   /** Its name. */
   name: string;
@@ -2503,15 +2554,15 @@ export interface PutIssuerRequest {
   url: string;
 }
 
-/** Adds a provider at which people log in, or replaces it. */
+/** Adds or replaces an identity provider (OpenID Connect). */
 export interface PutProviderRequest {
   /** The id under which the provider knows this cluster. */
   client_id: string;
-  /** The secret for this id, if the provider wants one. Nobody can read it again. */
+  /** The secret for this id, if the provider requires one. It cannot be retrieved again. */
   client_secret?: string;
   /** The claim with their groups, such as `realm_access.roles`. The default is `groups`. */
   groups_claim?: string;
-  /** What people call the provider. The default is its name. */
+  /** The display name of the provider. The default is its name. */
   label?: string;
   /** How long a login lasts, in ms. The default is 12 hours. */
   lifetime_ms?: number;
@@ -2541,7 +2592,10 @@ export interface Query {
   ids?: Id[];
   /** How many pairs the key values may have. Pairs that Willow has set are not counted. */
   key_count?: KeyCount;
-  /** The most results on a page. The default is 100, and the maximum is 1000. A larger number counts as 1000. */
+  /**
+   * The maximum number of results on a page. The default is 100, and the maximum is 1000. A larger number counts as
+   * 1000.
+   */
   limit?: Integer;
   /** Only rules and overrides that apply to these key values. */
   matching?: KeyValues;
@@ -2559,24 +2613,24 @@ export interface Query {
    */
   pick?: Pick;
   /**
-   * Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the answer, such
-   * as `_willow_state` for the state of an item.
+   * Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the response,
+   * such as `_willow_state` for the state of an item.
    */
   where?: Record<string, Tests>;
 }
 
-/** Asks who has changed something. All fields are optional. */
+/** Queries the change journal. All fields are optional. */
 export interface QueryChangesRequest {
   /** Only changes with smaller numbers. For the next page, this is the `next` of the last one. */
   before?: number;
   /**
-   * Only changes of the thing with this id or name, and of what belongs to it. It may be deleted by now. Locks,
+   * Only changes of the resource with this id or name, and of what belongs to it. It may be deleted by now. Locks,
    * channels and schedules have no names.
    */
   id?: string;
   /** At most this many. The default is 20. */
   limit?: Integer;
-  /** Only changes of this kind of thing. */
+  /** Only changes of this kind of resource. */
   of?: Changed;
   /** Only changes in the queue with this id or name. If it is isolated, only this finds its changes since then. */
   queue?: string;
@@ -2600,7 +2654,7 @@ export interface QueryTaintsReply {
 export interface QueueInfo {
   /** How many channels it has. */
   channels: number;
-  /** How many consumers wait for an item. */
+  /** How many workers wait for an item. */
   consumers_waiting: number;
   /** How many items are in each state. */
   counts: ItemCounts;
@@ -2608,21 +2662,21 @@ export interface QueueInfo {
   dead_letters: number;
   /** Options for items that do not set them. */
   defaults: ItemDefaults;
-  /** The most bytes of its history. Only in answers about a single queue. */
+  /** The maximum number of bytes of its history. Only in responses about a single queue. */
   history_bytes?: number;
   /** Its id. */
   id: Id;
   /** Its labels. */
   key_values?: KeyValues;
-  /** The most dead letters that it keeps. */
+  /** The maximum number of dead letters that it keeps. */
   max_dead_letters: number;
-  /** The most items that it may hold. Absent if there is no such limit. */
+  /** The maximum number of items that it may hold. Absent if there is no such limit. */
   max_items?: number;
   /** Its name. */
   name: string;
   /** Its pauses and drains. */
   pauses: StandingPause[];
-  /** Its taints for queries. Only in answers about a single queue, and absent if there are none. */
+  /** Its taints for queries. Only in responses about a single queue, and absent if there are none. */
   query_taints?: QueryTaints[];
   /** Revision of its last change; also the `ETag`. */
   revision: number;
@@ -2631,7 +2685,7 @@ export interface QueueInfo {
    * isolated queues.
    */
   space?: string;
-  /** Whether it works. */
+  /** Its state. */
   state: QueueState;
 }
 
@@ -2643,7 +2697,8 @@ export interface QueueActionRequest {
    */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2656,18 +2711,18 @@ export interface QueueOfCause {
   waiting: number;
 }
 
-/** Whether a queue works. */
+/** The state of a queue. */
 export type QueueState = "active" | "paused" | "draining" | "deleting";
 
 /** The sums of all queues. */
 export interface QueueTotals {
-  /** Consumers that wait for items. */
+  /** Workers that wait for items. */
   consumers_waiting: number;
   /** Items that had their last attempt, or expired. */
   dead_letters: number;
   /** Items that are not due yet. */
   delayed: number;
-  /** Items that consumers work on. */
+  /** Items that workers hold. */
   in_flight: number;
   /** The number of queues. */
   total: number;
@@ -2675,11 +2730,11 @@ export interface QueueTotals {
   waiting: number;
 }
 
-/** Limits for an identity, at each node. */
+/** The rate limit and concurrency limit of an identity, per node. */
 export interface Quotas {
-  /** The most calls at the same time, including those that wait. */
+  /** Concurrency limit: the maximum number of concurrent requests, including those that wait. */
   calls_at_once?: number;
-  /** The most calls per second. */
+  /** Rate limit: the maximum number of requests per second. */
   calls_per_second?: number;
 }
 
@@ -2702,7 +2757,7 @@ export interface ReasonPaused {
   reason: "paused";
 }
 
-/** It has taints, so only consumers that tolerate them get items. */
+/** It has taints, so only workers that tolerate them get items. */
 export interface ReasonTainted {
   /** The queries that match the channel and have taints. */
   by_query?: QueryTaints[];
@@ -2711,35 +2766,38 @@ export interface ReasonTainted {
   taints: Taint[];
 }
 
-/** There is not enough room under some limits. */
+/** Some limits do not have enough capacity. */
 export interface ReasonLimited {
   /** The limits. */
   denied_by: Blocking[];
   reason: "limited";
 }
 
-/** No waiting consumer matches, by its query and its tolerations. */
+/** No waiting worker matches, by its query and its tolerations. */
 export interface ReasonNoConsumerMatches {
   reason: "no_consumer_matches";
-  /** How many consumers wait for an item of this queue. */
+  /** How many workers wait for an item of this queue. */
   waiting: number;
 }
 
-/** Its items are to begin after others. */
+/** Its items have unfinished dependencies. */
 export interface ReasonAfter {
-  /** Some of the others, without their data. Empty if you may not see all items. */
+  /** Some of the dependencies, without their data. Empty if you may not see all items. */
   items: ItemInfo[];
   reason: "after";
 }
 
-/** An item is in flight, and the next one waits until it is done, because they are updatable or done in order. */
+/**
+ * An item is in flight, and the next one waits until it is done, because they are updatable or processed in FIFO
+ * order.
+ */
 export interface ReasonInFlight {
   /** The number. */
   items: number;
   reason: "in_flight";
 }
 
-/** A reason why consumers get no items from a channel. */
+/** A reason why workers get no items from a channel. */
 export type Reason =
   | ReasonEmpty
   | ReasonNotDue
@@ -2754,7 +2812,7 @@ export type Reason =
 export interface RedriveReply {
   /** How many were moved. */
   items: number;
-  /** True if more dead letters match. Then repeat the call. */
+  /** True if more dead letters match. If so, send the request again. */
   more: boolean;
 }
 
@@ -2769,7 +2827,8 @@ export interface ReleaseHoldRequest {
   /** Which hold. */
   hold: Id;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2782,7 +2841,7 @@ export interface ReleaseReply {
 
 /** Removes all items of a queue, or those that match. */
 export interface RemoveItemsRequest {
-  /** Changes nothing. The answer says how many items would be removed. */
+  /** Changes nothing. The response says how many items would be removed. */
   dry_run?: boolean;
   /**
    * Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. `ids` are those
@@ -2790,7 +2849,8 @@ export interface RemoveItemsRequest {
    */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2805,11 +2865,11 @@ export interface RemovedReply {
 
 /** A lease was renewed. */
 export interface RenewedReply {
-  /** The time left until the lease ends, in ms. */
+  /** The time left until the lease expires, in ms. */
   expires_in_ms: number;
   /**
-   * Whether others need the room that a hold or an item has borrowed. Then save the work and end it: the lease is not
-   * renewed beyond this time.
+   * Whether others need the capacity that a hold or an item has borrowed (preemption). If so, save the work and
+   * release it: the lease is not renewed beyond this time.
    */
   wanted_back?: boolean;
 }
@@ -2818,13 +2878,13 @@ export interface RenewedReply {
 export interface RescheduleReply {
   /** True if more items follow in the background. */
   continuing: boolean;
-  /** How many items so far. Items that a consumer has do not count. */
+  /** How many items so far. Items in flight do not count. */
   items: number;
 }
 
 /** Brings items forward: one, all that match, or all of the queue. */
 export interface RescheduleRequest {
-  /** Changes nothing. The answer says how many items would be brought forward. */
+  /** Changes nothing. The response says how many items would be brought forward. */
   dry_run?: boolean;
   /** Only this item. */
   item?: Id;
@@ -2834,7 +2894,8 @@ export interface RescheduleRequest {
    */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** Where to. */
@@ -2844,7 +2905,7 @@ export interface RescheduleRequest {
 /** Where items are brought forward to. */
 export type RescheduleTo = "front" | "now";
 
-/** What became of items of a source. */
+/** The outcomes for items of a source. */
 export interface ResolveSourcesReply {
   /** One result for each item, in order. */
   results: SourceResult[];
@@ -2855,7 +2916,8 @@ export interface ResolveSourcesRequest {
   /** 1 to 1000 items. */
   items: SentItem[];
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2869,11 +2931,11 @@ export interface RoundRobin {
   cursor: string;
 }
 
-/** A rule. */
+/** A rule: a concurrency limit, or a rate limit if it has a window. */
 export interface Rule {
   /** How many of its buckets are in use. */
   buckets: number;
-  /** The period of the calendar that is the window, in place of `per_ms`. */
+  /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** Its id. */
   id: Id;
@@ -2888,16 +2950,17 @@ export interface Rule {
   /** How many overrides it has. */
   overrides: number;
   /**
-   * The length of its window, in ms, if it has one. The limit then counts what begins within any time of this length.
+   * The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
+   * interval of this length.
    */
   per_ms?: number;
   /** Revision of its last change; also the `ETag`. */
   revision: number;
   /** How many requests it would have refused while it was in the mode `shadow`. */
   shadow_denials: number;
-  /** The name of its space. Only in answers about all spaces. */
+  /** The name of its space. Only in responses about all spaces. */
   space?: string;
-  /** Whether it is in force. */
+  /** Whether it is active. */
   state: RuleState;
   /** The time zone of `each`. */
   time_zone?: string;
@@ -2933,7 +2996,7 @@ export interface Schedule {
   channel: Id;
   /** When the item is added. */
   cron: string[];
-  /** What happens if the cluster was not there at a due time. */
+  /** What happens if the cluster was unavailable at a due time. */
   if_missed: IfMissed;
   /** The item. */
   item: NewItem;
@@ -2941,7 +3004,7 @@ export interface Schedule {
   key_values: KeyValues;
   /** What happened at the last due time. */
   last?: LastDue;
-  /** When the item is added next, in this time zone. Absent if the expressions name no time in the next years. */
+  /** When the item is added next, in this time zone. Absent if the expressions match no time in the coming years. */
   next_at?: string;
   /** The revision of its last change. */
   revision: number;
@@ -2954,7 +3017,8 @@ export interface ScheduleActionRequest {
   /** The key values of the item. */
   key_values: KeyValues;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -2971,14 +3035,14 @@ export interface SentItem {
 
 /** A session, as its owner sees it. */
 export interface Session {
-  /** The time left until its lease ends, in ms. */
+  /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
   /** The secret that identifies it. */
   session: SessionId;
 }
 
 /**
- * The secret that identifies a session. Everybody who knows it can use the locks of the session, so debug output
+ * The secret that identifies a session. Any client that knows it can use the locks of the session, so debug output
  * hides it.
  */
 export type SessionId = Id;
@@ -2989,7 +3053,8 @@ export type SessionId = Id;
  */
 export interface SessionRequest {
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** Which session. */
@@ -3006,29 +3071,31 @@ export interface SetCounterRequest {
   /** Which counter. */
   key_values: KeyValues;
   /**
-   * With `true`, the counter stays as it is, and `amount` is what has begun in the windows that count only these key
-   * values. So 0 gives a customer their whole quota back.
+   * With `true`, the counter stays as it is, and `amount` is what has started in the windows that count only these
+   * key values. So 0 resets the quota of a customer.
    */
   only_begun?: boolean;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
-/** Adds an item again and again. */
+/** Adds an item on a cron schedule. */
 export interface SetScheduleRequest {
   /**
    * When it is added: 1 to 8 cron expressions with the fields minute, hour, day of the month, month and day of the
    * week. A field for seconds may come first.
    */
   cron: string[];
-  /** What happens if the cluster was not there at a due time. The default is `add_one`. */
+  /** What happens if the cluster was unavailable at a due time. The default is `add_one`. */
   if_missed?: IfMissed;
   /** The item. Each time, it is added as by `POST /v1/queues/{queue}/items`. It cannot have an `idempotency_key`. */
   item: NewItem;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The time zone of these expressions, by its IANA name. The default is `UTC`. */
@@ -3038,7 +3105,7 @@ export interface SetScheduleRequest {
 /** What to do with a delivery. */
 export type SettleAction = "ack" | "nack" | "release" | "extend";
 
-/** What became of the deliveries, and the next items. */
+/** The outcomes of the deliveries, and the next items. */
 export interface SettleReply {
   /** The next items. If there are none, call `dequeue`, which can wait for some. */
   next: Delivery[];
@@ -3046,28 +3113,29 @@ export interface SettleReply {
   results: SettleResult[];
 }
 
-/** Settles several deliveries, and takes the next items in the same call. */
+/** Settles several deliveries, and takes the next items in the same request. */
 export interface SettleRequest {
   /** 1 to 1000 deliveries. */
   items: Settlement[];
   /**
-   * What to take afterwards. The call never waits for the next items, because you must know at once whether you have
-   * settled the others. So `wait_ms` is not allowed here.
+   * What to take afterwards. The request never waits for the next items, because you must know at once whether you
+   * have settled the others. So `wait_ms` is not allowed here.
    */
   next?: DequeueRequest;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
-/** What became of one delivery. It has either `status` or `error`. */
+/** The outcome of one delivery. It has either `status` or `error`. */
 export interface SettleResult {
-  /** With `retry`: the time until it is tried again, in ms. */
+  /** With `retry`: the retry delay, in ms. */
   delay_ms?: number;
   /** Why nothing happened. */
   error?: Problem;
-  /** With `extended`: the time left until the lease ends, in ms. */
+  /** With `extended`: the time left until the lease expires, in ms. */
   expires_in_ms?: number;
   /** The item. */
   item: Id;
@@ -3076,24 +3144,24 @@ export interface SettleResult {
   /** With `extended`: whether a newer item waits in its place. Then you may stop early. */
   superseded?: boolean;
   /**
-   * With `extended`: whether others need the room that it has borrowed. Then save the work and return the item: its
-   * lease is not renewed beyond this time.
+   * With `extended`: whether others need the capacity that it has borrowed (preemption). If so, save the work and
+   * return the item: its lease is not renewed beyond this time.
    */
   wanted_back?: boolean;
 }
 
-/** What became of a delivery. */
+/** The outcome of a delivery. */
 export type SettleStatus = "done" | "again" | "retry" | "dead_letter" | "superseded" | "released" | "extended" | "cancelled";
 
 /** What to do with one delivery. */
 export interface Settlement {
   /** What to do with it. */
   action: SettleAction;
-  /** With `ack`: the item has to be done again after so many ms. Earlier failures no longer count. */
+  /** With `ack`: the item is delivered again after this delay, in ms. Earlier failures no longer count. */
   again_in_ms?: number;
-  /** With `nack`: the time until the next attempt, in ms. It replaces the backoff. */
+  /** With `nack`: the retry delay, in ms. It replaces the backoff. */
   delay_ms?: number;
-  /** With `nack`: the item is never tried again, and becomes a dead letter at once. */
+  /** With `nack`: the item is not retried, and is dead-lettered immediately. */
   give_up?: boolean;
   /** The item. */
   item: Id;
@@ -3102,21 +3170,22 @@ export interface Settlement {
   /** The lease token of the delivery. */
   lease_token: LeaseToken;
   /**
-   * With `ack` or `nack`: what the work has returned, any JSON of at most 16 KiB. Whoever has added the item can get
-   * it, and the history keeps it.
+   * With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
+   * history keeps it.
    */
   output?: any;
-  /** With `nack`: its new place in the channel. It replaces `retry_position`. */
+  /** With `nack`: its new position in the channel. It replaces `retry_position`. */
   position?: Position;
   /**
-   * With `extend`: how far the work is, as a text for people, such as `40%`, or a link to its log. At most 256 bytes.
+   * With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most 256
+   * bytes.
    */
   progress?: string;
   /** With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
 }
 
-/** What became of one item of a source. */
+/** The outcome for one item of a source. */
 export interface SourceResult {
   /** The last position of its source. New items need higher ones. */
   last_position: number;
@@ -3139,13 +3208,13 @@ export interface Space {
   number: number;
   /** The queue for which the space was made, when it was isolated. */
   queue?: string;
-  /** The space that the queue comes from. Calls that name the queue there are sent on. */
+  /** The space that the queue comes from. Requests that name the queue there are forwarded. */
   queue_from?: string;
-  /** What happens with it. */
+  /** Its state. */
   state: SpaceState;
 }
 
-/** What happens with a space. */
+/** The state of a space. */
 export type SpaceState = "creating" | "active" | "deleting";
 
 /** All spaces. */
@@ -3162,17 +3231,17 @@ export interface StandingPause {
   query?: Query;
 }
 
-/** When a consumer gets an item, in ms from now. */
+/** When a worker gets an item, in ms from now. */
 export interface StartEstimate {
-  /** The beginning of a range in which about four of five items begin. */
+  /** The start of a range in which about four out of five items start. */
   earliest_in_ms: number;
   /** The end of this range. */
   latest_in_ms: number;
-  /** It begins before this as often as after it. */
+  /** The median: the item is as likely to start before this as after it. */
   likely_in_ms: number;
 }
 
-/** A mark on a channel. Only consumers that tolerate it get items from this channel. */
+/** A mark on a channel. Only workers that tolerate it get items from this channel. */
 export interface Taint {
   /** What it does. */
   effect: TaintEffect;
@@ -3196,7 +3265,8 @@ export interface TaintChannelsRequest {
   /** Selects channels by conditions on their keys and metadata. Leave it out for the whole queue. */
   query?: Query | string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The new taints, which replace those for the same query. At most 32. An empty list removes the old ones. */
@@ -3236,7 +3306,7 @@ export interface Tests {
 export interface TokenInfo {
   /** How old it is, in ms. */
   age_ms: number;
-  /** When it ends, in ms. Absent if it does not. */
+  /** When it expires, in ms. Absent if it does not. */
   expires_in_ms?: number;
   /**
    * How long ago it was used, in ms. There may have been more uses in the hour after that. Absent if it never was.
@@ -3244,7 +3314,7 @@ export interface TokenInfo {
   last_used_ago_ms?: number;
 }
 
-/** Selects taints that a consumer tolerates, as in Kubernetes. */
+/** Selects taints that a worker tolerates, as in Kubernetes. */
 export interface Toleration {
   /** The effect of the taint. Without it, every effect is tolerated. */
   effect?: TaintEffect;
@@ -3261,13 +3331,13 @@ export type TolerationOperator = "Equal" | "Exists";
 
 /** Makes another node the leader of a group. */
 export interface TransferLeaderRequest {
-  /** The node that is to lead. It must vote in the group. */
+  /** The new leader. It must be a voter in the group. */
   node: number;
 }
 
-/** Why nobody can say when an item begins. */
+/** Why the start of an item cannot be estimated. */
 export interface UnknownStart {
-  /** The same for people, as a part of a sentence. */
+  /** The reason as a human-readable phrase. */
   detail: string;
   /**
    * `not_waiting`, `no_history`, `paused`, `no_worker`, `after_others`, `held_back` or `too_far`. Later versions may
@@ -3278,7 +3348,7 @@ export interface UnknownStart {
 
 /** A rule to try out. */
 export interface UnsavedRule {
-  /** Its window of the calendar, in place of `per_ms`, in UTC. */
+  /** Its calendar window, instead of `per_ms`, in UTC. */
   each?: CalendarPeriod;
   /** The key values of the counters that it applies to. */
   key_values: KeyValues;
@@ -3290,22 +3360,22 @@ export interface UnsavedRule {
   name: string;
   /**
    * The length of its window, in ms. A new rule counts from zero. If there is a stored rule with this name and these
-   * key values, the answer is as if that rule were changed: leave this out to keep its window, and 0 takes it away.
+   * key values, the response is as if that rule were changed: leave this out to keep its window, and 0 removes it.
    */
   per_ms?: number;
 }
 
-/** Changes an identity. What is absent stays as it is. */
+/** Changes an identity. Omitted fields are unchanged. */
 export interface UpdateIdentityRequest {
   /** Names of client certificates. This replaces all of them. */
   certificates?: string[];
-  /** Signed tokens that prove this identity. This replaces all of them. */
+  /** Signed tokens that authenticate this identity. This replaces all of them. */
   claims?: Claims[];
   /** What it may do. This replaces all of its grants. */
   grants?: Grant[];
-  /** Its limits. */
+  /** Its quotas. */
   quotas?: Quotas;
-  /** Whether all of its tokens end now. */
+  /** Whether to revoke all of its tokens now. */
   revoke_tokens?: boolean;
 }
 
@@ -3320,7 +3390,8 @@ export interface UpdateOverrideRequest {
   /** The new name. Leave it out to keep the old one. */
   name?: string;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
@@ -3329,24 +3400,31 @@ export interface UpdateOverrideRequest {
 export interface UpdateQueueRequest {
   /** Options for items that do not set them. */
   defaults?: ItemDefaults;
-  /** The most bytes of its history. If you leave it out, it stays as it is, because older clients do not know it. */
+  /**
+   * The maximum number of bytes of its history. If you leave it out, it stays as it is, because older clients do not
+   * know it.
+   */
   history_bytes?: number;
   /**
-   * The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of
-   * the identity that has added the most. The default is 10,000.
+   * The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
+   * oldest of the identity that has added the most. The default is 10,000.
    */
   max_dead_letters?: number;
-  /** The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`, which is the default. */
+  /**
+   * Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
+   * which is the default.
+   */
   max_items?: Limit;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
 }
 
 /** Replaces a rule's limit and mode, and its name if given. */
 export interface UpdateRuleRequest {
-  /** New window of the calendar, in place of `per_ms`. */
+  /** New calendar window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** Must be the key values of the rule, because these never change. */
   key_values?: KeyValues;
@@ -3356,10 +3434,11 @@ export interface UpdateRuleRequest {
   mode: RuleMode;
   /** The new name. Leave it out to keep the old one. */
   name?: string;
-  /** New length of the window, in ms. Leave it out to keep the old one. 0 takes the window away. */
+  /** New length of the window, in ms. Leave it out to keep the old one. 0 removes the window. */
   per_ms?: number;
   /**
-   * For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same.
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
    */
   request_id?: string;
   /** The new time zone of the calendar, such as `Europe/Berlin`. Leave it out to keep the old one. */
@@ -3368,20 +3447,20 @@ export interface UpdateRuleRequest {
 
 /** Whether a fencing token is valid. */
 export interface ValidateReply {
-  /** If it is valid: the time left until the holder's lease ends, in ms. */
+  /** If it is valid: the time left until the holder's lease expires, in ms. */
   expires_in_ms?: number;
   /** The newest token of this lock. Absent if the lock is not in use. */
   newest_token?: number;
   /**
-   * True if somebody holds the lock with this token now. In any case, the resource must refuse a token that is
-   * smaller than one it has seen before, because a lease alone does not keep others out.
+   * True if the lock is held with this token now. In any case, the resource must refuse a token that is smaller than
+   * one it has seen before, because a lease alone does not guarantee mutual exclusion.
    */
   valid: boolean;
 }
 
 /** Asks whether a fencing token is valid. This renews nothing. */
 export interface ValidateRequest {
-  /** The token that somebody has shown to the protected resource. */
+  /** The token that a client has presented to the protected resource. */
   token: number;
 }
 
@@ -3440,7 +3519,7 @@ export interface WaitingChannel {
   waits_ms: number;
 }
 
-/** A consumer that waits for items of a queue. */
+/** A worker that waits for items of a queue. */
 export interface WaitingConsumer {
   /** The name that it gave. */
   consumer?: string;
@@ -3471,11 +3550,11 @@ export interface WatchReply {
 export interface WatchRequest {
   /** 1 to 1000 deliveries. */
   items: Delivered[];
-  /** How long to wait, in ms, at most 60000. With 0, the default, the call does not wait. */
+  /** The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait. */
   wait_ms?: number;
 }
 
-/** A key whose values take turns, some of them more than one in a row. */
+/** A key whose values take turns, some of them more than one in a row (weighted fair queuing). */
 export interface WeightedFair {
   /** The key, or `metadata.` and a metadata key. */
   key: string;
@@ -3483,9 +3562,9 @@ export interface WeightedFair {
   weights?: FairWeight[];
 }
 
-/** Something that an answer could not know. */
+/** A limitation of a simulation. */
 export interface WhatIfGap {
-  /** The same for people, as a part of a sentence. */
+  /** The reason as a human-readable phrase. */
   detail: string;
   /**
    * `short_history`, `poor_fit`, `rule_unused`, `too_much`, `other_users`, `places`, `queries`, `options`,
@@ -3496,13 +3575,13 @@ export interface WhatIfGap {
 
 /** Work with the same values. */
 export interface WhatIfGroup {
-  /** The same work, played with the changes. */
+  /** The same work, simulated with the changes. */
   changed: WhatIfWaits;
   /** The number of attempts. */
   count: number;
   /** What really happened. */
   real: WhatIfWaits;
-  /** The same work, played without the changes. The nearer this is to `real`, the more you can trust `changed`. */
+  /** The same work, simulated without the changes. The closer this is to `real`, the more you can trust `changed`. */
   unchanged: WhatIfWaits;
   /** The values by key. Keys that the work does not have are left out. */
   values: Record<string, any>;
@@ -3518,40 +3597,41 @@ export interface WhatIfLimit {
   rule: string;
 }
 
-/** A queue that was played. */
+/** A queue that was simulated. */
 export interface WhatIfQueue {
   /** The same with the changes. */
   changed_places: number;
   /** Its name. */
   name: string;
-  /** How many items its workers can have at once, as far as they have shown it. */
+  /** The number of slots of its workers, as far as it was observed. */
   places: number;
 }
 
-/** Who waited how long, and how long they would have waited. */
+/** The actual and the simulated wait times. */
 export interface WhatIfReply {
-  /** What the answer could not know, the most important first. */
+  /** The limitations of the simulation, the most important first. */
   gaps: WhatIfGap[];
   /** The keys of the groups. */
   group_by: string[];
-  /** At most 100 groups. Those for which most changes come first. */
+  /** At most 100 groups. Those that change most come first. */
   groups: WhatIfGroup[];
-  /** The queues that were played. */
+  /** The queues that were simulated. */
   queues: WhatIfQueue[];
-  /** How far the answer reaches back, in ms. */
+  /** How far the response reaches back, in ms. */
   since_ms: number;
   /** All work. */
   total: WhatIfGroup;
 }
 
-/** Asks who would have waited how long with other limits, shares or workers. */
+/** Simulates past wait times with other limits, shares or workers. */
 export interface WhatIfRequest {
   /** Work with the same values of these keys is one group. By default, these are the keys of the changed rules. */
   group_by?: string[];
   /** Other limits. */
   limits?: WhatIfLimit[];
   /**
-   * The name or id of the queue. Without it, the queues are played whose history has work under the changed rules.
+   * The name or id of the queue. Without it, the simulation covers the queues whose history has work under the
+   * changed rules.
    */
   queue?: string;
   /** Other shares. */
@@ -3572,33 +3652,33 @@ export interface WhatIfShare {
   rule: string;
 }
 
-/** How long some work waited, in ms. Work that has not begun counts with its wait until now. */
+/** How long some work waited, in ms. Work that has not started counts with its wait until now. */
 export interface WhatIfWaits {
   /** The longest wait. */
   max_ms: number;
   /** The average. */
   mean_ms: number;
-  /** Half waited no longer. */
+  /** The median. */
   median_ms: number;
-  /** Nine in ten waited no longer. */
+  /** The 90th percentile. */
   p90_ms: number;
-  /** How many have not begun until now. */
+  /** How many have not started yet. */
   still_waiting: number;
 }
 
 /**
- * Other places of workers. A worker has a place for each item that it can have at the same time. Give either `add` or
- * `places`.
+ * A different number of worker slots. A worker has a slot for each item that it can have at the same time. Give
+ * either `add` or `places`.
  */
 export interface WhatIfWorkers {
-  /** So many more, or fewer if it is negative. */
+  /** The number of slots to add, or to remove if it is negative. */
   add?: number;
   /**
-   * The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their
-   * proportions.
+   * The name of a worker. Only workers that ask for the same items change. Without it, all kinds of workers keep
+   * their proportions.
    */
   like?: string;
-  /** So many in all. */
+  /** The total number of slots. */
   places?: number;
 }
 

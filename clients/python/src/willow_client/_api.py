@@ -21,8 +21,8 @@ class Locks(Part[R]):
     @both
     async def acquire(self, **request: Unpack[t.AcquireRequest]) -> t.AcquireReply:
         """Acquires one or several locks for a session. You get either all of them or none. Without `session`, Willow
-        starts a new session. With `wait_ms`, the call waits in line. Each lock comes with a fencing token, which is
-        larger than all earlier ones. In case the reply gets lost, send a `request_id`, and repeat the call with the
+        starts a new session. With `wait_ms`, the request joins the wait queue. Each lock comes with a fencing token,
+        which is larger than all earlier ones. In case the response is lost, send a `request_id`, and retry with the
         same one.
 
         Arguments:
@@ -32,10 +32,10 @@ class Locks(Part[R]):
             mode (LockMode): How to hold it.
             owner (str): A name for the holder, shown to others.
             permits (int): Only for a semaphore: how many permits to take, 1 to `max_permits`.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
-            session (SessionId): The session that is to hold it.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            session (SessionId): The session that will hold it.
             ttl_ms (int): The lease of the session, in ms.
-            wait_ms (int): How long to wait in line, in ms.
+            wait_ms (int): The timeout: how long to wait for the locks, in ms.
         """
         return await self._core.grant("POST /v1/locks", body=request)
 
@@ -45,7 +45,7 @@ class Locks(Part[R]):
 
         Arguments:
             session (SessionId, required): The session that holds the lock.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             token (int): The fencing token of the lock.
         """
         return await self._core.repeatable("POST /v1/locks/{lock}/heartbeat", lock, body=request)
@@ -56,29 +56,30 @@ class Locks(Part[R]):
 
         Arguments:
             session (SessionId, required): The session that holds the lock.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             token (int): The fencing token of the lock.
         """
         return await self._core.change("POST /v1/locks/{lock}/release", lock, body=request)
 
     @both
     async def downgrade(self, lock: str, /, **request: Unpack[t.HeldLockRequest]) -> t.LockGrant:
-        """Turns an exclusive lock into a shared one. Nobody else can get it in between, and the token stays the same.
+        """Turns an exclusive lock into a shared one. No other session can get it in between, and the token stays the
+        same.
 
         Arguments:
             session (SessionId, required): The session that holds the lock.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             token (int): The fencing token of the lock.
         """
         return await self._core.change("POST /v1/locks/{lock}/downgrade", lock, body=request)
 
     @both
     async def validate(self, lock: str, /, **request: Unpack[t.ValidateRequest]) -> t.ValidateReply:
-        """Says whether somebody holds the lock with this token now. The resource that the lock protects can ask this.
-        The answer is never out of date, and nothing is renewed. If nobody holds the lock, no token is valid.
+        """Reports whether the lock is held with this token now. The resource that the lock protects can ask this. The
+        response is never out of date, and nothing is renewed. If the lock is not held, no token is valid.
 
         Arguments:
-            token (int, required): The token that somebody has shown to the protected resource.
+            token (int, required): The token that a client has presented to the protected resource.
         """
         return await self._core.repeatable("POST /v1/locks/{lock}/validate", lock, body=request)
 
@@ -88,22 +89,23 @@ class Locks(Part[R]):
         return await self._core.read("GET /v1/locks/{lock}", lock)
 
     def find(self, query: str | t.Query = "") -> Results[R, t.LockInfo]:
-        """Finds locks that somebody holds or waits for. The query can also use `_willow_holding`, `_willow_waiting`, and
-        of the first holder `_willow_owner` and `_willow_held_for_ms`.
+        """Finds locks that have holders or waiters. The query can also use `_willow_holding`, `_willow_waiting`, and of
+        the first holder `_willow_owner` and `_willow_held_for_ms`.
         """
         return Results(self, query, "POST /v1/locks/query")
 
     def follow(self, query: str = "") -> Events[R, t.LockInfo]:
         """Sends an event whenever a matching lock gets another holder or waiter, or is not used any more. A renewed
-        lease is no event. The stream begins with the locks that are in use now. This is `text/event-stream`, so a
-        browser can read it with `EventSource`, and `curl` needs `-N`. The data of each event is JSON. To continue a
-        stream after an interruption, send the last id that you got in the header `Last-Event-ID`, to any node.
+        lease is not an event. The stream starts with the locks that are in use now. These are server-sent events
+        (`text/event-stream`), so a browser can read it with `EventSource`, and `curl` needs `-N`. The data of each
+        event is JSON. To resume a stream after an interruption, send the last id that you got in the header `Last-
+        Event-ID`, to any node.
         """
         return Events(self, query, "GET /v1/locks/events")
 
     @both
     async def force_release(self, lock: str, /, *, by: str | None = None, reason: str | None = None) -> t.ForceReleaseReply:
-        """Takes a lock away from all its holders. The next in line gets it. Willow writes this to the audit log. The old
+        """Revokes a lock from all its holders. The next waiter gets it. Willow writes this to the audit log. The old
         holders notice it only at their next heartbeat. Until then, only the fencing token protects the resource from
         them.
         """
@@ -111,11 +113,11 @@ class Locks(Part[R]):
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the locks have that match a query, and the most frequent values of each key.
+        """Returns the keys of the locks that match a query, and the most frequent values of each key.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
@@ -123,7 +125,9 @@ class Locks(Part[R]):
 
     @both
     async def chain(self, lock: str, /) -> t.Chain:
-        """Says who has the lock, which lock or limit this one waits for, who has that, and so on."""
+        """Returns the wait chain: who holds the lock, which lock or limit that holder waits for, who holds that, and so
+        on.
+        """
         return await self._core.read("GET /v1/locks/{lock}/chain", lock)
 
 
@@ -131,10 +135,10 @@ class LockHistory(Part[R]):
     """The calls for lock history."""
 
     def find(self, query: str | t.Query = "") -> Results[R, t.PastHolder]:
-        """Finds those who have had locks lately, or still have them. Without `order_by`, the latest grants come first.
-        The keys of the query are those of the locks. It can also use `_willow_lock`, `_willow_owner`,
-        `_willow_token`, `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A
-        lock remembers its last 100 grants, and a space some ten thousand.
+        """Finds recent and current lock holders. Without `order_by`, the latest grants come first. The keys of the query
+        are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`,
+        `_willow_began_ago_ms`, `_willow_ended_ago_ms`, `_willow_held_for_ms` and `_willow_end`. A lock remembers its
+        last 100 grants, and a space some ten thousand.
         """
         return Results(self, query, "POST /v1/locks/history/query")
 
@@ -148,28 +152,28 @@ class Sessions(Part[R]):
 
         Arguments:
             owner (str): A name for the holder, shown to others.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             ttl_ms (int): The lease, in ms.
         """
         return await self._core.grant("POST /v1/sessions", body=request)
 
     @both
     async def heartbeat(self, **request: Unpack[t.SessionRequest]) -> t.RenewedReply:
-        """Renews the lease of the session. So it keeps its locks, and its places in line.
+        """Renews the lease of the session. So it keeps its locks, and its positions in wait queues.
 
         Arguments:
             session (SessionId, required): Which session.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.repeatable("POST /v1/sessions/heartbeat", body=request)
 
     @both
     async def end(self, **request: Unpack[t.SessionRequest]) -> t.EndSessionReply:
-        """Releases all locks of the session, and gives up its places in line.
+        """Releases all locks of the session, and removes it from all wait queues.
 
         Arguments:
             session (SessionId, required): Which session.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/sessions/end", body=request)
 
@@ -185,13 +189,13 @@ class Rules(Part[R]):
 
     @both
     async def create(self, **request: Unpack[t.CreateRuleRequest]) -> t.Rule:
-        """The rule applies to all counters that have its keys with the same values. `any` stands for every value. Each
-        combination of values has a bucket of its own, with a count of its own. Counters that exist already are
-        included.
+        """Creates a concurrency limit or a rate limit. The rule applies to all counters that have its keys with the same
+        values. `any` stands for every value. Each combination of values has a bucket of its own, with a count of its
+        own. Counters that exist already are included.
 
-        With `per_ms`, the rule has a window: it limits what begins within any time of this length, such as 100 a
-        minute. With `each`, the window is a period of the calendar, such as a month. It counts from its creation.
-        Another rule with the same key values can limit what is in use at the same time.
+        With `per_ms`, the rule is a rate limit with a sliding window: it limits what starts within any interval of
+        this length, such as 100 per minute. With `each`, the window is a calendar period, such as a month. It counts
+        from its creation. Another rule with the same key values can add a concurrency limit.
 
         Arguments:
             key_values (KeyValues, required): The rule applies to counters that have all these keys with the same
@@ -200,10 +204,10 @@ class Rules(Part[R]):
             name (str, required): Unique among rules.
             beside (bool): With `true`, other rules may have the same key values, if they have another window, or
                 none.
-            each (CalendarPeriod): Gives the rule a window of the calendar in place of `per_ms`.
+            each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
-            per_ms (int): Gives the rule a window of this length, in ms.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of `each`, such as `Europe/Berlin`.
         """
         return await self._core.change("POST /v1/limiter/rules", body=request)
@@ -221,10 +225,10 @@ class Rules(Part[R]):
             name (str, required): Unique among rules.
             beside (bool): With `true`, other rules may have the same key values, if they have another window, or
                 none.
-            each (CalendarPeriod): Gives the rule a window of the calendar in place of `per_ms`.
+            each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
-            per_ms (int): Gives the rule a window of this length, in ms.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of `each`, such as `Europe/Berlin`.
         """
         return await ensure_rule(self._core, request)
@@ -237,26 +241,26 @@ class Rules(Part[R]):
     @both
     async def update(self, rule: str, /, if_revision: int | None = None, **request: Unpack[t.UpdateRuleRequest]) -> t.Rule:
         """Replaces the limit and the mode, and the name and the window if you give them. If more than a lowered limit is
-        in use, it stays in use until it is given back.
+        in use, it stays in use until it is released.
 
-        A window of another length applies at once to all that has begun and was still in the old window. If a rule
+        A window of another length applies at once to all that has started and was still in the old window. If a rule
         gets its first window, it counts from zero.
 
         Arguments:
             limit (Limit, required): New limit.
             mode (RuleMode, required): New mode.
-            each (CalendarPeriod): New window of the calendar, in place of `per_ms`.
+            each (CalendarPeriod): New calendar window, instead of `per_ms`.
             key_values (KeyValues): Must be the key values of the rule, because these never change.
             name (str): The new name.
             per_ms (int): New length of the window, in ms.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The new time zone of the calendar, such as `Europe/Berlin`.
         """
         return await self._core.change("PUT /v1/limiter/rules/{rule}", rule, body=request, if_revision=if_revision)
 
     @both
     async def delete(self, rule: str, /, *, if_revision: int | None = None) -> None:
-        """Removes the rule and all its overrides. Callers that waited for room under it go on."""
+        """Removes the rule and all its overrides. Callers that waited for capacity under it proceed."""
         await self._core.change("DELETE /v1/limiter/rules/{rule}", rule, if_revision=if_revision)
 
     def find(self, query: str | t.Query = "") -> Results[R, t.Rule]:
@@ -265,7 +269,7 @@ class Rules(Part[R]):
 
     @both
     async def explain(self, **request: Unpack[t.ExplainRequest]) -> t.Explanation:
-        """Says whether an increment would succeed, and why. It lists every rule that has a key in common with the
+        """Reports whether an increment would succeed, and why. It lists every rule that has a key in common with the
         counter, and changes nothing. With `rules`, you can try out new rules.
 
         Arguments:
@@ -277,11 +281,11 @@ class Rules(Part[R]):
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the rules have that match a query, and the most frequent values of each key.
+        """Returns the keys of the rules that match a query, and the most frequent values of each key.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
@@ -296,16 +300,16 @@ class Overrides(Part[R]):
         """Gives some counters of the rule another limit. Where an override applies, it replaces the limit of the rule.
         If several overrides apply, all of them are enforced.
 
-        With `guarantee`, it is a share. It replaces nothing: so much of the rule's own limit is guaranteed to these
+        With `guarantee`, it is a share. It replaces nothing: this much of the rule's own limit is guaranteed to these
         counters. Others use this part while it is idle.
 
         Arguments:
             key_values (KeyValues, required): The override applies to counters with these key values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among the rule's overrides.
-            guarantee (int): Makes this a share: so much of the rule's limit is guaranteed to counters with these key
-                values.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            guarantee (int): Makes this a share: this much of the rule's limit is guaranteed to counters with these
+                key values.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/limiter/rules/{rule}/overrides", *self._scope, body=request)
 
@@ -323,7 +327,7 @@ class Overrides(Part[R]):
             guarantee (int): What a share guarantees from now on.
             key_values (KeyValues): Must be the key values of the override, because these never change.
             name (str): The new name.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PUT /v1/limiter/rules/{rule}/overrides/{override}", *self._scope, override, body=request, if_revision=if_revision)
 
@@ -343,42 +347,42 @@ class Counters(Part[R]):
     @both
     async def increment(self, **request: Unpack[t.IncrementRequest]) -> t.IncrementReply:
         """Adds an amount to a counter, but only if all limits allow it. With `hold`, the amount has a lease, and is
-        given back when the lease ends. With `wait_ms`, the call waits in line until there is room. If it is refused,
-        the answer lists every limit that does not have enough room.
+        released when the lease expires. With `wait_ms`, the request waits until there is capacity. If it is refused,
+        the response lists every limit that does not have enough capacity.
 
         Arguments:
             key_values (KeyValues, required): Which counter.
             amount (int): The amount, at least 1.
             hold (HoldSpec): Binds the amount to a lease.
             owner (str): With `hold`: a name for the holder, shown to others.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
-            wait_ms (int): How long to wait for room under the limits, in ms.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            wait_ms (int): The timeout: how long to wait for capacity under the limits, in ms.
         """
         return await self._core.grant("POST /v1/limiter/counters/increment", body=request)
 
     @both
     async def decrement(self, **request: Unpack[t.DecrementRequest]) -> t.Counter:
-        """Takes an amount from a counter. The part that belongs to holds and to items in flight stays. A counter
+        """Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays. A counter
         disappears when it reaches 0.
 
         Arguments:
             key_values (KeyValues, required): Which counter.
             amount (int): The amount, at least 1.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/limiter/counters/decrement", body=request)
 
     @both
     async def set(self, **request: Unpack[t.SetCounterRequest]) -> t.Counter:
         """Sets a counter without checking any limit. This is for repairs. The part that belongs to holds and to items in
-        flight stays. With `only_begun`, it gives somebody a quota back.
+        flight stays. With `only_begun`, it resets a quota.
 
         Arguments:
             amount (int, required): The new amount, without holds and items in flight.
             key_values (KeyValues, required): Which counter.
-            only_begun (bool): With `true`, the counter stays as it is, and `amount` is what has begun in the windows
-                that count only these key values.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            only_begun (bool): With `true`, the counter stays as it is, and `amount` is what has started in the
+                windows that count only these key values.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PUT /v1/limiter/counters", body=request)
 
@@ -393,11 +397,11 @@ class Counters(Part[R]):
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the counters have that match a query, and the most frequent values of each key.
+        """Returns the keys of the counters that match a query, and the most frequent values of each key.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
@@ -413,18 +417,18 @@ class Holds(Part[R]):
 
         Arguments:
             hold (Id, required): Which hold.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             ttl_ms (int): The new lease, in ms.
         """
         return await self._core.repeatable("POST /v1/limiter/holds/heartbeat", body=request)
 
     @both
     async def release(self, **request: Unpack[t.ReleaseHoldRequest]) -> t.ReleaseHoldReply:
-        """Gives back the amount of a hold.
+        """Releases the amount of a hold.
 
         Arguments:
             hold (Id, required): Which hold.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/limiter/holds/release", body=request)
 
@@ -442,7 +446,7 @@ class Buckets(Part[R]):
         """Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come
         first. A query can also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`,
         `_willow_fullness` (in percent), `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that
-        count nothing, and for which nobody waits, are left out.
+        count nothing, and have no waiters, are left out.
         """
         return Results(self, query, "POST /v1/limiter/buckets/query")
 
@@ -455,12 +459,13 @@ class Queues(Part[R]):
         """Arguments:
             name (str, required): Unique among queues.
             defaults (ItemDefaults): Options for items that do not set them.
-            history_bytes (int): The most bytes of its history.
+            history_bytes (int): The maximum number of bytes of its history.
             key_values (KeyValues): Labels by which queries find the queue.
-            max_dead_letters (int): The most dead letters that it keeps.
-            max_items (Limit): The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
-                which is the default.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            max_dead_letters (int): The size of its dead-letter queue: the maximum number of dead letters that it
+                keeps.
+            max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
+                flight), or `"unlimited"`, which is the default.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues", body=request)
 
@@ -473,12 +478,13 @@ class Queues(Part[R]):
         Arguments:
             name (str, required): Unique among queues.
             defaults (ItemDefaults): Options for items that do not set them.
-            history_bytes (int): The most bytes of its history.
+            history_bytes (int): The maximum number of bytes of its history.
             key_values (KeyValues): Labels by which queries find the queue.
-            max_dead_letters (int): The most dead letters that it keeps.
-            max_items (Limit): The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
-                which is the default.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            max_dead_letters (int): The size of its dead-letter queue: the maximum number of dead letters that it
+                keeps.
+            max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
+                flight), or `"unlimited"`, which is the default.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await ensure_queue(self._core, request)
 
@@ -488,11 +494,11 @@ class Queues(Part[R]):
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the queues have that match a query, and the most frequent values of each key.
+        """Returns the keys of the queues that match a query, and the most frequent values of each key.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
@@ -500,8 +506,8 @@ class Queues(Part[R]):
 
     @both
     async def what_if(self, **request: Unpack[t.WhatIfRequest]) -> t.WhatIfReply:
-        """Plays the history of queues again, with other limits, shares or workers, and says who would have waited how
-        long. Nothing is changed. You must be allowed to see the rules that you name, and everything in the queues.
+        """Replays the history of queues with other limits, shares or workers, and returns the simulated wait times.
+        Nothing is changed. You must be allowed to see the rules that you name, and everything in the queues.
 
         Arguments:
             group_by (list[str]): Work with the same values of these keys is one group.
@@ -529,10 +535,11 @@ class Queue(Part[R]):
 
         Arguments:
             defaults (ItemDefaults): Options for items that do not set them.
-            history_bytes (int): The most bytes of its history.
-            max_dead_letters (int): The most dead letters that it keeps.
-            max_items (Limit): The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            history_bytes (int): The maximum number of bytes of its history.
+            max_dead_letters (int): The maximum number of dead letters that it keeps.
+            max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
+                flight), or `"unlimited"`.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PATCH /v1/queues/{queue}", *self._scope, body=request, if_revision=if_revision)
 
@@ -543,33 +550,33 @@ class Queue(Part[R]):
 
         Arguments:
             defaults (ItemDefaults): Options for items that do not set them.
-            history_bytes (int): The most bytes of its history.
-            max_dead_letters (int): The most dead letters that it keeps.
-            max_items (Limit): The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
-                which is the default.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            history_bytes (int): The maximum number of bytes of its history.
+            max_dead_letters (int): The maximum number of dead letters that it keeps.
+            max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
+                flight), or `"unlimited"`, which is the default.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PUT /v1/queues/{queue}", *self._scope, body=request, if_revision=if_revision)
 
     @both
     async def delete(self, *, if_revision: int | None = None) -> t.DeletingReply:
-        """Removes the queue and its contents. The answer comes at once, and callers no longer see the queue. Willow
-        removes its contents in the background.
+        """Removes the queue and its contents. The response is sent immediately, and callers no longer see the queue.
+        Willow removes its contents in the background.
         """
         return await self._core.change("DELETE /v1/queues/{queue}", *self._scope, if_revision=if_revision)
 
     @both
     async def isolate(self, **request: Unpack[t.IsolateQueueRequest]) -> t.Space:
-        """Gives a queue nodes of its own, so that its load does not affect others. The queue goes to a new space, with
-        copies of the rules that can count its items. Everybody can go on to use it from its old space. Only new rules
-        for it belong in the new one. As with a space, the answer comes as soon as the move is certain, and the queue
-        has arrived when `moving_to` is gone from the new space. If the queue was isolated before, it moves to the
-        given nodes.
+        """Gives a queue dedicated nodes, so that its load does not affect others. The queue goes to a new space, with
+        copies of the rules that can count its items. Clients can continue to use it through its old space. Only new
+        rules for it belong in the new one. As with a space, the response is sent as soon as the move is certain, and
+        the queue has arrived when `moving_to` is gone from the new space. If the queue was isolated before, it moves
+        to the given nodes.
 
         Arguments:
             copy_rules (bool): Some rules may count the items of the queue together with others.
             nodes (list[int]): The ids of 1 to 7 nodes.
-            request_id (str): Identifies the request, so that a repeat is not done twice.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
             space (str): The name of the new space.
         """
         return await self._core.change("POST /v1/queues/{queue}/isolate", *self._scope, body=request)
@@ -588,17 +595,17 @@ class Queue(Part[R]):
 
         Arguments:
             query (Query | str): Selects channels.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/pause", *self._scope, body=request)
 
     @both
     async def drain(self, **request: Unpack[t.QueueActionRequest]) -> t.PauseReply:
-        """Refuses new items for the whole queue, or for the channels that match, so that they get empty.
+        """Refuses new items for the whole queue, or for the channels that match, so that they become empty.
 
         Arguments:
             query (Query | str): Selects channels.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/drain", *self._scope, body=request)
 
@@ -608,20 +615,20 @@ class Queue(Part[R]):
 
         Arguments:
             query (Query | str): Selects channels.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         await self._core.change("POST /v1/queues/{queue}/resume", *self._scope, body=request)
 
     @both
     async def taint(self, **request: Unpack[t.TaintChannelsRequest]) -> t.TaintChannelsReply:
         """Replaces the taints for all channels that match a query, or for the whole queue. This includes channels that
-        are created later. From now on, only consumers that tolerate the taints get items of these channels. An empty
+        are created later. From now on, only workers that tolerate the taints get items of these channels. An empty
         list of taints removes the old ones; the query must be exactly the same.
 
         Arguments:
             taints (list[Taint], required): The new taints, which replace those for the same query.
             query (Query | str): Selects channels by conditions on their keys and metadata.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PUT /v1/queues/{queue}/taints", *self._scope, body=request)
 
@@ -639,7 +646,7 @@ class Queue(Part[R]):
         Arguments:
             dry_run (bool): Changes nothing.
             query (Query | str): Selects items by keys and fields.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/purge", *self._scope, body=request)
 
@@ -652,32 +659,35 @@ class Queue(Part[R]):
 
         Arguments:
             key_values (KeyValues, required): The key values of its channel.
-            after (list[Earlier]): The item is not delivered before the work on these items of the same queue has
-                ended.
-            backoff (Backoff): The delay between two attempts.
+            after (list[Earlier]): Dependencies: the item is not delivered until these items of the same queue have
+                finished.
+            backoff (Backoff): The retry backoff: the delay between two attempts.
             content_type (str): The content type of `data_base64`, at most 256 bytes.
             data (Any): Its data: any JSON, which is kept as you write it.
             data_base64 (str): Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4).
             delay_ms (int): The item is not delivered before this time has passed, in ms.
             due_at (str): The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`.
-            expires_in_ms (int): If the item is not done after this time, in ms, it becomes a dead letter.
-            idempotency_key (str): If you enqueue with the same key again within ten minutes, you get the first item
-                as the answer, and nothing is added.
-            if_failed (IfFailed): What happens if one of them fails.
-            in_order (bool): Whether the items of a channel are done strictly in order: one at a time, and if one
-                fails, the others wait until it is tried again.
+            expires_in_ms (int): Time to live: if the item is not completed within this time, in ms, it is dead-
+                lettered.
+            idempotency_key (str): Deduplication: if you enqueue with the same key again within ten minutes, the
+                response has the first item, and nothing is added.
+            if_failed (IfFailed): What happens if a dependency fails.
+            in_order (bool): Whether the items of a channel are processed in strict FIFO order: one at a time, and if
+                one fails, the others wait until it is retried.
             lease_ms (int): The lease of a delivery (visibility timeout), in ms.
-            max_attempts (Limit): Deliveries before it is a dead letter, at least 1, or `"unlimited"`.
-            once_per (CalendarPeriod): Add the item only once in this period, however many callers enqueue it.
-            postpone_max_ms (int): If this updates a delayed item, that item is postponed until this one would be due,
-                but for no longer than this after the first one was added, in ms.
+            max_attempts (Limit): The retry limit: the number of deliveries before it is dead-lettered, at least 1, or
+                `"unlimited"`.
+            once_per (CalendarPeriod): Deduplication by period: adds the item only once in this period, however many
+                callers enqueue it.
+            postpone_max_ms (int): Debounce: if this updates a delayed item, that item is postponed until this one
+                would be due, but for no longer than this after the first one was added, in ms.
             priority (int): Items with a larger priority go first.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
-            retry_position (Position): Its new place in the channel if an attempt fails.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            retry_position (Position): Its new position in the channel if an attempt fails.
             source (ItemSource): Where the item comes from.
             source_created_at (str): When the item was created in its `source`, such as `2026-12-24T08:00:00Z`.
             source_id (str): Identifies the item in its `source`, such as the primary key of a row.
-            time_zone (str): The time zone in which `once_per` begins and ends, such as `Europe/Berlin`.
+            time_zone (str): The time zone in which `once_per` starts and ends, such as `Europe/Berlin`.
             traceparent (str): The trace to which the work on the item belongs, like the header `traceparent` of W3C
                 Trace Context.
             updatable (bool): If another item comes into its channel while it waits, that item replaces it.
@@ -687,44 +697,45 @@ class Queue(Part[R]):
 
     @both
     async def enqueue_batch(self, **request: Unpack[t.EnqueueBatchRequest]) -> t.EnqueueBatchReply:
-        """Adds up to 1000 items. Each gets its own answer. If one is refused, the others are still added, unless it has
-        a `source`. But if one is malformed, the whole call is refused. If the items have more than 1 MiB together,
+        """Adds up to 1000 items. Each gets its own result. If one is refused, the others are still added, unless it has
+        a `source`. But if one is malformed, the whole request is refused. If the items have more than 1 MiB together,
         Willow adds them in several steps.
 
         Arguments:
             items (list[NewItem], required): 1 to 1000 items.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/items/batch", *self._scope, body=request)
 
     @both
     async def dequeue(self, **request: Unpack[t.DequeueRequest]) -> t.DequeueReply:
         """Takes items from the channels that match, in the order that you choose. You only get items that all limits
-        allow now, and they count under these limits at once. With `wait_ms`, the call waits for the first item. Each
-        item has a lease token. Acknowledge the item before its lease ends, or extend the lease.
+        allow now, and they count under these limits at once. With `wait_ms`, the request waits for the first item
+        (long polling). Each item has a lease token. Acknowledge the item before its lease expires, or extend the
+        lease.
 
         Arguments:
-            consumer (str): A name of the consumer, shown to people.
-            lease_ms (int): The lease, in ms.
-            max_items (int): The most items to take, 1 to 1000.
+            consumer (str): A display name for the worker.
+            lease_ms (int): The lease (visibility timeout), in ms.
+            max_items (int): The batch size: the maximum number of items to take, 1 to 1000.
             order (DequeueOrder): Which of them goes first: `"priority"` (the default), `"oldest"`, `"random"`,
                 `"longest_idle"`, `{"round_robin": {"cursor": …}}`, `{"order_by": […]}` or `{"fair": "namespace"}`.
             query (Query | str): Selects channels.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
-            tolerations (list[Toleration]): Taints that the consumer tolerates, at most 32.
-            wait_ms (int): How long to wait for the first item, in ms.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            tolerations (list[Toleration]): Taints that the worker tolerates, at most 32.
+            wait_ms (int): The long-poll timeout: how long to wait for the first item, in ms.
         """
         return await self._core.grant("POST /v1/queues/{queue}/dequeue", *self._scope, body=request)
 
     @both
     async def settle(self, **request: Unpack[t.SettleRequest]) -> t.SettleReply:
-        """Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own answer. With `next`, the same call
-        takes the next items, so that a worker needs one call for each item. It never waits for them.
+        """Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own result. With `next`, the same
+        request takes the next items, so that a worker needs one request for each item. It never waits for them.
 
         Arguments:
             items (list[Settlement], required): 1 to 1000 deliveries.
             next (DequeueRequest): What to take afterwards.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.grant("POST /v1/queues/{queue}/settle", *self._scope, body=request)
 
@@ -734,53 +745,53 @@ class Queue(Part[R]):
 
         Arguments:
             lease_token (LeaseToken, required): The lease token of the delivery.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         await self._core.change("POST /v1/queues/{queue}/items/{item}/ack", *self._scope, item, body=request)
 
     @both
     async def ack_batch(self, **request: Unpack[t.AckBatchRequest]) -> t.AckBatchReply:
-        """Reports up to 1000 items as done. Each gets its own answer. If there are many, Willow does this in several
+        """Reports up to 1000 items as done. Each gets its own result. If there are many, Willow does this in several
         steps.
 
         Arguments:
             items (list[Delivered], required): 1 to 1000 deliveries.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/items/ack", *self._scope, body=request)
 
     @both
     async def nack(self, item: str, /, **request: Unpack[t.NackRequest]) -> t.NackReply:
-        """Reports an item as failed. It is tried again after its backoff. After its last attempt, it becomes a dead
-        letter. If it is updatable and a newer item waits, it is removed.
+        """Reports an item as failed. It is retried after its backoff. After its last attempt, it is dead-lettered. If it
+        is updatable and a newer item waits, it is removed.
 
         Arguments:
             lease_token (LeaseToken, required): The lease token of the delivery.
-            delay_ms (int): The time until the next attempt, in ms.
-            position (Position): Its new place in the channel.
+            delay_ms (int): The retry delay, in ms.
+            position (Position): Its new position in the channel.
             reason (str): Why it failed.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/items/{item}/nack", *self._scope, item, body=request)
 
     @both
     async def release(self, item: str, /, **request: Unpack[t.LeaseRequest]) -> None:
-        """Returns an item to its old place in its channel. This does not count as an attempt.
+        """Returns an item to its old position in its channel. This does not count as an attempt.
 
         Arguments:
             lease_token (LeaseToken, required): The lease token of the delivery.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         await self._core.change("POST /v1/queues/{queue}/items/{item}/release", *self._scope, item, body=request)
 
     @both
     async def extend(self, item: str, /, **request: Unpack[t.ExtendRequest]) -> t.RenewedReply:
-        """The heartbeat of whoever works on the item.
+        """Renews the lease (visibility timeout) of an item. This is the heartbeat of its worker.
 
         Arguments:
             lease_token (LeaseToken, required): The lease token of the delivery.
             lease_ms (int): The new lease, in ms from now.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.repeatable("POST /v1/queues/{queue}/items/{item}/extend", *self._scope, item, body=request)
 
@@ -791,15 +802,15 @@ class Queue(Part[R]):
 
     @both
     async def explain_item(self, item: str, /) -> t.ItemExplanation:
-        """Says why nobody works on this item yet: how many items are delivered before it, and why consumers get no items
-        from its channel.
+        """Reports why this item is not in flight yet: how many items are delivered before it, and why workers get no
+        items from its channel.
         """
         return await self._core.read("GET /v1/queues/{queue}/items/{item}/explain", *self._scope, item)
 
     @both
     async def cancel_item(self, item: str, /) -> t.CancelItemReply:
-        """Removes an item, or a dead letter. If a consumer works on it, the next call of this consumer for the item says
-        that it has to stop, and nothing of the item comes back.
+        """Removes an item, or a dead letter. If it is in flight, the next request of its worker for the item tells the
+        worker to stop, and the item is never redelivered.
         """
         return await self._core.change("DELETE /v1/queues/{queue}/items/{item}", *self._scope, item)
 
@@ -810,55 +821,56 @@ class Queue(Part[R]):
         return Results(self, query, "POST /v1/queues/{queue}/items/query", *self._scope, data=flag(data), states=states)
 
     def follow(self, query: str = "") -> Events[R, t.ItemInfo]:
-        """Sends an event whenever a matching item is added, delivered, changed or removed. A renewed lease is no event.
-        An item is removed when it is acknowledged, when it becomes a dead letter, and when somebody deletes it. The
-        stream begins with the items that the queue has now. They come without their data. See `GET /v1/locks/events`
-        for the format, and how to continue.
+        """Sends an event whenever a matching item is added, delivered, changed or removed. A renewed lease is not an
+        event. An item is removed when it is acknowledged, when it is dead-lettered, and when it is deleted. The
+        stream starts with the items that the queue has now. They come without their data. See `GET /v1/locks/events`
+        for the format, and how to resume.
         """
         return Events(self, query, "GET /v1/queues/{queue}/items/events", *self._scope)
 
     @both
     async def cancel(self, **request: Unpack[t.RemoveItemsRequest]) -> t.RemovedReply:
-        """Removes all items of the queue, or those that match. Consumers that work on some of them are told to stop with
-        their next call for the item, and nothing of these items comes back.
+        """Removes all items of the queue, or those that match. Workers that hold some of them are told to stop with
+        their next request for the item, and these items are never redelivered.
 
         Arguments:
             dry_run (bool): Changes nothing.
             query (Query | str): Selects items by keys and fields.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/cancel", *self._scope, body=request)
 
     @both
     async def reschedule(self, **request: Unpack[t.RescheduleRequest]) -> t.RescheduleReply:
         """Moves waiting and delayed items to the front of the queue, or makes delayed ones due now: one item, those that
-        match, or all. Items that a consumer has stay as they are.
+        match, or all. Items in flight stay as they are.
 
         Arguments:
             to (RescheduleTo, required): Where to.
             dry_run (bool): Changes nothing.
             item (Id): Only this item.
             query (Query | str): Selects items by keys and fields.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/reschedule", *self._scope, body=request)
 
     @both
     async def resolve_sources(self, **request: Unpack[t.ResolveSourcesRequest]) -> t.ResolveSourcesReply:
-        """Says for up to 1000 items of a source whether they were added. The answer is final: the queue accepts nothing
-        more at these positions, or below them. So you can send an item that was not added again, with a new position,
-        even if an earlier call is still on its way. The queue keeps receipts for the last 1000 items of each source.
+        """Reports for up to 1000 items of a source whether they were added. The response is final: the queue accepts
+        nothing more at these positions, or below them. So you can send an item that was not added again, with a new
+        position, even if an earlier request is still in transit. The queue keeps receipts for the last 1000 items of
+        each source.
 
         Arguments:
             items (list[SentItem], required): 1 to 1000 items.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/sources/resolve", *self._scope, body=request)
 
     @both
     async def change_items(self, **request: Unpack[t.ChangeItemsRequest]) -> t.RescheduleReply:
         """Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items
-        that a consumer has stay as they are, and so do items that would expire before they are due.
+        in flight stay as they are, and so do items that would expire before they are due.
 
         Arguments:
             delay_ms (int): They are due after this time, in ms.
@@ -866,25 +878,25 @@ class Queue(Part[R]):
             item (Id): Only this item.
             priority (int): Their new priority.
             query (Query | str): Selects items by keys and fields.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/items/change", *self._scope, body=request)
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the items have that match a query, and the most frequent values of each key. The numbers are
+        """Returns the keys of the items that match a query, and the most frequent values of each key. The numbers are
         those of items, not of channels.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
         return await self._core.read("POST /v1/queues/{queue}/items/query/facets", *self._scope, body=request)
 
     def consumers(self, query: str | t.Query = "") -> Results[R, t.WaitingConsumer]:
-        """Finds the consumers that wait for items of the queue. They have no key values. A query can use
+        """Finds the workers that wait for items of the queue. They have no key values. A query can use
         `_willow_consumer`, `_willow_max_items`, `_willow_waits_ms` and `_willow_ends_in_ms`. You must be allowed to
         see the whole queue.
         """
@@ -892,9 +904,9 @@ class Queue(Part[R]):
 
     @both
     async def when(self, item: str, /) -> t.ItemStart:
-        """Says when a consumer will probably get this item, or why nobody can know this. The estimate comes from the
-        history of like work, the limits, the workers, and what is ahead. Callers share it for up to a minute. It
-        depends on the whole queue, so you must be allowed to see all of it.
+        """Reports when a worker will probably get this item, or why there is no estimate. The estimate comes from the
+        history of similar work, the limits, the workers, and what is ahead. It is cached for up to five minutes, and
+        shared between callers. It depends on the whole queue, so you must be allowed to see all of it.
         """
         return await self._core.read("GET /v1/queues/{queue}/items/{item}/when", *self._scope, item)
 
@@ -909,9 +921,9 @@ class Queue(Part[R]):
 
     @both
     async def item_chain(self, item: str, /) -> t.Chain:
-        """Says which limit has no room for the item, who uses it, which lock or limit this one waits for, and so on. If
-        a worker has the item, the chain begins with what this worker waits for. It ends with somebody who works, or
-        in a circle.
+        """Returns the wait chain: which limit has no capacity for the item, who uses that limit, which lock or limit
+        that holder waits for, and so on. If the item is in flight, the chain starts with what its worker waits for.
+        It ends with a party that is working, or in a deadlock.
         """
         return await self._core.read("GET /v1/queues/{queue}/items/{item}/chain", *self._scope, item)
 
@@ -927,7 +939,7 @@ class Channels(Part[R]):
 
         Arguments:
             key_values (KeyValues, required): The key values of the channel.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             set (Mapping[str, Any]): The new values of some keys.
             taints (list[Taint]): The new taints, which replace all old ones.
         """
@@ -940,8 +952,8 @@ class Channels(Part[R]):
 
     @both
     async def explain(self, channel: str, /) -> t.ChannelExplanation:
-        """Says why consumers get no items from this channel. It can be empty, delayed, paused, tainted, or at a limit.
-        Or no waiting consumer matches, or an updatable item is in flight. The answer lists all reasons. It also says
+        """Reports why workers get no items from this channel. It can be empty, delayed, paused, tainted, or at a limit.
+        Or no waiting worker matches, or an updatable item is in flight. The response lists all reasons. It also says
         who uses the limits, and how many items of the queue are delivered before the next one of this channel.
         """
         return await self._core.read("GET /v1/queues/{queue}/channels/{channel}/explain", *self._scope, channel)
@@ -952,7 +964,7 @@ class Channels(Part[R]):
         metadata or taints.
 
         Arguments:
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             set (Mapping[str, Any]): The new values of some keys.
             taints (list[Taint]): The new taints, which replace all old ones.
         """
@@ -960,8 +972,8 @@ class Channels(Part[R]):
 
     @both
     async def delete(self, channel: str, /) -> t.RemovedReply:
-        """Removes a channel with its items and its metadata. If a consumer works on one of them, its next call for the
-        item says that it has to stop.
+        """Removes a channel with its items and its metadata. If one of them is in flight, the next request of its worker
+        for the item tells the worker to stop.
         """
         return await self._core.change("DELETE /v1/queues/{queue}/channels/{channel}", *self._scope, channel)
 
@@ -973,11 +985,11 @@ class Channels(Part[R]):
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the channels have that match a query, and the most frequent values of each key.
+        """Returns the keys of the channels that match a query, and the most frequent values of each key.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
@@ -988,7 +1000,7 @@ class DeadLetters(Part[R]):
     """The calls for dead letters."""
 
     def find(self, query: str | t.Query = "", *, data: bool | None = None) -> Results[R, t.ItemInfo]:
-        """Finds items that had their last attempt, or expired."""
+        """Lists the dead-letter queue: items that had their last attempt, or expired."""
         return Results(self, query, "POST /v1/queues/{queue}/dead-letters/query", *self._scope, data=flag(data))
 
     @both
@@ -999,7 +1011,7 @@ class DeadLetters(Part[R]):
             dry_run (bool): Changes nothing.
             max_items (int): At most this many, 1 to 1000; 1000 when absent.
             query (Query | str): Selects dead letters.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/dead-letters/redrive", *self._scope, body=request)
 
@@ -1011,7 +1023,7 @@ class DeadLetters(Part[R]):
             content_type (str): The content type of `data_base64`, at most 256 bytes.
             data (Any): Its new data, as JSON.
             data_base64 (str): Its new data in base64, if it is not JSON.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         await self._core.change("POST /v1/queues/{queue}/dead-letters/{item}/correct", *self._scope, item, body=request)
 
@@ -1023,18 +1035,18 @@ class DeadLetters(Part[R]):
             dry_run (bool): Changes nothing.
             max_items (int): At most this many, 1 to 1000; 1000 when absent.
             query (Query | str): Selects dead letters.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/dead-letters/purge", *self._scope, body=request)
 
     @both
     async def facets(self, **request: Unpack[t.FacetsRequest]) -> t.FacetsReply:
-        """Says which keys the dead letters have that match a query, and the most frequent values of each key. With the
+        """Returns the keys of the dead letters that match a query, and the most frequent values of each key. With the
         key `_willow_reason`, it says why most of them failed.
 
         Arguments:
             key (str): Only this key.
-            limit (int): The most values of each key.
+            limit (int): The maximum number of values of each key.
             prefix (str): With `key`: only resources where its value is a string that starts with this.
             query (Query | str): Which resources to look at.
         """
@@ -1045,15 +1057,15 @@ class History(Part[R]):
     """The calls for history."""
 
     def find(self, query: str | t.Query = "") -> Results[R, t.HistoryEntry]:
-        """Finds work that has ended lately, the newest first. A query can also use `_willow_result`, `_willow_reason`,
-        `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its `ids` are those of
-        items. The queue forgets its oldest entries when it has `history_bytes`.
+        """Finds work that has finished recently, the newest first. A query can also use `_willow_result`,
+        `_willow_reason`, `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its
+        `ids` are those of items. The queue drops its oldest entries when it reaches `history_bytes`.
         """
         return Results(self, query, "POST /v1/queues/{queue}/history/query", *self._scope)
 
     @both
     async def count(self, **request: Unpack[t.CountHistoryRequest]) -> t.HistoryCounts:
-        """Says how often work has ended in which way lately, or counts the entries of the history by other keys.
+        """Counts recently finished work by outcome, or counts the entries of the history by other keys.
 
         Arguments:
             group_by (list[str]): Entries with the same values of these keys are in the same group.
@@ -1067,15 +1079,15 @@ class Schedules(Part[R]):
 
     @both
     async def set(self, **request: Unpack[t.SetScheduleRequest]) -> t.Schedule:
-        """Adds an item again and again, at the times that cron expressions say, once for each due time. Replaces the
-        schedule for the same key values, if there is one. Items that were added already stay.
+        """Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if
+        there is one. Items that were added already stay.
 
         Arguments:
             cron (list[str], required): When it is added: 1 to 8 cron expressions with the fields minute, hour, day of
                 the month, month and day of the week.
             item (NewItem, required): The item.
-            if_missed (IfMissed): What happens if the cluster was not there at a due time.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            if_missed (IfMissed): What happens if the cluster was unavailable at a due time.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of these expressions, by its IANA name.
         """
         return await self._core.change("PUT /v1/queues/{queue}/schedules", *self._scope, body=request)
@@ -1086,7 +1098,7 @@ class Schedules(Part[R]):
 
         Arguments:
             key_values (KeyValues, required): The key values of the item.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         await self._core.change("POST /v1/queues/{queue}/schedules/delete", *self._scope, body=request)
 
@@ -1098,7 +1110,7 @@ class Schedules(Part[R]):
 
         Arguments:
             key_values (KeyValues, required): The key values of the item.
-            request_id (str): For ten minutes, a repeat with the same id gets the recorded answer.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/schedules/run", *self._scope, body=request)
 
@@ -1112,31 +1124,31 @@ class Overview(Part[R]):
 
     @both
     async def get(self) -> t.Overview:
-        """Says what is in the way of the work that waits, and what runs and fails in the space. Callers who may see the
-        same share an answer for some seconds, so it costs little to ask often. What you may not see is left out.
+        """Reports what blocks waiting work, and what is in flight or fails in the space. Callers with the same
+        visibility share a cached response for a few seconds, so polling is cheap. What you may not see is left out.
         """
         return await self._core.read("GET /v1/overview")
 
     @both
     async def changes(self, **request: Unpack[t.QueryChangesRequest]) -> t.Changes:
-        """Says who has changed rules, queues and other settings, and when, the newest first. It also has pauses, purges
-        and locks that were taken away, but no normal work. You see the changes of what you may see. A space remembers
-        about a thousand changes.
+        """Reports who has changed rules, queues and other settings, and when, the newest first. It also has pauses,
+        purges and force-released locks, but no normal work. You see the changes of what you may see. A space
+        remembers about a thousand changes.
 
         Arguments:
             before (int): Only changes with smaller numbers.
-            id (str): Only changes of the thing with this id or name, and of what belongs to it.
+            id (str): Only changes of the resource with this id or name, and of what belongs to it.
             limit (int): At most this many.
-            of (Changed): Only changes of this kind of thing.
+            of (Changed): Only changes of this kind of resource.
             queue (str): Only changes in the queue with this id or name.
         """
         return await self._core.read("POST /v1/changes/query", body=request)
 
     @both
     async def deadlocks(self) -> t.Deadlocks:
-        """Finds calls that wait for each other in a circle. A call that would close one is refused, but a circle can
-        also come about if a limit is lowered, for example. Only calls with the header `Willow-Within` count. Circles
-        of which you may not see a part are left out.
+        """Finds requests that wait for each other in a cycle. A request that would deadlock is refused, but a deadlock
+        can also arise when a limit is lowered, for example. Only requests with the header `Willow-Within` count.
+        Deadlocks that you may not see completely are left out.
         """
         return await self._core.read("GET /v1/deadlocks")
 
@@ -1151,7 +1163,7 @@ class Access(Part[R]):
 
     @both
     async def can(self, **request: Unpack[t.CanRequest]) -> t.CanReply:
-        """Says whether you, or somebody else, may do something, and which grants decide this.
+        """Reports whether you, or another identity, may do something, and which grants decide this.
 
         Arguments:
             permission (str, required): The permission.
@@ -1164,30 +1176,30 @@ class Access(Part[R]):
 
     @both
     async def create_identity(self, **request: Unpack[t.CreateIdentityRequest]) -> t.IdentityWithToken:
-        """Adds somebody who can call the server, and returns a token. Only this answer has the token. With the first
-        identity, access control begins: from then on, every call needs a proof. So the first one must be an
-        administrator.
+        """Adds an identity that can call the server, and returns a token. Only this response has the token. With the
+        first identity, access control is enabled: from then on, every request requires authentication. So the first
+        one must be an administrator.
 
         Arguments:
             name (str, required): Unique in the cluster.
-            certificates (list[str]): Names of client certificates that prove this identity.
-            claims (list[Claims]): Signed tokens that prove this identity.
+            certificates (list[str]): Names of client certificates that authenticate this identity.
+            claims (list[Claims]): Signed tokens that authenticate this identity.
             grants (list[Grant]): What it may do.
-            quotas (Quotas): Its limits.
-            token_expires_in_ms (int): When its token ends, in ms from now.
+            quotas (Quotas): Its quotas.
+            token_expires_in_ms (int): When its token expires, in ms from now.
         """
         return await self._core.change("POST /v1/access/identities", body=request)
 
     @both
     async def update_identity(self, identity: str, /, **request: Unpack[t.UpdateIdentityRequest]) -> t.Identity:
-        """What it loses, it loses at once, at every server that can be reached.
+        """Revoked permissions take effect immediately at every server that can be reached.
 
         Arguments:
             certificates (list[str]): Names of client certificates.
-            claims (list[Claims]): Signed tokens that prove this identity.
+            claims (list[Claims]): Signed tokens that authenticate this identity.
             grants (list[Grant]): What it may do.
-            quotas (Quotas): Its limits.
-            revoke_tokens (bool): Whether all of its tokens end now.
+            quotas (Quotas): Its quotas.
+            revoke_tokens (bool): Whether to revoke all of its tokens now.
         """
         return await self._core.change("PATCH /v1/access/identities/{identity}", identity, body=request)
 
@@ -1198,18 +1210,19 @@ class Access(Part[R]):
 
     @both
     async def create_token(self, identity: str, /, **request: Unpack[t.CreateTokenRequest]) -> t.IdentityWithToken:
-        """Only this answer has the token. The old one is valid for another hour, so that you can replace it everywhere.
+        """Only this response has the token. The old one is valid for another hour, so that you can replace it
+        everywhere.
 
         Arguments:
-            expires_in_ms (int): When it ends, in ms from now.
-            old_expires_in_ms (int): When the old token ends, in ms from now.
+            expires_in_ms (int): When it expires, in ms from now.
+            old_expires_in_ms (int): When the old token expires, in ms from now.
         """
         return await self._core.change("POST /v1/access/identities/{identity}/tokens", identity, body=request)
 
     @both
     async def put_issuer(self, issuer: str, /, **request: Unpack[t.PutIssuerRequest]) -> None:
-        """Adds somebody who signs tokens (JWT), such as a CI system or Kubernetes. Identities with matching `claims` can
-        then use these tokens.
+        """Adds an issuer of signed tokens (JWT), such as a CI system or Kubernetes. Identities with matching `claims`
+        can then use these tokens.
 
         Arguments:
             audience (str, required): The claim `aud` that tokens for this cluster have.
@@ -1233,9 +1246,9 @@ class Access(Part[R]):
         Arguments:
             client_id (str, required): The id under which the provider knows this cluster.
             url (str, required): The URL of its issuer.
-            client_secret (str): The secret for this id, if the provider wants one.
+            client_secret (str): The secret for this id, if the provider requires one.
             groups_claim (str): The claim with their groups, such as `realm_access.roles`.
-            label (str): What people call the provider.
+            label (str): The display name of the provider.
             lifetime_ms (int): How long a login lasts, in ms.
             name_claim (str): The claim with the name of a person.
             scopes (list[str]): What a login asks for, besides `openid`.
@@ -1244,7 +1257,7 @@ class Access(Part[R]):
 
     @both
     async def delete_provider(self, provider: str, /) -> None:
-        """All logins from there end at once."""
+        """All logins from this provider are revoked immediately."""
         await self._core.change("DELETE /v1/access/providers/{provider}", provider)
 
     @both
@@ -1254,7 +1267,7 @@ class Access(Part[R]):
 
     @both
     async def begin_login(self, **request: Unpack[t.BeginLoginRequest]) -> t.BeginLoginReply:
-        """Returns the page of the provider to which you send the browser. The server remembers nothing, so any node can
+        """Returns the page of the provider to which you send the browser. The server keeps no state, so any node can
         finish the login.
 
         Arguments:
@@ -1266,18 +1279,18 @@ class Access(Part[R]):
 
     @both
     async def finish_login(self, **request: Unpack[t.FinishLoginRequest]) -> t.Login:
-        """Checks the answer with which the browser has come back, asks the provider who the person is, and returns a
-        token for them. An answer can be used only once, so after an error, begin again.
+        """Checks the authorization response with which the browser was redirected, asks the provider who the person is,
+        and returns a token for them. An authorization response can be used only once, so after an error, start again.
 
         Arguments:
-            answer (str, required): What follows the `?` in the address with which the browser has come back.
-            attempt (str, required): From the beginning of the login.
+            answer (str, required): The query string (after the `?`) of the URL to which the browser was redirected.
+            attempt (str, required): The value that was returned when the login started.
         """
         return await self._core.change("POST /v1/access/login/finish", body=request)
 
     @both
     async def log_out(self) -> t.LogOutReply:
-        """Ends the login with whose token you make this call. Other logins of the same person go on."""
+        """Ends the login whose token authenticates this request. Other logins of the same person stay valid."""
         return await self._core.change("POST /v1/access/logout")
 
 
@@ -1293,17 +1306,17 @@ class Cluster(Part[R]):
 
     @both
     async def remove_node(self, node: str, /) -> t.LeavingReply:
-        """Removes a node from all groups, even if it is down for good. The answer comes as soon as this is decided. The
-        node is `leaving` until it is done. No other node ever gets its id.
+        """Removes a node from all groups, even if it is permanently down. The response is sent as soon as this is
+        decided. The node is `leaving` until it is done. No other node ever gets its id.
         """
         return await self._core.change("DELETE /v1/cluster/nodes/{node}", node)
 
     @both
     async def transfer_leader(self, group: str, /, **request: Unpack[t.TransferLeaderRequest]) -> t.LeaderReply:
-        """The answer comes when the node leads.
+        """The response is sent when the node has become the leader.
 
         Arguments:
-            node (int, required): The node that is to lead.
+            node (int, required): The new leader.
         """
         return await self._core.change("POST /v1/cluster/groups/{group}/transfer-leader", group, body=request)
 
@@ -1313,12 +1326,12 @@ class Spaces(Part[R]):
 
     @both
     async def create(self, **request: Unpack[t.CreateSpaceRequest]) -> t.Space:
-        """Adds a separate set of locks, sessions, rules, counters and queues. Its calls have the same paths as those
-        under `/v1`, but begin with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
+        """Adds a separate set of locks, sessions, rules, counters and queues. Its endpoints have the same paths as those
+        under `/v1`, but start with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
 
         Arguments:
             name (str, required): Unique in the cluster.
-            request_id (str): Identifies the request, so that a repeat is not done twice.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
         """
         return await self._core.change("POST /v1/spaces", body=request)
 
@@ -1329,25 +1342,26 @@ class Spaces(Part[R]):
 
     @both
     async def list(self) -> t.SpaceList:
-        """Lists all spaces by name. `default` always exists. Its paths begin with `/v1`."""
+        """Lists all spaces by name. `default` always exists. Its paths start with `/v1`."""
         return await self._core.repeatable("GET /v1/spaces")
 
     @both
     async def isolate(self, space: str, /, **request: Unpack[t.IsolateSpaceRequest]) -> t.Space:
-        """Gives a space nodes of its own, so that its load does not affect other spaces, and theirs does not affect it.
-        The space can be used all the time. Its callers notice a pause of less than a second. The answer comes as soon
-        as the move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it
+        """Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it.
+        The space stays available. Its callers notice a pause of less than a second. The response is sent as soon as
+        the move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it
         moves to the given nodes.
 
         Arguments:
             nodes (list[int]): The ids of 1 to 7 nodes.
-            request_id (str): Identifies the request, so that a repeat is not done twice.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
         """
         return await self._core.change("POST /v1/spaces/{space}/isolate", space, body=request)
 
     @both
     async def delete(self, space: str, /, *, force: bool | None = None) -> t.Space:
-        """Deletes a space with all its locks, rules, counters and queues. Its waiting calls end with `SPACE_NOT_FOUND`.
-        A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
+        """Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with
+        `SPACE_NOT_FOUND`. A new space with the same name continues with greater fencing tokens. The space `default`
+        cannot be deleted.
         """
         return await self._core.change("DELETE /v1/spaces/{space}", space, force=flag(force))

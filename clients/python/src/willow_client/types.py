@@ -20,7 +20,7 @@ class AccessList(TypedDict):
     """By name."""
 
     is_on: bool
-    """Whether callers have to prove who they are. They do as soon as there is an identity."""
+    """Whether authentication is required. It is as soon as an identity exists."""
 
     issuers: list[Issuer]
     """By name."""
@@ -30,24 +30,26 @@ class AccessList(TypedDict):
 
 
 class AckBatchReply(TypedDict):
-    """One answer for each item, in order."""
+    """One result for each item, in order."""
 
     results: list[AckResult]
     """One for each item, in order."""
 
 
 class AckBatchRequest(TypedDict):
-    """Reports several items as done. Each gets its own answer."""
+    """Acknowledges several items. Each gets its own result."""
 
     items: list[Delivered]
     """1 to 1000 deliveries."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class AckResult(TypedDict):
-    """What became of one ack of a batch."""
+    """The result of one ack in a batch."""
 
     acked: bool
     """Whether it is done."""
@@ -63,7 +65,7 @@ class AcquireReply(TypedDict):
     """The locks were acquired."""
 
     expires_in_ms: int
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     locks: list[LockGrant]
     """The locks, in the order of the request."""
@@ -94,10 +96,12 @@ class AcquireRequest(TypedDict):
     """Only for a semaphore: how many permits to take, 1 to `max_permits`. The default is 1."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     session: NotRequired[SessionId]
-    """The session that is to hold it. Without it, Willow starts a new one."""
+    """The session that will hold it. Without it, Willow starts a new one."""
 
     ttl_ms: NotRequired[int]
     """The lease of the session, in ms. The default for a new session is 30 s. If you give a `session`, its lease changes
@@ -105,7 +109,7 @@ class AcquireRequest(TypedDict):
     """
 
     wait_ms: NotRequired[int]
-    """How long to wait in line, in ms. With 0, the default, the call does not wait."""
+    """The timeout: how long to wait for the locks, in ms. With 0, the default, the request does not wait."""
 
 
 class Activity(TypedDict):
@@ -116,7 +120,7 @@ class Activity(TypedDict):
 
 
 class AwaitedLimit(TypedDict):
-    """A limit that has no room for somebody."""
+    """A limit that has no capacity for a waiter."""
 
     key_values: KeyValues
     """The values for which it counts."""
@@ -135,7 +139,7 @@ class AwaitedLimit(TypedDict):
 
 
 class AwaitedLock(TypedDict):
-    """A lock that somebody cannot have."""
+    """A lock that a waiter cannot acquire."""
 
     id: Id
     """Its id."""
@@ -145,9 +149,9 @@ class AwaitedLock(TypedDict):
 
 
 class Backoff(TypedDict):
-    """Exponential backoff: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then changed at
-    random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the queue
-    leaves out, too, are as in the example.
+    """Exponential backoff for retries: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then
+    changed at random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the
+    queue leaves out, too, are as in the example.
     """
 
     factor: NotRequired[float]
@@ -164,7 +168,7 @@ class Backoff(TypedDict):
 
 
 class BeginLoginReply(TypedDict):
-    """A login that has begun."""
+    """A login that has started."""
 
     attempt: str
     """Finishes the login. Keep it secret."""
@@ -177,7 +181,7 @@ class BeginLoginReply(TypedDict):
 
 
 class BeginLoginRequest(TypedDict):
-    """Begins a login."""
+    """Starts a login."""
 
     ask_again: NotRequired[bool]
     """Whether the provider asks who the person is, even if it remembers them. So they can choose another account."""
@@ -186,28 +190,28 @@ class BeginLoginRequest(TypedDict):
     """The name of the provider."""
 
     redirect_uri: str
-    """Where the provider sends the browser afterwards. It must know this address."""
+    """Where the provider sends the browser afterwards. It must be registered with the provider."""
 
 
 class Blocking(TypedDict):
-    """A limit that does not have enough room."""
+    """A limit that does not have enough capacity."""
 
     bucket: NotRequired[KeyValues]
-    """The key values of the bucket. Absent if they would make the answer too long."""
+    """The key values of the bucket. Absent if they would make the response too long."""
 
     each: NotRequired[CalendarPeriod]
-    """The period of the calendar that is the window, in place of `per_ms`."""
+    """The calendar period that is the window, instead of `per_ms`."""
 
     holders: NotRequired[list[LimitHolder]]
     """Who uses the limit, if you ask why something waits. At most 10 that you may see, for each of the first 10 limits.
-    If they use less than `used`, there are others. Absent if there is a window, which counts what has begun.
+    If they use less than `used`, there are others. Absent if there is a window, which counts what has started.
     """
 
     lent: NotRequired[int]
     """How much of this share others use. They are asked to give it back while you wait."""
 
     limit: int
-    """The limit. If `requested` is larger, waiting helps only if somebody raises the limit."""
+    """The limit. If `requested` is larger, waiting helps only if the limit is raised."""
 
     override: NotRequired[Id]
     """The override that replaces the limit of the rule, if there is one."""
@@ -222,8 +226,8 @@ class Blocking(TypedDict):
     """The amount that you ask for."""
 
     retry_after_ms: NotRequired[int]
-    """When there will be room, in ms: when enough leases have ended, unless they are renewed, or when enough has left
-    the window. Absent if this is not known.
+    """When there will be capacity, in ms: when enough leases have expired, unless they are renewed, or when enough has
+    left the window. Absent if this is not known.
     """
 
     rule: NotRequired[Id]
@@ -233,10 +237,10 @@ class Blocking(TypedDict):
     """Its name."""
 
     share: NotRequired[str]
-    """The share that guarantees room to you, if others use this room now."""
+    """The share that guarantees capacity to you, if others use this capacity now."""
 
     used: int
-    """The amount in use. If there is a window, this has begun within it."""
+    """The amount in use. If there is a window, this has started within it."""
 
     waiting: int
     """How many callers wait for this bucket, and go first."""
@@ -246,14 +250,14 @@ class Bucket(TypedDict):
     """The count of a limit for one combination of values."""
 
     each: NotRequired[CalendarPeriod]
-    """The period of the calendar that is the window, in place of `per_ms`."""
+    """The calendar period that is the window, instead of `per_ms`."""
 
     fullness: NotRequired[int]
     """How much of the limit is used, in percent. Absent if it is unlimited."""
 
     held_back: NotRequired[int]
-    """How many callers and items do not run because this bucket has no room. In a query of buckets, items count once a
-    worker has asked for them.
+    """How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count once
+    a worker has asked for them.
     """
 
     key_values: KeyValues
@@ -281,28 +285,28 @@ class Bucket(TypedDict):
     """The rule's name."""
 
     used: int
-    """The amount in use. If there is a window, this has begun within it."""
+    """The amount in use. If there is a window, this has started within it."""
 
     waiting: int
-    """How many callers and channels wait for room in this bucket."""
+    """How many callers and channels wait for capacity in this bucket."""
 
 
 CalendarPeriod: TypeAlias = Literal["hour", "day", "week", "month"]
-"""A period of the calendar."""
+"""A calendar period."""
 
 
 class CallsReply(TypedDict):
-    """The answers to calls that have travelled together."""
+    """The responses to a batch of requests."""
 
     answers: list[InnerAnswer]
-    """One for each call, in the same order."""
+    """One for each request, in the same order."""
 
 
 class CallsRequest(TypedDict):
-    """Calls that travel together."""
+    """A batch of requests."""
 
     calls: list[InnerCall]
-    """1 to 1000 calls. They do not depend on each other, and have no order."""
+    """1 to 1000 requests. They do not depend on each other, and have no order."""
 
 
 class CanReply(TypedDict):
@@ -325,8 +329,8 @@ class CanRequest(TypedDict):
     """Asks whether an identity may do something."""
 
     identity: NotRequired[str]
-    """The identity. Without this, the question is about yourself. Only who may change access control can ask about
-    others.
+    """The identity. Without this, the question is about yourself. Asking about others requires permission to change
+    access control.
     """
 
     key_values: NotRequired[KeyValues]
@@ -343,7 +347,7 @@ class CanRequest(TypedDict):
 
 
 class CancelItemReply(TypedDict):
-    """What became of a cancelled item."""
+    """The outcome of cancelling an item."""
 
     status: CancelStatus
     """Where it went."""
@@ -353,8 +357,8 @@ class CancelReply(TypedDict):
     """The result."""
 
     undone: bool
-    """True if Willow has ended a wait, or has taken back what the request was given. If false, either the request has
-    not arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
+    """True if Willow has ended a wait, or has revoked what the request was given. If false, either the request has not
+    arrived yet, and Willow will refuse it. Or it has made a change that cannot be undone.
     """
 
 
@@ -366,17 +370,17 @@ class CancelRequest(TypedDict):
 
 
 CancelStatus: TypeAlias = Literal["removed", "stopping"]
-"""What became of a cancelled item."""
+"""The outcome of cancelling an item."""
 
 
 class Cause(TypedDict):
-    """Something that keeps work from running, with how much waits because of it."""
+    """A cause that blocks work, with the amount of work that it blocks."""
 
     consumers_waiting: NotRequired[int]
     """Without a worker: the workers that wait for other items of the queue."""
 
     holders: NotRequired[list[LimitHolder]]
-    """Some of those who use the limit."""
+    """Some of the holders that use the limit."""
 
     in_flight: NotRequired[int]
     """Without a worker: the items of the queue that workers are busy with."""
@@ -385,10 +389,10 @@ class Cause(TypedDict):
     """What it is."""
 
     limit: NotRequired[Bucket]
-    """The limit that has no room."""
+    """The limit that is at capacity."""
 
     lock: NotRequired[LockInfo]
-    """The lock that somebody has, with its first holders and waiters."""
+    """The lock that is held, with its first holders and waiters."""
 
     query: NotRequired[Query]
     """The channels that are paused. Absent if the whole queue is."""
@@ -404,28 +408,28 @@ class Cause(TypedDict):
 
 
 CauseKind: TypeAlias = Literal["limit", "lock", "pause", "taints", "earlier_item", "no_worker"]
-"""What keeps work from running."""
+"""What blocks the work."""
 
 
 class Chain(TypedDict):
-    """What somebody waits for, who has it, what this one waits for, and so on."""
+    """A wait chain: what a client waits for, who holds it, what that holder waits for, and so on."""
 
     back_to: NotRequired[int]
-    """In a circle: the last party waits for what the link with this number names, from 0."""
+    """In a deadlock: the last party waits for what the link with this number names, from 0."""
 
     end: ChainEnd
-    """Why the chain does not go on."""
+    """Why the chain ends."""
 
     links: list[ChainLink]
-    """The party of each link waits for what the next link names. There are none if no lock and no limit is in the way."""
+    """The party of each link waits for what the next link names. There are none if no lock and no limit blocks the work."""
 
 
 ChainEnd: TypeAlias = Literal["works", "circle", "unnamed", "unlinked", "nobody", "too_long", "hidden"]
-"""Why a chain does not go on."""
+"""Why a chain ends."""
 
 
 class ChainLink(TypedDict):
-    """A limit or a lock that somebody waits for, and somebody who is in the way there."""
+    """A limit or a lock that a client waits for, and the party that blocks it."""
 
     limit: NotRequired[AwaitedLimit]
     """The limit, unless it is a lock."""
@@ -434,23 +438,23 @@ class ChainLink(TypedDict):
     """The lock, unless it is a limit."""
 
     others_stuck: int
-    """How many others have a part of it, and wait for ever, too."""
+    """How many other parties hold a part of it, and are also blocked forever."""
 
     party: NotRequired[Party]
-    """Who is in the way. It can only be absent in the last link."""
+    """The blocking party. It can only be absent in the last link."""
 
 
 class Change(TypedDict):
-    """Something that somebody has changed."""
+    """A change in the journal."""
 
     at: str
     """When it was, in UTC."""
 
     by: NotRequired[str]
-    """Who it was: the name of the identity. Without access control, only whoever takes away a lock can give a name."""
+    """Who it was: the name of the identity. Without access control, only a force-release of a lock can carry a name."""
 
     id: NotRequired[Id]
-    """The id of the thing. Spaces have none."""
+    """The id of the resource. Spaces have none."""
 
     name: str
     """Its name. For locks, channels and schedules, these are the key values as text."""
@@ -462,16 +466,16 @@ class Change(TypedDict):
     """The name of the queue, for a queue, a channel and a schedule."""
 
     reason: NotRequired[str]
-    """Why somebody has taken a lock away, if they said so."""
+    """The reason for a force-release of a lock, if one was given."""
 
     rule: NotRequired[str]
     """The name of the rule, for an override."""
 
     summary: NotRequired[str]
-    """What is different now, as text for people."""
+    """A human-readable summary of the change."""
 
     what: str
-    """The kind of thing, and what was done with it, such as `rule.created`, `queue.paused` or `lock.force_released`.
+    """The kind of resource, and what was done with it, such as `rule.created`, `queue.paused` or `lock.force_released`.
     There may be new ones in the future.
     """
 
@@ -497,11 +501,13 @@ class ChangeItemsRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 Changed: TypeAlias = Literal["rule", "override", "lock", "queue", "channel", "schedule", "space"]
-"""A kind of thing that people change."""
+"""A kind of resource that users change."""
 
 
 class Changes(TypedDict):
@@ -543,7 +549,7 @@ class Channel(TypedDict):
 
 
 class ChannelExplanation(TypedDict):
-    """Why consumers get no items from a channel. It lists all reasons."""
+    """Why workers get no items from a channel. It lists all reasons."""
 
     ahead: NotRequired[ItemsAhead]
     """How many items are delivered before its next one. Absent if none waits."""
@@ -552,10 +558,10 @@ class ChannelExplanation(TypedDict):
     """The channel."""
 
     eligible: bool
-    """Whether a consumer would get an item now, if its query and its tolerations match."""
+    """Whether a worker would get an item now, if its query and its tolerations match."""
 
     matching_consumers: int
-    """How many waiting consumers match, by their query and their tolerations. Willow checks at most 5,000 different
+    """How many waiting workers match, by their query and their tolerations. Willow checks at most 5,000 different
     queries.
     """
 
@@ -563,14 +569,14 @@ class ChannelExplanation(TypedDict):
     """The reasons, and other facts that matter."""
 
     revision: int
-    """The revision of the data behind this answer."""
+    """The revision of the data behind this response."""
 
 
 class Claims(TypedDict):
-    """A signed token (JWT) that proves an identity."""
+    """A signed token (JWT) that authenticates an identity."""
 
     claims: Mapping[str, str]
-    """Each claim must have this value. If a value ends with `*`, the claim must begin with it."""
+    """Each claim must have this value. If a value ends with `*`, the claim must start with it."""
 
     issuer: str
     """The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants."""
@@ -580,19 +586,19 @@ class ClusterInfo(TypedDict):
     """The cluster."""
 
     answered_by: NotRequired[int]
-    """The node that answers. All of this is what it knows."""
+    """The node that answers. The response reflects its view."""
 
     groups: NotRequired[list[ClusterGroup]]
     """Its Raft groups, by id."""
 
     id: Id
-    """Its id, drawn at random when it was founded."""
+    """Its id, generated at random when it was created."""
 
     nodes: list[Node]
     """Its nodes, in the order of their ids, without those that were removed."""
 
     problems: NotRequired[list[str]]
-    """Problems that only a person can solve, each with its cause and what to do."""
+    """Problems that only an operator can solve, each with its cause and what to do."""
 
     revision: int
     """The newest revision that the answering node knows of."""
@@ -601,7 +607,7 @@ class ClusterInfo(TypedDict):
     """Version of the software of the node that answers."""
 
     waiting: int
-    """How many calls wait for a lock, for room under a limit, or for an item, as far as the answering node knows."""
+    """How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node knows."""
 
 
 class PlanCondition(TypedDict):
@@ -630,7 +636,9 @@ class CorrectItemRequest(TypedDict):
     """Its new data in base64, if it is not JSON."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class Count(TypedDict):
@@ -652,7 +660,9 @@ class CountHistoryRequest(TypedDict):
     """
 
     query: NotRequired[Query | str]
-    """Which entries to count. Leave it out for all. Its `limit` is the most groups in the answer, 100 by default."""
+    """Which entries to count. Leave it out for all. Its `limit` is the maximum number of groups in the response, 100 by
+    default.
+    """
 
 
 class Counter(TypedDict):
@@ -674,17 +684,17 @@ class Counter(TypedDict):
     """Revision of its last change."""
 
     space: NotRequired[str]
-    """The name of its space. Only in answers about all spaces."""
+    """The name of its space. Only in responses about all spaces."""
 
 
 class CreateIdentityRequest(TypedDict):
     """Adds an identity."""
 
     certificates: NotRequired[list[str]]
-    """Names of client certificates that prove this identity."""
+    """Names of client certificates that authenticate this identity."""
 
     claims: NotRequired[list[Claims]]
-    """Signed tokens that prove this identity."""
+    """Signed tokens that authenticate this identity."""
 
     grants: NotRequired[list[Grant]]
     """What it may do."""
@@ -693,10 +703,10 @@ class CreateIdentityRequest(TypedDict):
     """Unique in the cluster. Letters, digits, `-`, `_`, `.`, `@` and `:`."""
 
     quotas: NotRequired[Quotas]
-    """Its limits."""
+    """Its quotas."""
 
     token_expires_in_ms: NotRequired[int]
-    """When its token ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
+    """When its token expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
     others. An identity with certificates or claims gets a token only if this is set.
     """
 
@@ -705,7 +715,7 @@ class CreateOverrideRequest(TypedDict):
     """Adds an override to a rule."""
 
     guarantee: NotRequired[int]
-    """Makes this a share: so much of the rule's limit is guaranteed to counters with these key values. Others use it
+    """Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
     while it is idle. The keys of the rule can be left out.
     """
 
@@ -721,7 +731,9 @@ class CreateOverrideRequest(TypedDict):
     """Unique among the rule's overrides. 1 to 128 bytes; not a UUID."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class CreateQueueRequest(TypedDict):
@@ -731,39 +743,43 @@ class CreateQueueRequest(TypedDict):
     """Options for items that do not set them."""
 
     history_bytes: NotRequired[int]
-    """The most bytes of its history. The default is 262144, which is enough for about a thousand entries. With 0, the
-    queue has no history, and does not count its activity.
+    """The maximum number of bytes of its history. The default is 262144, which is enough for about a thousand entries.
+    With 0, the queue has no history, and does not count its activity.
     """
 
     key_values: NotRequired[KeyValues]
     """Labels by which queries find the queue. They never change."""
 
     max_dead_letters: NotRequired[int]
-    """The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-    identity that has added the most. The default is 10,000.
+    """The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest first.
+    With access control, these are the oldest of the identity that has added the most. The default is 10,000.
     """
 
     max_items: NotRequired[Limit]
-    """The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`, which is the default."""
+    """Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
+    which is the default.
+    """
 
     name: str
     """Unique among queues. 1 to 128 bytes; not a UUID."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class CreateRuleRequest(TypedDict):
-    """Adds a rule."""
+    """Adds a rule: a concurrency limit, or a rate limit if it has a window."""
 
     beside: NotRequired[bool]
-    """With `true`, other rules may have the same key values, if they have another window, or none. All of them are in
-    force: 4 at once, and 100 a minute.
+    """With `true`, other rules may have the same key values, if they have another window, or none. All of them are
+    enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
     """
 
     each: NotRequired[CalendarPeriod]
-    """Gives the rule a window of the calendar in place of `per_ms`. For example, a quota for each `month` is full again
-    on its first day.
+    """Makes the rule a rate limit with a calendar window, instead of `per_ms`. For example, a quota for each `month`
+    resets on the first day of the month.
     """
 
     key_values: KeyValues
@@ -782,12 +798,15 @@ class CreateRuleRequest(TypedDict):
     """Unique among rules. 1 to 128 bytes; not a UUID."""
 
     per_ms: NotRequired[int]
-    """Gives the rule a window of this length, in ms. The limit then counts what begins within any time of this length,
-    whatever has ended since. Without a window, it counts what is in use at the same time.
+    """Makes the rule a rate limit with a sliding window of this length, in ms. The limit then counts what starts within
+    any interval of this length, even if it has finished since. Without a window, the rule is a concurrency limit: it
+    counts what is in use at the same time.
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     time_zone: NotRequired[str]
     """The time zone of `each`, such as `Europe/Berlin`. The default is `UTC`."""
@@ -800,7 +819,9 @@ class CreateSessionRequest(TypedDict):
     """A name for the holder, shown to others. At most 256 bytes."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     ttl_ms: NotRequired[int]
     """The lease, in ms. The default is 30 s."""
@@ -813,24 +834,26 @@ class CreateSpaceRequest(TypedDict):
     """Unique in the cluster. 1 to 64 letters, digits, `-`, `_` and `.`. The first one is a letter or a digit."""
 
     request_id: NotRequired[str]
-    """Identifies the request, so that a repeat is not done twice."""
+    """Idempotency key: a retry with the same id is not applied twice."""
 
 
 class CreateTokenRequest(TypedDict):
     """Gives an identity a new token."""
 
     expires_in_ms: NotRequired[int]
-    """When it ends, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for others."""
+    """When it expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
+    others.
+    """
 
     old_expires_in_ms: NotRequired[int]
-    """When the old token ends, in ms from now. Until then, both are valid. The default is one hour."""
+    """When the old token expires, in ms from now. Until then, both are valid. The default is one hour."""
 
 
 class DeadLetterActionRequest(TypedDict):
     """Moves dead letters back to their channels, or removes them."""
 
     dry_run: NotRequired[bool]
-    """Changes nothing. The answer says how many dead letters this would affect."""
+    """Changes nothing. The response says how many dead letters this would affect."""
 
     max_items: NotRequired[int]
     """At most this many, 1 to 1000; 1000 when absent."""
@@ -839,25 +862,27 @@ class DeadLetterActionRequest(TypedDict):
     """Selects dead letters. Leave it out for all."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class Deadlocks(TypedDict):
-    """Calls that wait for each other."""
+    """The deadlocks: requests that wait for each other."""
 
     circles: list[Chain]
-    """At most 20. Of the circles through the same locks and limits, there is only one."""
+    """At most 20 cycles. Cycles through the same locks and limits are listed once."""
 
     is_cut_short: bool
     """Whether there may be more."""
 
 
 Death: TypeAlias = Literal["attempts_exhausted", "expired", "given_up"]
-"""Why an item is dead."""
+"""Why an item was dead-lettered."""
 
 
 class DecrementRequest(TypedDict):
-    """Takes an amount from a counter. The part that belongs to holds and to items in flight stays."""
+    """Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays."""
 
     amount: NotRequired[int]
     """The amount, at least 1. The default is 1."""
@@ -866,14 +891,16 @@ class DecrementRequest(TypedDict):
     """Which counter."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class DeletedIdentity(TypedDict):
     """The identity was deleted."""
 
     pending_groups: NotRequired[list[int]]
-    """Raft groups that could not be reached. A node that cannot be reached either may still serve the identity there."""
+    """Raft groups that could not be reached. In these groups, an unreachable node may still serve the identity."""
 
 
 class DeletingReply(TypedDict):
@@ -894,7 +921,7 @@ class Delivered(TypedDict):
 
 
 class Delivery(TypedDict):
-    """An item that was handed to a consumer."""
+    """An item that was handed to a worker."""
 
     age_ms: int
     """The time since it was enqueued, in ms."""
@@ -915,7 +942,7 @@ class Delivery(TypedDict):
     """Its data in base64, if it is not JSON."""
 
     expires_in_ms: int
-    """The time left until the lease ends, in ms."""
+    """The time left until the lease expires, in ms."""
 
     item: Id
     """The item."""
@@ -955,15 +982,15 @@ class DequeueOrderOrderBy(TypedDict):
 
 
 class DequeueOrderFair(TypedDict):
-    """The values of a key take turns, such as one item for each namespace, however many a namespace has queued. In its
-    turn, a value gives its item with the highest priority. Among equals, the oldest item goes first. Channels without
-    the key count as one value. Consumers with the same query and tolerations share their turns.
+    """Fair queuing: the values of a key take turns, such as one item for each namespace, however many a namespace has
+    queued. In its turn, a value gives its item with the highest priority. Among equals, the oldest item goes first.
+    Channels without the key count as one value. Workers with the same query and tolerations share their turns.
     """
 
     fair: Fair
-    """The values of a key take turns, such as one item for each namespace, however many a namespace has queued. In its
-    turn, a value gives its item with the highest priority. Among equals, the oldest item goes first. Channels without
-    the key count as one value. Consumers with the same query and tolerations share their turns.
+    """Fair queuing: the values of a key take turns, such as one item for each namespace, however many a namespace has
+    queued. In its turn, a value gives its item with the highest priority. Among equals, the oldest item goes first.
+    Channels without the key count as one value. Workers with the same query and tolerations share their turns.
     """
 
 
@@ -972,7 +999,7 @@ DequeueOrder: TypeAlias = 'Literal["oldest"] | Literal["priority"] | DequeueOrde
 
 
 class DequeueReply(TypedDict):
-    """The items that were taken. There are none if none came in time."""
+    """The items that were taken. Empty if none arrived before the timeout."""
 
     items: list[Delivery]
     """The items that were taken."""
@@ -990,14 +1017,14 @@ class DequeueRequest(TypedDict):
     """Takes items of the channels that match."""
 
     consumer: NotRequired[str]
-    """A name of the consumer, shown to people. At most 256 bytes."""
+    """A display name for the worker. At most 256 bytes."""
 
     lease_ms: NotRequired[int]
-    """The lease, in ms. The default is that of the item."""
+    """The lease (visibility timeout), in ms. The default is that of the item."""
 
     max_items: NotRequired[int]
-    """The most items to take, 1 to 1000. The default is 1. One call returns at most some hundred items, and fewer if
-    their data exceeds 16 MiB. Call again to get more.
+    """The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
+    few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
     """
 
     order: NotRequired[DequeueOrder]
@@ -1009,13 +1036,15 @@ class DequeueRequest(TypedDict):
     """Selects channels. Leave it out for all channels. Only the filter of the query matters here."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     tolerations: NotRequired[list[Toleration]]
-    """Taints that the consumer tolerates, at most 32."""
+    """Taints that the worker tolerates, at most 32."""
 
     wait_ms: NotRequired[int]
-    """How long to wait for the first item, in ms. With 0, the default, the call does not wait."""
+    """The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not wait."""
 
 
 Direction: TypeAlias = Literal["asc", "desc"]
@@ -1036,14 +1065,14 @@ class Disk(TypedDict):
 
 
 DoneReply: TypeAlias = 'Mapping[str, Any]'
-"""An empty answer. The call has succeeded."""
+"""An empty response. The request has succeeded."""
 
 
 class Earlier(TypedDict):
-    """What another item waits for. Give either `item` or `key_values`."""
+    """A dependency of an item. Give either `item` or `key_values`."""
 
     item: NotRequired[Id]
-    """This item. If it is no longer there, it has ended."""
+    """This item. If it no longer exists, it counts as finished."""
 
     key_values: NotRequired[KeyValues]
     """All items that the channel with these key values has now."""
@@ -1057,14 +1086,14 @@ class EndSessionReply(TypedDict):
 
 
 class EnqueueBatchReply(TypedDict):
-    """One answer for each item, in order."""
+    """One result for each item, in order."""
 
     results: list[EnqueueResult]
     """One for each item, in order."""
 
 
 class EnqueueBatchRequest(TypedDict):
-    """Adds several items. Each gets its own answer. If one is refused, the others are still added, unless it has a
+    """Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
     `source`.
     """
 
@@ -1072,7 +1101,9 @@ class EnqueueBatchRequest(TypedDict):
     """1 to 1000 items."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class EnqueueReply(TypedDict):
@@ -1095,10 +1126,10 @@ class EnqueueRequest(TypedDict):
     """Adds one item. Options that you leave out come from the queue's defaults."""
 
     after: NotRequired[list[Earlier]]
-    """The item is not delivered before the work on these items of the same queue has ended. At most 100."""
+    """Dependencies: the item is not delivered until these items of the same queue have finished. At most 100."""
 
     backoff: NotRequired[Backoff]
-    """The delay between two attempts."""
+    """The retry backoff: the delay between two attempts."""
 
     content_type: NotRequired[str]
     """The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`."""
@@ -1118,19 +1149,21 @@ class EnqueueRequest(TypedDict):
     """The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`."""
 
     expires_in_ms: NotRequired[int]
-    """If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due."""
+    """Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
+    it is due.
+    """
 
     idempotency_key: NotRequired[str]
-    """If you enqueue with the same key again within ten minutes, you get the first item as the answer, and nothing is
-    added. At most 256 bytes.
+    """Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
+    nothing is added. At most 256 bytes.
     """
 
     if_failed: NotRequired[IfFailed]
-    """What happens if one of them fails. The default is `give_up`."""
+    """What happens if a dependency fails. The default is `give_up`."""
 
     in_order: NotRequired[bool]
-    """Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-    it is tried again.
+    """Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+    wait until it is retried.
     """
 
     key_values: KeyValues
@@ -1140,17 +1173,17 @@ class EnqueueRequest(TypedDict):
     """The lease of a delivery (visibility timeout), in ms."""
 
     max_attempts: NotRequired[Limit]
-    """Deliveries before it is a dead letter, at least 1, or `"unlimited"`."""
+    """The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`."""
 
     once_per: NotRequired[CalendarPeriod]
-    """Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in the
-    same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no difference
-    whether it is done already.
+    """Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
+    has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
+    makes no difference whether it is done already.
     """
 
     postpone_max_ms: NotRequired[int]
-    """If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-    after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
+    """Debounce: if this updates a delayed item, that item is postponed until this one would be due, but for no longer
+    than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
     updatable. Without it, an update never postpones an item.
     """
 
@@ -1158,33 +1191,35 @@ class EnqueueRequest(TypedDict):
     """Items with a larger priority go first."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     retry_position: NotRequired[Position]
-    """Its new place in the channel if an attempt fails."""
+    """Its new position in the channel if an attempt fails."""
 
     source: NotRequired[ItemSource]
     """Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-    item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-    for another reason, those after it in the same call are not added either. `source_id` changes both.
+    item does not come after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused for
+    another reason, those after it in the same request are not added either. `source_id` changes both.
     """
 
     source_created_at: NotRequired[str]
     """When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-    `once_per` count from then. An item that has expired already becomes a dead letter.
+    `once_per` count from then. An item that has expired already is dead-lettered.
     """
 
     source_id: NotRequired[str]
     """Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
-    means that this very item was added, and a refusal holds back only the later items of its channel.
+    means that this very item was added, and a refusal blocks only the later items of its channel.
     """
 
     time_zone: NotRequired[str]
-    """The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`."""
+    """The time zone in which `once_per` starts and ends, such as `Europe/Berlin`. The default is `UTC`."""
 
     traceparent: NotRequired[str]
-    """The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its consumer
-    gets it with the item. By default, this is the header `traceparent` of the call.
+    """The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its worker
+    gets it with the item. By default, this is the header `traceparent` of the request.
     """
 
     updatable: NotRequired[bool]
@@ -1195,7 +1230,7 @@ class EnqueueRequest(TypedDict):
 
 
 EnqueueResult: TypeAlias = 'EnqueueReply | ItemError'
-"""The answer for one item of a batch. A refused item has only `error`."""
+"""The result for one item of a batch. A refused item has only `error`."""
 
 
 EnqueueStatus: TypeAlias = Literal["created", "updated", "duplicate"]
@@ -1313,7 +1348,7 @@ class ExplainRequest(TypedDict):
 
     rules: NotRequired[list[UnsavedRule]]
     """Rules that you want to try out, at most 100. They are not stored. If one has the name of a stored rule, it
-    replaces that rule in this answer.
+    replaces that rule in this response.
     """
 
 
@@ -1327,7 +1362,7 @@ class Explanation(TypedDict):
     """Every limit that would refuse the increment."""
 
     revision: int
-    """The revision of the data behind this answer."""
+    """The revision of the data behind this response."""
 
     rules: list[RuleExplanation]
     """One entry for each rule that has a key in common with the counter, in the order of their names. At most 1000
@@ -1348,7 +1383,9 @@ class ExtendRequest(TypedDict):
     """The lease token of the delivery."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class Facet(TypedDict):
@@ -1402,7 +1439,7 @@ class FacetsRequest(TypedDict):
     """Only this key. It can also be a field, such as `_willow_state`."""
 
     limit: NotRequired[int]
-    """The most values of each key. The default is 10."""
+    """The maximum number of values of each key. The default is 10."""
 
     prefix: NotRequired[str]
     """With `key`: only resources where its value is a string that starts with this. Without `key`: only keys that start
@@ -1417,29 +1454,29 @@ class Facts(TypedDict):
     """Facts of a `Problem`. The code decides which of them are present."""
 
     advice: NotRequired[str]
-    """What to do. The fields, headers and calls of the API in it are in backticks, such as `` `wait_ms` `` and `` `POST
-    /v1/queues` ``. So a client can show the names that its callers use for them.
+    """What to do. The fields, headers and endpoints of the API in it are in backticks, such as `` `wait_ms` `` and ``
+    `POST /v1/queues` ``. So a client can show the names that its callers use for them.
     """
 
     available: NotRequired[int]
-    """How much you can take from the counter."""
+    """How much you can subtract from the counter."""
 
     bounds: NotRequired[str]
     """What the field may be, such as `1 to 1000`."""
 
     circle: NotRequired[Chain]
-    """The call was refused without waiting, because it would wait for itself. The circle begins with what the call
-    wants, and ends with its caller.
+    """The request was refused without waiting, because it would deadlock. The cycle starts with what the request wants,
+    and ends with its caller.
     """
 
     current_revision: NotRequired[int]
     """The current revision of the resource."""
 
     denied_by: NotRequired[list[Blocking]]
-    """Every limit that does not have enough room."""
+    """Every limit that does not have enough capacity."""
 
     existing: NotRequired[Id]
-    """The resource that is in the way."""
+    """The conflicting resource."""
 
     field: NotRequired[str]
     """The field, parameter or header that is wrong. It is a path, such as `items[3].key_values`."""
@@ -1451,31 +1488,31 @@ class Facts(TypedDict):
     """The item concerned."""
 
     leader: NotRequired[int]
-    """The node that leads."""
+    """The leader."""
 
     lock: NotRequired[Id]
     """The lock concerned."""
 
     max_bytes: NotRequired[int]
-    """The most bytes that a body may have."""
+    """The maximum number of bytes that a body may have."""
 
     max_items: NotRequired[int]
-    """The most items that the queue may hold."""
+    """The maximum number of items that the queue may hold."""
 
     position: NotRequired[int]
-    """The place in line that the caller had, or would have had."""
+    """The position in the wait queue that the caller had, or would have had."""
 
     reason: NotRequired[str]
     """What has happened, without what to do. It comes with `advice`, and `detail` has both."""
 
     retry_after_ms: NotRequired[int]
-    """The time after which it may help to try again, in ms. The header `Retry-After` has the same time in seconds,
-    rounded up.
+    """The time after which a retry may succeed, in ms. The header `Retry-After` has the same time in seconds, rounded
+    up.
     """
 
 
 Fair: TypeAlias = 'str | WeightedFair'
-"""A key, or `metadata.` and a metadata key. Or an object, if some of its values have weights."""
+"""A key, or `metadata.` and a metadata key. Use an object to give weights to some of its values."""
 
 
 class FairWeight(TypedDict):
@@ -1508,31 +1545,31 @@ class FinishLoginRequest(TypedDict):
     """Finishes a login."""
 
     answer: str
-    """What follows the `?` in the address with which the browser has come back."""
+    """The query string (after the `?`) of the URL to which the browser was redirected."""
 
     attempt: str
-    """From the beginning of the login."""
+    """The value that was returned when the login started."""
 
 
 class ForceReleaseReply(TypedDict):
-    """A lock was taken away by force."""
+    """A lock was force-released."""
 
     holders: int
     """How many sessions have lost it."""
 
 
 class Grant(TypedDict):
-    """Allows something. Grants only add, and nothing is allowed without one."""
+    """A set of permissions. Grants are additive, and nothing is allowed without one."""
 
     allow: list[str]
     """Permissions such as `locks.use`, and roles: `admin`, `operator`, `reader`, `worker`, `producer`."""
 
     queues: NotRequired[list[str]]
-    """Only these queues. Then the grant is about nothing else."""
+    """Only these queues. Then the grant applies to nothing else."""
 
     reserved_keys: NotRequired[list[str]]
-    """Only for `reserved_keys.set`: which reserved keys may be set. Each text is the beginning of some, such as `_ci_`.
-    Without this, it is all of them.
+    """Only for `reserved_keys.set`: which reserved keys may be set. Each entry is a prefix, such as `_ci_`. Without
+    this, it is all of them.
     """
 
     space: NotRequired[str]
@@ -1556,14 +1593,14 @@ class ClusterGroup(TypedDict):
     """Its id."""
 
     leader: NotRequired[int]
-    """The node that leads it. Absent if no node that answers says that it leads."""
+    """Its leader. Absent if no reachable node reports that it is the leader."""
 
     learners: NotRequired[list[int]]
     """The nodes that follow it without a vote, because they are catching up."""
 
     name: str
-    """What it has: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others that
-    were not isolated), or the name of a space that was isolated.
+    """What it stores: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
+    that were not isolated), or the name of a space that was isolated.
     """
 
     term: int
@@ -1574,7 +1611,7 @@ class ClusterGroup(TypedDict):
 
 
 class HealthReply(TypedDict):
-    """Answer of `/livez` and `/readyz`."""
+    """The response of `/livez` and `/readyz`."""
 
     reason: NotRequired[str]
     """If it does not: why, and what to do."""
@@ -1594,7 +1631,9 @@ class HeartbeatHoldRequest(TypedDict):
     """Which hold."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     ttl_ms: NotRequired[int]
     """The new lease, in ms. By default, it is as long as before."""
@@ -1604,13 +1643,15 @@ class HeldLockRequest(TypedDict):
     """The body of `heartbeat`, `release` and `downgrade`."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     session: SessionId
     """The session that holds the lock."""
 
     token: NotRequired[int]
-    """The fencing token of the lock. If the session does not hold the lock with this token, the call is refused."""
+    """The fencing token of the lock. If the session does not hold the lock with this token, the request is refused."""
 
 
 class HistoryCounts(TypedDict):
@@ -1624,13 +1665,13 @@ class HistoryCounts(TypedDict):
 
 
 class HistoryEntry(TypedDict):
-    """Work that has ended. If an item is tried again, each attempt has an entry."""
+    """A finished attempt. If an item is retried, each attempt has an entry."""
 
     attempt: int
     """Which attempt it was, from 1."""
 
     consumer: NotRequired[str]
-    """The name of the consumer, if it gave one."""
+    """The name of the worker, if it gave one."""
 
     ended_ago_ms: int
     """When the work ended, in ms before now."""
@@ -1642,13 +1683,13 @@ class HistoryEntry(TypedDict):
     """The key values of its channel."""
 
     output: NotRequired[Any]
-    """What the work has returned."""
+    """The result that the worker returned."""
 
     progress: NotRequired[str]
-    """What the consumer has said last about how far the work is, such as a link to its log."""
+    """The last progress that the worker reported, such as a link to its log."""
 
     reason: NotRequired[str]
-    """Why it failed, if the consumer said so."""
+    """Why it failed, if the worker said so."""
 
     result: WorkResult
     """How the work ended."""
@@ -1657,7 +1698,7 @@ class HistoryEntry(TypedDict):
     """How long the item had waited since it was due, in ms."""
 
     worked_ms: int
-    """How long the consumer had the item, in ms."""
+    """How long the worker had the item, in ms."""
 
 
 class HistoryGroup(TypedDict):
@@ -1670,17 +1711,17 @@ class HistoryGroup(TypedDict):
     """The values by key. Keys that the entries do not have are left out."""
 
     worked_ms: int
-    """How long the work took in all, in ms."""
+    """How long the work took in total, in ms."""
 
 
 class HoldGrant(TypedDict):
     """A hold as its owner sees it."""
 
     expires_in_ms: int
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     id: Id
-    """Its id. Keep it secret, because everybody who knows it can renew or release the hold."""
+    """Its id. Keep it secret, because any client that knows it can renew or release the hold."""
 
 
 class HoldSpec(TypedDict):
@@ -1691,16 +1732,16 @@ class HoldSpec(TypedDict):
 
 
 class Holder(TypedDict):
-    """A holder of a lock, as everybody can see it."""
+    """A holder of a lock, in its public form."""
 
     depth: int
     """How many times it has acquired the lock without releasing it."""
 
     expires_in_ms: int
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     held_for_ms: int
-    """How long it has had the lock, in ms."""
+    """How long it has held the lock, in ms."""
 
     max_permits: NotRequired[int]
     """For a semaphore: how many permits it has."""
@@ -1726,7 +1767,7 @@ class Identity(TypedDict):
     """An identity."""
 
     certificates: NotRequired[list[str]]
-    """Names of client certificates that prove this identity."""
+    """Names of client certificates that authenticate this identity."""
 
     changed_ago_ms: int
     """How long ago, in ms."""
@@ -1735,7 +1776,7 @@ class Identity(TypedDict):
     """Who changed it last. Empty if access control was off."""
 
     claims: NotRequired[list[Claims]]
-    """Signed tokens that prove this identity."""
+    """Signed tokens that authenticate this identity."""
 
     grants: list[Grant]
     """What it may do."""
@@ -1744,36 +1785,36 @@ class Identity(TypedDict):
     """Its name."""
 
     pending_groups: NotRequired[list[int]]
-    """Only in the answer to a change: Raft groups that could not be reached. What the identity has lost, a node that
-    cannot be reached either may still allow there.
+    """Only in the response to a change: Raft groups that could not be reached. In these groups, an unreachable node may
+    still honour the revoked permissions.
     """
 
     person: NotRequired[Person]
     """Only for a person who has logged in. Their tokens are their logins, and their grants are those of their groups."""
 
     quotas: Quotas
-    """Its limits."""
+    """Its quotas."""
 
     tokens: NotRequired[list[TokenInfo]]
     """Its tokens."""
 
 
 class IdentityWithToken(TypedDict):
-    """An identity with a new token. Nobody can read the token again."""
+    """An identity with a new token. The token cannot be retrieved again."""
 
     name: str
     """The name of the identity."""
 
     token: NotRequired[str]
-    """The token. Absent if the identity has other proofs."""
+    """The token. Absent if the identity has other credentials."""
 
 
 IfFailed: TypeAlias = Literal["give_up", "continue"]
-"""What happens to an item if one fails for which it waits: it becomes a dead letter, or is cancelled."""
+"""What happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled."""
 
 
 IfMissed: TypeAlias = Literal["add_one", "add_each", "skip"]
-"""What happens if the cluster was not there at a due time."""
+"""What happens if the cluster was unavailable at a due time."""
 
 
 class IncrementReply(TypedDict):
@@ -1796,7 +1837,7 @@ class IncrementRequest(TypedDict):
     """The amount, at least 1. The default is 1."""
 
     hold: NotRequired[HoldSpec]
-    """Binds the amount to a lease. When the lease ends, the amount is given back."""
+    """Binds the amount to a lease. When the lease expires, the amount is released."""
 
     key_values: KeyValues
     """Which counter."""
@@ -1805,24 +1846,28 @@ class IncrementRequest(TypedDict):
     """With `hold`: a name for the holder, shown to others. At most 256 bytes."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     wait_ms: NotRequired[int]
-    """How long to wait for room under the limits, in ms. With 0, the default, the call does not wait."""
+    """The timeout: how long to wait for capacity under the limits, in ms. With 0, the default, the request does not
+    wait.
+    """
 
 
 class InnerAnswer(TypedDict):
-    """The answer to one of several calls."""
+    """The response to one request of a batch."""
 
     body: Any
-    """Its reply, or a problem if the status is 400 or more."""
+    """Its response, or a problem if the status is 400 or more."""
 
     status: int
-    """The status that the call would have had alone."""
+    """The status that the request would have had alone."""
 
 
 class InnerCall(TypedDict):
-    """One of several calls. Its method is `POST`."""
+    """One request of a batch. Its method is `POST`."""
 
     body: NotRequired[Any]
     """Its body."""
@@ -1838,7 +1883,7 @@ class InnerCall(TypedDict):
 
 
 class IsolateQueueRequest(TypedDict):
-    """Gives a queue a space and nodes of its own."""
+    """Gives a queue its own space and dedicated nodes."""
 
     copy_rules: NotRequired[bool]
     """Some rules may count the items of the queue together with others. This gives the queue its own copies, so that it
@@ -1851,14 +1896,14 @@ class IsolateQueueRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """Identifies the request, so that a repeat is not done twice."""
+    """Idempotency key: a retry with the same id is not applied twice."""
 
     space: NotRequired[str]
     """The name of the new space. By default, it has the name of the queue."""
 
 
 class IsolateSpaceRequest(TypedDict):
-    """Gives a space nodes of its own."""
+    """Gives a space dedicated nodes."""
 
     nodes: NotRequired[list[int]]
     """The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
@@ -1866,7 +1911,7 @@ class IsolateSpaceRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """Identifies the request, so that a repeat is not done twice."""
+    """Idempotency key: a retry with the same id is not applied twice."""
 
 
 class Issuer(TypedDict):
@@ -1886,10 +1931,10 @@ class Issuer(TypedDict):
 
 
 class ItemInfo(TypedDict):
-    """An item as everybody can see it, without its lease token."""
+    """An item in its public form, without its lease token."""
 
     after: NotRequired[list[Id]]
-    """The items that must end before it is due."""
+    """Its dependencies: the items that must finish before it is due."""
 
     age_ms: int
     """The time since it was enqueued, in ms."""
@@ -1898,10 +1943,10 @@ class ItemInfo(TypedDict):
     """How many times it was delivered."""
 
     backoff: Backoff
-    """The delay between two attempts."""
+    """The retry backoff: the delay between two attempts."""
 
     cancelled: NotRequired[bool]
-    """Whether the work on it was cancelled. The consumer that has it hears this with its next call for the item, and
+    """Whether the work on it was cancelled. The worker that holds it is notified by its next request for the item, and
     then the item is gone.
     """
 
@@ -1909,7 +1954,7 @@ class ItemInfo(TypedDict):
     """Its channel."""
 
     consumer: NotRequired[str]
-    """The consumer that has it."""
+    """The worker that holds it."""
 
     content_type: str
     """The content type of the data."""
@@ -1924,7 +1969,7 @@ class ItemInfo(TypedDict):
     """Size of the data."""
 
     death: NotRequired[Death]
-    """Why it is dead."""
+    """Why it was dead-lettered."""
 
     due_in_ms: NotRequired[int]
     """The time until it can be delivered, in ms."""
@@ -1936,34 +1981,34 @@ class ItemInfo(TypedDict):
     """Its id."""
 
     if_failed: NotRequired[IfFailed]
-    """What happens if one of them fails. Absent for `give_up`."""
+    """What happens if a dependency fails. Absent for `give_up`."""
 
     in_order: NotRequired[bool]
-    """Whether the items of its channel are done strictly in order."""
+    """Whether the items of its channel are processed in strict FIFO order."""
 
     key_values: KeyValues
     """The channel's key values."""
 
     lease_expires_in_ms: NotRequired[int]
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     lease_ms: int
-    """Lease of a delivery, ms."""
+    """The lease of a delivery (visibility timeout), in ms."""
 
     max_attempts: Limit
-    """After this many deliveries, it becomes a dead letter."""
+    """After this many deliveries, it is dead-lettered."""
 
     priority: int
     """Its priority."""
 
     progress: NotRequired[str]
-    """How far the work is, as the consumer has said."""
+    """The progress that the worker reported."""
 
     reason: NotRequired[str]
     """The reason for its last failure."""
 
     retry_position: Position
-    """Its new place in the channel if an attempt fails."""
+    """Its new position in the channel if an attempt fails."""
 
     revision: int
     """The revision of its data. Newer data has a larger one."""
@@ -1978,23 +2023,23 @@ class ItemInfo(TypedDict):
     """Whether a newer item replaces it while it waits."""
 
     waited_ms: NotRequired[int]
-    """How long it has waited since it was due, in ms. If a consumer has it, this is how long it had waited before."""
+    """How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before."""
 
     weight: int
     """How much it counts under the limits."""
 
     worked_ms: NotRequired[int]
-    """How long its consumer has had it, in ms."""
+    """How long its worker has held it, in ms."""
 
 
 class ItemCounts(TypedDict):
     """How many items are in each state."""
 
     delayed: int
-    """They wait for their time."""
+    """They are not due yet."""
 
     in_flight: int
-    """A consumer has them, and the lease has not ended."""
+    """A worker holds them, and the lease has not expired."""
 
     waiting: int
     """They can be delivered."""
@@ -2003,28 +2048,28 @@ class ItemCounts(TypedDict):
 class ItemDefaults(TypedDict):
     """Options for the items of a queue that do not set them. If the queue does not set them either, items are not
     `updatable`, have 5 `max_attempts`, a lease of 30 s, `priority` 0 and `weight` 1, and go to the `back` when they
-    fail. Replies contain all options.
+    fail. Responses contain all options.
     """
 
     backoff: NotRequired[Backoff]
-    """The delay between two attempts."""
+    """The retry backoff: the delay between two attempts."""
 
     in_order: NotRequired[bool]
-    """Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-    it is tried again.
+    """Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+    wait until it is retried.
     """
 
     lease_ms: NotRequired[int]
     """The lease of a delivery (visibility timeout), in ms."""
 
     max_attempts: NotRequired[Limit]
-    """Deliveries before it is a dead letter, at least 1, or `"unlimited"`."""
+    """The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`."""
 
     priority: NotRequired[int]
     """Items with a larger priority go first."""
 
     retry_position: NotRequired[Position]
-    """Its new place in the channel if an attempt fails."""
+    """Its new position in the channel if an attempt fails."""
 
     updatable: NotRequired[bool]
     """If another item comes into its channel while it waits, that item replaces it."""
@@ -2041,29 +2086,29 @@ class ItemError(TypedDict):
 
 
 class ItemExplanation(TypedDict):
-    """Why an item is not being worked on."""
+    """Why an item is not in flight."""
 
     ahead: NotRequired[ItemsAhead]
     """How many items are delivered before it. Absent if it does not wait."""
 
     channel: NotRequired[ChannelExplanation]
-    """Why consumers get no items from its channel. Absent for a dead letter, which has left its channel."""
+    """Why workers get no items from its channel. Absent for a dead letter, which has left its channel."""
 
     item: ItemInfo
     """The item, without its data."""
 
 
 class ItemResult(TypedDict):
-    """How the work on an item has ended, or how far it is."""
+    """The result of an item, or its progress."""
 
     ended: bool
-    """Whether the work has ended for good. If not, call again."""
+    """Whether the work has finished permanently. If not, poll again."""
 
     output: NotRequired[Any]
-    """What the work has returned."""
+    """The result that the worker returned."""
 
     progress: NotRequired[str]
-    """How far the work is."""
+    """The progress of the work."""
 
     reason: NotRequired[str]
     """Why the work has failed."""
@@ -2077,31 +2122,31 @@ class ItemResult(TypedDict):
     """
 
     state: NotRequired[ItemState]
-    """The state of the item, as long as the work has not ended."""
+    """The state of the item, as long as the work has not finished."""
 
 
 class ItemSource(TypedDict):
-    """The place of an item in the system from which it comes, such as a table or a log. So nothing is added twice,
-    however often and however late it is sent again.
+    """The position of an item in the system from which it comes, such as a table or a log. It provides deduplication:
+    nothing is added twice, however often and however late it is sent again.
     """
 
     name: str
     """The name of the source, which you choose. 1 to 128 bytes. Identities do not share their sources."""
 
     position: int
-    """The place of the item in it. Later items have higher positions, and there can be gaps."""
+    """The position of the item in it. Later items have higher positions, and there can be gaps."""
 
 
 class ItemStart(TypedDict):
-    """When an item begins. It has either `estimate` or `unknown`."""
+    """When an item will start. It has either `estimate` or `unknown`."""
 
     ahead: NotRequired[int]
-    """How many of the items that wait now begin before it, and could go to the same workers. Without an estimate, this
+    """How many of the items that wait now start before it, and could go to the same workers. Without an estimate, this
     is how many have their turn before it. Absent if it does not wait, or if too many are before it.
     """
 
     estimate: NotRequired[StartEstimate]
-    """When a consumer gets it."""
+    """When a worker gets it."""
 
     item: Id
     """The item."""
@@ -2111,14 +2156,14 @@ class ItemStart(TypedDict):
 
 
 class ItemStarts(TypedDict):
-    """When some items begin."""
+    """The estimated starts of some items."""
 
     items: list[ItemStart]
-    """An answer for each item, in the same order. Items that are gone have the reason `not_waiting`."""
+    """One result for each item, in the same order. Items that are gone have the reason `not_waiting`."""
 
 
 class ItemStartsRequest(TypedDict):
-    """Asks when some items begin."""
+    """Asks when some items will start."""
 
     items: list[Id]
     """The items."""
@@ -2129,9 +2174,8 @@ ItemState: TypeAlias = Literal["waiting", "delayed", "in_flight", "dead"]
 
 
 class ItemsAhead(TypedDict):
-    """How many waiting items are delivered before an item, if consumers take the most urgent first. Items that a limit
-    holds back count, too, but not those that are paused, or tainted for others. Only items that you may see are
-    counted.
+    """How many waiting items are delivered before an item, if workers take the most urgent first. Items that a limit
+    blocks count, too, but not those that are paused, or tainted for others. Only items that you may see are counted.
     """
 
     in_channel: int
@@ -2157,7 +2201,7 @@ class KeyCount(TypedDict):
 KeyValues: TypeAlias = 'Mapping[str, Value]'
 """1 to 32 keys with their values. Keys are 1 to 128 bytes. Keys that start with `_` are reserved: to set them, you need
 the permission `reserved_keys.set`. Up to 7 of them do not count. Whether the wildcard `{"any": true}` is allowed
-depends on the call: only patterns (rules and overrides) may have it.
+depends on the endpoint: only patterns (rules and overrides) may have it.
 """
 
 
@@ -2175,13 +2219,13 @@ class LastDue(TypedDict):
 
 
 class LeaderReply(TypedDict):
-    """A node leads a group."""
+    """The leader of a group."""
 
     group: int
     """The group."""
 
     leader: int
-    """The node that leads it."""
+    """Its leader."""
 
 
 class LeaseRequest(TypedDict):
@@ -2191,7 +2235,9 @@ class LeaseRequest(TypedDict):
     """The lease token of the delivery."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 LeaseToken: TypeAlias = str
@@ -2205,7 +2251,7 @@ class LeavingReply(TypedDict):
     """The node."""
 
     state: NodeState
-    """`leaving`: it has left as soon as the cluster no longer lists it. `removed`: it had left before this call."""
+    """`leaving`: it has left as soon as the cluster no longer lists it. `removed`: it had left before this request."""
 
 
 Limit: TypeAlias = 'int | Literal["unlimited"]'
@@ -2216,13 +2262,13 @@ class LimitExplanation(TypedDict):
     """A limit of a rule that applies."""
 
     allowed: bool
-    """Whether there is enough room, and nobody goes first."""
+    """Whether there is enough capacity, and no waiter is ahead."""
 
     bucket: NotRequired[KeyValues]
-    """The key values of the bucket. Absent if they would make the answer too long."""
+    """The key values of the bucket. Absent if they would make the response too long."""
 
     each: NotRequired[CalendarPeriod]
-    """The period of the calendar that is the window, in place of `per_ms`."""
+    """The calendar period that is the window, instead of `per_ms`."""
 
     limit: Limit
     """The limit."""
@@ -2240,23 +2286,23 @@ class LimitExplanation(TypedDict):
     """The amount that you ask for."""
 
     used: int
-    """The amount in use. If there is a window, this has begun within it."""
+    """The amount in use. If there is a window, this has started within it."""
 
     waiting: int
     """How many callers wait for this bucket, and go first."""
 
 
 class LimitHolder(TypedDict):
-    """Somebody who uses a part of a limit."""
+    """A holder of a part of a limit."""
 
     amount: int
     """How much of the limit it uses."""
 
     consumer: NotRequired[str]
-    """The name of the consumer that has the item, or of the owner of the hold, if it gave one."""
+    """The name of the worker that has the item, or of the owner of the hold, if it gave one."""
 
     expires_in_ms: NotRequired[int]
-    """The time until the lease ends, unless it is renewed, in ms. Absent for a counter, which has none."""
+    """The time until the lease expires, unless it is renewed, in ms. Absent for a counter, which has none."""
 
     held_for_ms: NotRequired[int]
     """The time since the item was delivered or the hold began, in ms. Absent if a later item of the same channel was
@@ -2287,7 +2333,7 @@ class ListedHold(TypedDict):
     """How much it holds."""
 
     expires_in_ms: int
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     id: Id
     """Identifies the hold in lists. This is not the id with which its owner renews and releases it, because that one is
@@ -2308,7 +2354,7 @@ class ListedSession(TypedDict):
     """A session in a list."""
 
     expires_in_ms: int
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     id: Id
     """Identifies the session in lists. This is not the id with which its owner uses it, because that one is secret."""
@@ -2324,10 +2370,10 @@ class ListedSession(TypedDict):
 
 
 class LockInfo(TypedDict):
-    """A lock as everybody can see it, without secrets."""
+    """A lock in its public form, without secrets."""
 
     holders: list[Holder]
-    """Who holds it. The first in the list has had it the longest. At most 100."""
+    """Who holds it. The first in the list has held it the longest. At most 100."""
 
     holding: int
     """The number of all holders."""
@@ -2342,7 +2388,7 @@ class LockInfo(TypedDict):
     """The revision at which it came into use."""
 
     space: NotRequired[str]
-    """The name of its space. Only in answers about all spaces."""
+    """The name of its space. Only in responses about all spaces."""
 
     waiters: list[LockWaiter]
     """Who waits for it. The first in the list is the next. At most 100."""
@@ -2355,7 +2401,7 @@ class LockGrant(TypedDict):
     """An acquired lock."""
 
     depth: int
-    """How many times you must release it until it is free."""
+    """Reentrancy depth: how many times you must release it until it is free."""
 
     lock: Id
     """The id of the lock."""
@@ -2397,14 +2443,14 @@ class LockTotals(TypedDict):
     """The locks of a space."""
 
     held: int
-    """Locks that somebody holds."""
+    """Locks that are held."""
 
     waiting: int
     """Callers that wait for locks."""
 
 
 class LockWaiter(TypedDict):
-    """A waiter for a lock, as everybody can see it."""
+    """A waiter for a lock, in its public form."""
 
     max_permits: NotRequired[int]
     """For a semaphore: how many permits it has."""
@@ -2419,7 +2465,7 @@ class LockWaiter(TypedDict):
     """For a semaphore: how many permits it wants."""
 
     position: int
-    """Its place in line. 1 is the next."""
+    """Its position in the wait queue. 1 is next."""
 
     waiting_for_ms: int
     """How long it has waited, in ms."""
@@ -2429,14 +2475,14 @@ class LogOutReply(TypedDict):
     """Whether a login has ended."""
 
     ended: bool
-    """False if the caller has another proof than a login. That one stays valid."""
+    """False if the caller used a credential other than a login. That credential stays valid."""
 
 
 class Login(TypedDict):
     """The token of a person who has logged in."""
 
     expires_in_ms: int
-    """When the login ends, in ms."""
+    """When the login expires, in ms."""
 
     groups: list[str]
     """The identities whose grants they have."""
@@ -2445,7 +2491,7 @@ class Login(TypedDict):
     """The name of the person."""
 
     token: str
-    """The token. Nobody can read it again."""
+    """The token. It cannot be retrieved again."""
 
 
 class ActivityMinute(TypedDict):
@@ -2464,10 +2510,10 @@ class ActivityMinute(TypedDict):
     """Items that were added."""
 
     failed: int
-    """Attempts that failed. The item is tried again, or a newer version replaces it."""
+    """Attempts that failed. The item is retried, or a newer version replaces it."""
 
     started: int
-    """Items that consumers got. An item that is tried again counts again."""
+    """Items that workers got. An item that is retried counts again."""
 
     waited_ms: int
     """How long all `started` items had waited together since they were due, in ms. Divide it by `started` for the
@@ -2479,11 +2525,11 @@ class ActivityMinute(TypedDict):
 
 
 Missing: TypeAlias = Literal["last", "first", "exclude"]
-"""The place of those that do not have the key."""
+"""The position of results that do not have the key."""
 
 
 class QueryMistake(TypedDict):
-    """A mistake in a text."""
+    """An error in the text of a query."""
 
     column: int
     """The first wrong character in the line, starting with 1."""
@@ -2496,10 +2542,10 @@ class QueryMistake(TypedDict):
 
 
 class NackReply(TypedDict):
-    """What became of a failed item."""
+    """The outcome of a nack."""
 
     delay_ms: NotRequired[int]
-    """The time until it is tried again, in ms."""
+    """The retry delay, in ms."""
 
     status: NackStatus
     """Where it went."""
@@ -2509,19 +2555,21 @@ class NackRequest(TypedDict):
     """Reports an item as failed."""
 
     delay_ms: NotRequired[int]
-    """The time until the next attempt, in ms. It replaces the backoff."""
+    """The retry delay, in ms. It replaces the backoff."""
 
     lease_token: LeaseToken
     """The lease token of the delivery."""
 
     position: NotRequired[Position]
-    """Its new place in the channel. It replaces `retry_position`."""
+    """Its new position in the channel. It replaces `retry_position`."""
 
     reason: NotRequired[str]
     """Why it failed. Willow stores this text with the item. At most 256 bytes."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 NackStatus: TypeAlias = Literal["retry", "dead_letter", "superseded", "cancelled"]
@@ -2532,10 +2580,10 @@ class NewItem(TypedDict):
     """An item of a batch. Options that you leave out come from the queue's defaults."""
 
     after: NotRequired[list[Earlier]]
-    """The item is not delivered before the work on these items of the same queue has ended. At most 100."""
+    """Dependencies: the item is not delivered until these items of the same queue have finished. At most 100."""
 
     backoff: NotRequired[Backoff]
-    """The delay between two attempts."""
+    """The retry backoff: the delay between two attempts."""
 
     content_type: NotRequired[str]
     """The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`."""
@@ -2555,19 +2603,21 @@ class NewItem(TypedDict):
     """The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`."""
 
     expires_in_ms: NotRequired[int]
-    """If the item is not done after this time, in ms, it becomes a dead letter. This must be later than it is due."""
+    """Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
+    it is due.
+    """
 
     idempotency_key: NotRequired[str]
-    """If you enqueue with the same key again within ten minutes, you get the first item as the answer, and nothing is
-    added. At most 256 bytes.
+    """Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
+    nothing is added. At most 256 bytes.
     """
 
     if_failed: NotRequired[IfFailed]
-    """What happens if one of them fails. The default is `give_up`."""
+    """What happens if a dependency fails. The default is `give_up`."""
 
     in_order: NotRequired[bool]
-    """Whether the items of a channel are done strictly in order: one at a time, and if one fails, the others wait until
-    it is tried again.
+    """Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
+    wait until it is retried.
     """
 
     key_values: KeyValues
@@ -2577,17 +2627,17 @@ class NewItem(TypedDict):
     """The lease of a delivery (visibility timeout), in ms."""
 
     max_attempts: NotRequired[Limit]
-    """Deliveries before it is a dead letter, at least 1, or `"unlimited"`."""
+    """The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`."""
 
     once_per: NotRequired[CalendarPeriod]
-    """Add the item only once in this period, however many callers enqueue it. If its channel has had such an item in the
-    same hour, day, week or month, you get that item as the answer, and nothing is added. It makes no difference
-    whether it is done already.
+    """Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
+    has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
+    makes no difference whether it is done already.
     """
 
     postpone_max_ms: NotRequired[int]
-    """If this updates a delayed item, that item is postponed until this one would be due, but for no longer than this
-    after the first one was added, in ms. So a burst of changes leads to one item (debounce). This makes the item
+    """Debounce: if this updates a delayed item, that item is postponed until this one would be due, but for no longer
+    than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
     updatable. Without it, an update never postpones an item.
     """
 
@@ -2595,30 +2645,30 @@ class NewItem(TypedDict):
     """Items with a larger priority go first."""
 
     retry_position: NotRequired[Position]
-    """Its new place in the channel if an attempt fails."""
+    """Its new position in the channel if an attempt fails."""
 
     source: NotRequired[ItemSource]
     """Where the item comes from. The queue remembers the last position of each source for as long as it exists. If the
-    item does not stand after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused
-    for another reason, those after it in the same call are not added either. `source_id` changes both.
+    item does not come after it, the queue has it already, and you get `ALREADY_ADDED`. If such an item is refused for
+    another reason, those after it in the same request are not added either. `source_id` changes both.
     """
 
     source_created_at: NotRequired[str]
     """When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`, `expires_in_ms` and
-    `once_per` count from then. An item that has expired already becomes a dead letter.
+    `once_per` count from then. An item that has expired already is dead-lettered.
     """
 
     source_id: NotRequired[str]
     """Identifies the item in its `source`, such as the primary key of a row. 1 to 128 bytes. With it, `ALREADY_ADDED`
-    means that this very item was added, and a refusal holds back only the later items of its channel.
+    means that this very item was added, and a refusal blocks only the later items of its channel.
     """
 
     time_zone: NotRequired[str]
-    """The time zone in which `once_per` begins and ends, such as `Europe/Berlin`. The default is `UTC`."""
+    """The time zone in which `once_per` starts and ends, such as `Europe/Berlin`. The default is `UTC`."""
 
     traceparent: NotRequired[str]
-    """The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its consumer
-    gets it with the item. By default, this is the header `traceparent` of the call.
+    """The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context. Its worker
+    gets it with the item. By default, this is the header `traceparent` of the request.
     """
 
     updatable: NotRequired[bool]
@@ -2678,7 +2728,7 @@ class NodeGroup(TypedDict):
     """Last entry in the node's log."""
 
     leader: NotRequired[int]
-    """The node that leads the group, as far as this node knows."""
+    """The leader of the group, as far as this node knows."""
 
     role: NodeRole
     """What the node does in it."""
@@ -2704,7 +2754,7 @@ class OrderBy(TypedDict):
     """The key, or `metadata.` and a metadata key."""
 
     missing: NotRequired[Missing]
-    """The place of channels without the key. The default is `last`."""
+    """The position of channels without the key. The default is `last`."""
 
 
 class Override(TypedDict):
@@ -2714,7 +2764,7 @@ class Override(TypedDict):
     """How much of this is beyond its guarantee, and so borrowed."""
 
     each: NotRequired[CalendarPeriod]
-    """The period of the calendar that is the window, in place of `per_ms`."""
+    """The calendar period that is the window, instead of `per_ms`."""
 
     guarantee: NotRequired[int]
     """If this is a share: how much of the rule's limit is guaranteed to it."""
@@ -2747,26 +2797,26 @@ class Override(TypedDict):
     """The id of its rule."""
 
     state: RuleState
-    """Whether it is in force."""
+    """Whether it is active."""
 
     used: NotRequired[int]
     """What the share uses now. Absent if the rule has a bucket for each value of a key: then see the list of buckets."""
 
 
 class Overview(TypedDict):
-    """What goes on in a space. Everything that you may not see is left out."""
+    """The activity in a space. Everything that you may not see is left out."""
 
     age_ms: int
-    """How old this answer is, in ms. Callers share it for some seconds."""
+    """How old this response is, in ms. It is cached for a few seconds, and shared between callers."""
 
     causes: NotRequired[list[Cause]]
-    """What keeps work from running, the largest causes first. At most 10."""
+    """What blocks work, the largest causes first. At most 10."""
 
     deadlocks: NotRequired[Deadlocks]
-    """The calls that wait for each other, as `GET /v1/deadlocks` lists them."""
+    """The requests that wait for each other, as `GET /v1/deadlocks` lists them."""
 
     fullest_limits: list[Bucket]
-    """The limits that hold back the most work, and then those of which the largest part is used. At most 5. Limits that
+    """The limits that block the most work, and then those of which the largest part is used. At most 5. Limits that
     refuse nothing are left out.
     """
 
@@ -2796,7 +2846,7 @@ class ParseQueryReply(TypedDict):
     """Absent if the text is correct."""
 
     query: NotRequired[Query]
-    """The query. Absent if the text has a mistake."""
+    """The query. Absent if the text has an error."""
 
 
 class ParseQueryRequest(TypedDict):
@@ -2807,10 +2857,10 @@ class ParseQueryRequest(TypedDict):
 
 
 class Party(TypedDict):
-    """Somebody who is in the way."""
+    """A party that blocks a waiter."""
 
     for_ms: NotRequired[int]
-    """For how long it has had the item, the lock or the hold, in ms."""
+    """For how long it has held the item, the lock or the hold, in ms."""
 
     item: NotRequired[Id]
     """The id of an item."""
@@ -2819,7 +2869,7 @@ class Party(TypedDict):
     """The key values of the item or the counter."""
 
     kind: PartyKind
-    """How it is in the way."""
+    """How it blocks the waiter."""
 
     name: NotRequired[str]
     """The name that it gave itself, as `consumer` or `owner`."""
@@ -2829,11 +2879,11 @@ class Party(TypedDict):
 
 
 PartyKind: TypeAlias = Literal["item", "holder", "hold", "counter", "first_in_line"]
-"""How somebody is in the way."""
+"""How a party blocks a waiter."""
 
 
 class PastHolder(TypedDict):
-    """Somebody who has had a lock lately, or still has it."""
+    """A recent or current holder of a lock."""
 
     began_ago_ms: int
     """When it got the lock, in ms before now."""
@@ -2842,10 +2892,10 @@ class PastHolder(TypedDict):
     """How this ended."""
 
     ended_ago_ms: int
-    """When this ended, in ms before now. 0 if it still has the lock."""
+    """When this ended, in ms before now. 0 if it still holds the lock."""
 
     held_for_ms: int
-    """For how long it had the lock, in ms."""
+    """For how long it held the lock, in ms."""
 
     key_values: KeyValues
     """The key values of the lock."""
@@ -2874,7 +2924,9 @@ class PatchMetadataRequest(TypedDict):
     """Changes a channel's metadata and taints."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     set: NotRequired[Mapping[str, Any]]
     """The new values of some keys. `null` removes a key. Keys that you leave out keep their values."""
@@ -2892,18 +2944,20 @@ class PatchQueueRequest(TypedDict):
     """
 
     history_bytes: NotRequired[int]
-    """The most bytes of its history. With 0, the queue has none, and does not count its activity."""
+    """The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity."""
 
     max_dead_letters: NotRequired[int]
-    """The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-    identity that has added the most.
+    """The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
+    oldest of the identity that has added the most.
     """
 
     max_items: NotRequired[Limit]
-    """The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`."""
+    """Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 PauseKind: TypeAlias = Literal["dequeue", "enqueue"]
@@ -2927,7 +2981,7 @@ class PauseScope(TypedDict):
 
 
 class Person(TypedDict):
-    """Somebody who has logged in at a provider."""
+    """A person who has logged in at a provider."""
 
     groups: list[str]
     """The identities whose grants they have."""
@@ -2971,7 +3025,7 @@ class Plan(TypedDict):
     """The index that was used to find the rows."""
 
     estimated_matches: int
-    """How many matches there should be in all, according to the indexes."""
+    """How many matches there should be in total, according to the indexes."""
 
     estimated_rows: int
     """How many rows were expected to be examined."""
@@ -2981,7 +3035,7 @@ class Plan(TypedDict):
 
 
 Position: TypeAlias = Literal["front", "back"]
-"""A place in a channel."""
+"""A position in a channel."""
 
 
 class PrepareChannelRequest(TypedDict):
@@ -2991,7 +3045,9 @@ class PrepareChannelRequest(TypedDict):
     """The key values of the channel."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     set: NotRequired[Mapping[str, Any]]
     """The new values of some keys. `null` removes a key. Keys that you leave out keep their values."""
@@ -3001,16 +3057,16 @@ class PrepareChannelRequest(TypedDict):
 
 
 class Problem(Facts):
-    """Why a call failed (RFC 9457), with a stable code and the facts that belong to it."""
+    """Why a request failed (RFC 9457), with a stable code and the facts that belong to it."""
 
     code: ErrorCode
-    """The stable code, to match on."""
+    """The stable error code, to match on."""
 
     detail: str
     """What has happened this time, and what to do."""
 
     retryable: bool
-    """Whether the same call may succeed later."""
+    """Whether the same request may succeed later."""
 
     status: int
     """The HTTP status."""
@@ -3035,7 +3091,7 @@ class Provider(TypedDict):
     """Whether the cluster has a secret for this id."""
 
     label: str
-    """What people call it."""
+    """Its display name."""
 
     lifetime_ms: int
     """How long a login lasts, in ms."""
@@ -3061,10 +3117,10 @@ class ProviderList(TypedDict):
 
 
 class ProviderName(TypedDict):
-    """What everybody may know about a provider."""
+    """The public information about a provider."""
 
     label: str
-    """What people call it."""
+    """Its display name."""
 
     name: str
     """Its name."""
@@ -3087,19 +3143,19 @@ class PutIssuerRequest(TypedDict):
 
 
 class PutProviderRequest(TypedDict):
-    """Adds a provider at which people log in, or replaces it."""
+    """Adds or replaces an identity provider (OpenID Connect)."""
 
     client_id: str
     """The id under which the provider knows this cluster."""
 
     client_secret: NotRequired[str]
-    """The secret for this id, if the provider wants one. Nobody can read it again."""
+    """The secret for this id, if the provider requires one. It cannot be retrieved again."""
 
     groups_claim: NotRequired[str]
     """The claim with their groups, such as `realm_access.roles`. The default is `groups`."""
 
     label: NotRequired[str]
-    """What people call the provider. The default is its name."""
+    """The display name of the provider. The default is its name."""
 
     lifetime_ms: NotRequired[int]
     """How long a login lasts, in ms. The default is 12 hours."""
@@ -3129,7 +3185,8 @@ Query = TypedDict(
         "ids": "NotRequired[list[Id]]",
         # How many pairs the key values may have. Pairs that Willow has set are not counted.
         "key_count": "NotRequired[KeyCount]",
-        # The most results on a page. The default is 100, and the maximum is 1000. A larger number counts as 1000.
+        # The maximum number of results on a page. The default is 100, and the maximum is 1000. A larger number counts
+        # as 1000.
         "limit": "NotRequired[int]",
         # Only rules and overrides that apply to these key values.
         "matching": "NotRequired[KeyValues]",
@@ -3144,8 +3201,8 @@ Query = TypedDict(
         # Picks some of the matches, instead of `order_by` and `page_token`. `"random"` picks up to `limit` of them,
         # all with the same chance. `{"round_robin": {"cursor": …}}` picks the next one.
         "pick": "NotRequired[Pick]",
-        # Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the answer,
-        # such as `_willow_state` for the state of an item.
+        # Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the
+        # response, such as `_willow_state` for the state of an item.
         "where": "NotRequired[Mapping[str, Tests]]",
     },
 )
@@ -3155,13 +3212,13 @@ give.
 
 
 class QueryChangesRequest(TypedDict):
-    """Asks who has changed something. All fields are optional."""
+    """Queries the change journal. All fields are optional."""
 
     before: NotRequired[int]
     """Only changes with smaller numbers. For the next page, this is the `next` of the last one."""
 
     id: NotRequired[str]
-    """Only changes of the thing with this id or name, and of what belongs to it. It may be deleted by now. Locks,
+    """Only changes of the resource with this id or name, and of what belongs to it. It may be deleted by now. Locks,
     channels and schedules have no names.
     """
 
@@ -3169,7 +3226,7 @@ class QueryChangesRequest(TypedDict):
     """At most this many. The default is 20."""
 
     of: NotRequired[Changed]
-    """Only changes of this kind of thing."""
+    """Only changes of this kind of resource."""
 
     queue: NotRequired[str]
     """Only changes in the queue with this id or name. If it is isolated, only this finds its changes since then."""
@@ -3199,7 +3256,7 @@ class QueueInfo(TypedDict):
     """How many channels it has."""
 
     consumers_waiting: int
-    """How many consumers wait for an item."""
+    """How many workers wait for an item."""
 
     counts: ItemCounts
     """How many items are in each state."""
@@ -3211,7 +3268,7 @@ class QueueInfo(TypedDict):
     """Options for items that do not set them."""
 
     history_bytes: NotRequired[int]
-    """The most bytes of its history. Only in answers about a single queue."""
+    """The maximum number of bytes of its history. Only in responses about a single queue."""
 
     id: Id
     """Its id."""
@@ -3220,10 +3277,10 @@ class QueueInfo(TypedDict):
     """Its labels."""
 
     max_dead_letters: int
-    """The most dead letters that it keeps."""
+    """The maximum number of dead letters that it keeps."""
 
     max_items: NotRequired[int]
-    """The most items that it may hold. Absent if there is no such limit."""
+    """The maximum number of items that it may hold. Absent if there is no such limit."""
 
     name: str
     """Its name."""
@@ -3232,7 +3289,7 @@ class QueueInfo(TypedDict):
     """Its pauses and drains."""
 
     query_taints: NotRequired[list[QueryTaints]]
-    """Its taints for queries. Only in answers about a single queue, and absent if there are none."""
+    """Its taints for queries. Only in responses about a single queue, and absent if there are none."""
 
     revision: int
     """Revision of its last change; also the `ETag`."""
@@ -3243,7 +3300,7 @@ class QueueInfo(TypedDict):
     """
 
     state: QueueState
-    """Whether it works."""
+    """Its state."""
 
 
 class QueueActionRequest(TypedDict):
@@ -3255,7 +3312,9 @@ class QueueActionRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class QueueOfCause(TypedDict):
@@ -3269,14 +3328,14 @@ class QueueOfCause(TypedDict):
 
 
 QueueState: TypeAlias = Literal["active", "paused", "draining", "deleting"]
-"""Whether a queue works."""
+"""The state of a queue."""
 
 
 class QueueTotals(TypedDict):
     """The sums of all queues."""
 
     consumers_waiting: int
-    """Consumers that wait for items."""
+    """Workers that wait for items."""
 
     dead_letters: int
     """Items that had their last attempt, or expired."""
@@ -3285,7 +3344,7 @@ class QueueTotals(TypedDict):
     """Items that are not due yet."""
 
     in_flight: int
-    """Items that consumers work on."""
+    """Items that workers hold."""
 
     total: int
     """The number of queues."""
@@ -3295,13 +3354,13 @@ class QueueTotals(TypedDict):
 
 
 class Quotas(TypedDict):
-    """Limits for an identity, at each node."""
+    """The rate limit and concurrency limit of an identity, per node."""
 
     calls_at_once: NotRequired[int]
-    """The most calls at the same time, including those that wait."""
+    """Concurrency limit: the maximum number of concurrent requests, including those that wait."""
 
     calls_per_second: NotRequired[int]
-    """The most calls per second."""
+    """Rate limit: the maximum number of requests per second."""
 
 
 class ReasonEmpty(TypedDict):
@@ -3329,7 +3388,7 @@ class ReasonPaused(TypedDict):
 
 
 class ReasonTainted(TypedDict):
-    """It has taints, so only consumers that tolerate them get items."""
+    """It has taints, so only workers that tolerate them get items."""
 
     by_query: NotRequired[list[QueryTaints]]
     """The queries that match the channel and have taints."""
@@ -3341,7 +3400,7 @@ class ReasonTainted(TypedDict):
 
 
 class ReasonLimited(TypedDict):
-    """There is not enough room under some limits."""
+    """Some limits do not have enough capacity."""
 
     denied_by: list[Blocking]
     """The limits."""
@@ -3350,25 +3409,27 @@ class ReasonLimited(TypedDict):
 
 
 class ReasonNoConsumerMatches(TypedDict):
-    """No waiting consumer matches, by its query and its tolerations."""
+    """No waiting worker matches, by its query and its tolerations."""
 
     reason: Literal["no_consumer_matches"]
 
     waiting: int
-    """How many consumers wait for an item of this queue."""
+    """How many workers wait for an item of this queue."""
 
 
 class ReasonAfter(TypedDict):
-    """Its items are to begin after others."""
+    """Its items have unfinished dependencies."""
 
     items: list[ItemInfo]
-    """Some of the others, without their data. Empty if you may not see all items."""
+    """Some of the dependencies, without their data. Empty if you may not see all items."""
 
     reason: Literal["after"]
 
 
 class ReasonInFlight(TypedDict):
-    """An item is in flight, and the next one waits until it is done, because they are updatable or done in order."""
+    """An item is in flight, and the next one waits until it is done, because they are updatable or processed in FIFO
+    order.
+    """
 
     items: int
     """The number."""
@@ -3377,7 +3438,7 @@ class ReasonInFlight(TypedDict):
 
 
 Reason: TypeAlias = 'ReasonEmpty | ReasonNotDue | ReasonPaused | ReasonTainted | ReasonLimited | ReasonNoConsumerMatches | ReasonAfter | ReasonInFlight'
-"""A reason why consumers get no items from a channel."""
+"""A reason why workers get no items from a channel."""
 
 
 class RedriveReply(TypedDict):
@@ -3387,7 +3448,7 @@ class RedriveReply(TypedDict):
     """How many were moved."""
 
     more: bool
-    """True if more dead letters match. Then repeat the call."""
+    """True if more dead letters match. If so, send the request again."""
 
 
 class ReleaseHoldReply(TypedDict):
@@ -3404,7 +3465,9 @@ class ReleaseHoldRequest(TypedDict):
     """Which hold."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class ReleaseReply(TypedDict):
@@ -3418,7 +3481,7 @@ class RemoveItemsRequest(TypedDict):
     """Removes all items of a queue, or those that match."""
 
     dry_run: NotRequired[bool]
-    """Changes nothing. The answer says how many items would be removed."""
+    """Changes nothing. The response says how many items would be removed."""
 
     query: NotRequired[Query | str]
     """Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. `ids` are those
@@ -3426,7 +3489,9 @@ class RemoveItemsRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class RemovedReply(TypedDict):
@@ -3443,11 +3508,11 @@ class RenewedReply(TypedDict):
     """A lease was renewed."""
 
     expires_in_ms: int
-    """The time left until the lease ends, in ms."""
+    """The time left until the lease expires, in ms."""
 
     wanted_back: NotRequired[bool]
-    """Whether others need the room that a hold or an item has borrowed. Then save the work and end it: the lease is not
-    renewed beyond this time.
+    """Whether others need the capacity that a hold or an item has borrowed (preemption). If so, save the work and
+    release it: the lease is not renewed beyond this time.
     """
 
 
@@ -3458,14 +3523,14 @@ class RescheduleReply(TypedDict):
     """True if more items follow in the background."""
 
     items: int
-    """How many items so far. Items that a consumer has do not count."""
+    """How many items so far. Items in flight do not count."""
 
 
 class RescheduleRequest(TypedDict):
     """Brings items forward: one, all that match, or all of the queue."""
 
     dry_run: NotRequired[bool]
-    """Changes nothing. The answer says how many items would be brought forward."""
+    """Changes nothing. The response says how many items would be brought forward."""
 
     item: NotRequired[Id]
     """Only this item."""
@@ -3476,7 +3541,9 @@ class RescheduleRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     to: RescheduleTo
     """Where to."""
@@ -3487,7 +3554,7 @@ RescheduleTo: TypeAlias = Literal["front", "now"]
 
 
 class ResolveSourcesReply(TypedDict):
-    """What became of items of a source."""
+    """The outcomes for items of a source."""
 
     results: list[SourceResult]
     """One result for each item, in order."""
@@ -3500,7 +3567,9 @@ class ResolveSourcesRequest(TypedDict):
     """1 to 1000 items."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 NodeRole: TypeAlias = Literal["leader", "follower", "candidate", "learner"]
@@ -3515,13 +3584,13 @@ class RoundRobin(TypedDict):
 
 
 class Rule(TypedDict):
-    """A rule."""
+    """A rule: a concurrency limit, or a rate limit if it has a window."""
 
     buckets: int
     """How many of its buckets are in use."""
 
     each: NotRequired[CalendarPeriod]
-    """The period of the calendar that is the window, in place of `per_ms`."""
+    """The calendar period that is the window, instead of `per_ms`."""
 
     id: Id
     """Its id."""
@@ -3542,7 +3611,9 @@ class Rule(TypedDict):
     """How many overrides it has."""
 
     per_ms: NotRequired[int]
-    """The length of its window, in ms, if it has one. The limit then counts what begins within any time of this length."""
+    """The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
+    interval of this length.
+    """
 
     revision: int
     """Revision of its last change; also the `ETag`."""
@@ -3551,10 +3622,10 @@ class Rule(TypedDict):
     """How many requests it would have refused while it was in the mode `shadow`."""
 
     space: NotRequired[str]
-    """The name of its space. Only in answers about all spaces."""
+    """The name of its space. Only in responses about all spaces."""
 
     state: RuleState
-    """Whether it is in force."""
+    """Whether it is active."""
 
     time_zone: NotRequired[str]
     """The time zone of `each`."""
@@ -3603,7 +3674,7 @@ class Schedule(TypedDict):
     """When the item is added."""
 
     if_missed: IfMissed
-    """What happens if the cluster was not there at a due time."""
+    """What happens if the cluster was unavailable at a due time."""
 
     item: NewItem
     """The item."""
@@ -3615,7 +3686,7 @@ class Schedule(TypedDict):
     """What happened at the last due time."""
 
     next_at: NotRequired[str]
-    """When the item is added next, in this time zone. Absent if the expressions name no time in the next years."""
+    """When the item is added next, in this time zone. Absent if the expressions match no time in the coming years."""
 
     revision: int
     """The revision of its last change."""
@@ -3631,7 +3702,9 @@ class ScheduleActionRequest(TypedDict):
     """The key values of the item."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class SentItem(TypedDict):
@@ -3651,14 +3724,14 @@ class Session(TypedDict):
     """A session, as its owner sees it."""
 
     expires_in_ms: int
-    """The time left until its lease ends, in ms."""
+    """The time left until its lease expires, in ms."""
 
     session: SessionId
     """The secret that identifies it."""
 
 
 SessionId: TypeAlias = Id
-"""The secret that identifies a session. Everybody who knows it can use the locks of the session, so debug output hides
+"""The secret that identifies a session. Any client that knows it can use the locks of the session, so debug output hides
 it.
 """
 
@@ -3669,7 +3742,9 @@ class SessionRequest(TypedDict):
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     session: SessionId
     """Which session."""
@@ -3687,16 +3762,18 @@ class SetCounterRequest(TypedDict):
     """Which counter."""
 
     only_begun: NotRequired[bool]
-    """With `true`, the counter stays as it is, and `amount` is what has begun in the windows that count only these key
-    values. So 0 gives a customer their whole quota back.
+    """With `true`, the counter stays as it is, and `amount` is what has started in the windows that count only these key
+    values. So 0 resets the quota of a customer.
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class SetScheduleRequest(TypedDict):
-    """Adds an item again and again."""
+    """Adds an item on a cron schedule."""
 
     cron: list[str]
     """When it is added: 1 to 8 cron expressions with the fields minute, hour, day of the month, month and day of the
@@ -3704,13 +3781,15 @@ class SetScheduleRequest(TypedDict):
     """
 
     if_missed: NotRequired[IfMissed]
-    """What happens if the cluster was not there at a due time. The default is `add_one`."""
+    """What happens if the cluster was unavailable at a due time. The default is `add_one`."""
 
     item: NewItem
     """The item. Each time, it is added as by `POST /v1/queues/{queue}/items`. It cannot have an `idempotency_key`."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     time_zone: NotRequired[str]
     """The time zone of these expressions, by its IANA name. The default is `UTC`."""
@@ -3721,7 +3800,7 @@ SettleAction: TypeAlias = Literal["ack", "nack", "release", "extend"]
 
 
 class SettleReply(TypedDict):
-    """What became of the deliveries, and the next items."""
+    """The outcomes of the deliveries, and the next items."""
 
     next: list[Delivery]
     """The next items. If there are none, call `dequeue`, which can wait for some."""
@@ -3731,31 +3810,33 @@ class SettleReply(TypedDict):
 
 
 class SettleRequest(TypedDict):
-    """Settles several deliveries, and takes the next items in the same call."""
+    """Settles several deliveries, and takes the next items in the same request."""
 
     items: list[Settlement]
     """1 to 1000 deliveries."""
 
     next: NotRequired[DequeueRequest]
-    """What to take afterwards. The call never waits for the next items, because you must know at once whether you have
-    settled the others. So `wait_ms` is not allowed here.
+    """What to take afterwards. The request never waits for the next items, because you must know at once whether you
+    have settled the others. So `wait_ms` is not allowed here.
     """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class SettleResult(TypedDict):
-    """What became of one delivery. It has either `status` or `error`."""
+    """The outcome of one delivery. It has either `status` or `error`."""
 
     delay_ms: NotRequired[int]
-    """With `retry`: the time until it is tried again, in ms."""
+    """With `retry`: the retry delay, in ms."""
 
     error: NotRequired[Problem]
     """Why nothing happened."""
 
     expires_in_ms: NotRequired[int]
-    """With `extended`: the time left until the lease ends, in ms."""
+    """With `extended`: the time left until the lease expires, in ms."""
 
     item: Id
     """The item."""
@@ -3767,8 +3848,8 @@ class SettleResult(TypedDict):
     """With `extended`: whether a newer item waits in its place. Then you may stop early."""
 
     wanted_back: NotRequired[bool]
-    """With `extended`: whether others need the room that it has borrowed. Then save the work and return the item: its
-    lease is not renewed beyond this time.
+    """With `extended`: whether others need the capacity that it has borrowed (preemption). If so, save the work and
+    return the item: its lease is not renewed beyond this time.
     """
 
 
@@ -3782,7 +3863,7 @@ SettleStatus: TypeAlias = Literal[
     "extended",
     "cancelled",
 ]
-"""What became of a delivery."""
+"""The outcome of a delivery."""
 
 
 class Settlement(TypedDict):
@@ -3792,13 +3873,13 @@ class Settlement(TypedDict):
     """What to do with it."""
 
     again_in_ms: NotRequired[int]
-    """With `ack`: the item has to be done again after so many ms. Earlier failures no longer count."""
+    """With `ack`: the item is delivered again after this delay, in ms. Earlier failures no longer count."""
 
     delay_ms: NotRequired[int]
-    """With `nack`: the time until the next attempt, in ms. It replaces the backoff."""
+    """With `nack`: the retry delay, in ms. It replaces the backoff."""
 
     give_up: NotRequired[bool]
-    """With `nack`: the item is never tried again, and becomes a dead letter at once."""
+    """With `nack`: the item is not retried, and is dead-lettered immediately."""
 
     item: Id
     """The item."""
@@ -3810,22 +3891,24 @@ class Settlement(TypedDict):
     """The lease token of the delivery."""
 
     output: NotRequired[Any]
-    """With `ack` or `nack`: what the work has returned, any JSON of at most 16 KiB. Whoever has added the item can get
-    it, and the history keeps it.
+    """With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
+    history keeps it.
     """
 
     position: NotRequired[Position]
-    """With `nack`: its new place in the channel. It replaces `retry_position`."""
+    """With `nack`: its new position in the channel. It replaces `retry_position`."""
 
     progress: NotRequired[str]
-    """With `extend`: how far the work is, as a text for people, such as `40%`, or a link to its log. At most 256 bytes."""
+    """With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most 256
+    bytes.
+    """
 
     reason: NotRequired[str]
     """With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes."""
 
 
 class SourceResult(TypedDict):
-    """What became of one item of a source."""
+    """The outcome for one item of a source."""
 
     last_position: int
     """The last position of its source. New items need higher ones."""
@@ -3857,14 +3940,14 @@ class Space(TypedDict):
     """The queue for which the space was made, when it was isolated."""
 
     queue_from: NotRequired[str]
-    """The space that the queue comes from. Calls that name the queue there are sent on."""
+    """The space that the queue comes from. Requests that name the queue there are forwarded."""
 
     state: SpaceState
-    """What happens with it."""
+    """Its state."""
 
 
 SpaceState: TypeAlias = Literal["creating", "active", "deleting"]
-"""What happens with a space."""
+"""The state of a space."""
 
 
 class SpaceList(TypedDict):
@@ -3885,20 +3968,20 @@ class StandingPause(TypedDict):
 
 
 class StartEstimate(TypedDict):
-    """When a consumer gets an item, in ms from now."""
+    """When a worker gets an item, in ms from now."""
 
     earliest_in_ms: int
-    """The beginning of a range in which about four of five items begin."""
+    """The start of a range in which about four out of five items start."""
 
     latest_in_ms: int
     """The end of this range."""
 
     likely_in_ms: int
-    """It begins before this as often as after it."""
+    """The median: the item is as likely to start before this as after it."""
 
 
 class Taint(TypedDict):
-    """A mark on a channel. Only consumers that tolerate it get items from this channel."""
+    """A mark on a channel. Only workers that tolerate it get items from this channel."""
 
     effect: TaintEffect
     """What it does."""
@@ -3926,7 +4009,9 @@ class TaintChannelsRequest(TypedDict):
     """Selects channels by conditions on their keys and metadata. Leave it out for the whole queue."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     taints: list[Taint]
     """The new taints, which replace those for the same query. At most 32. An empty list removes the old ones."""
@@ -3973,14 +4058,14 @@ class TokenInfo(TypedDict):
     """How old it is, in ms."""
 
     expires_in_ms: NotRequired[int]
-    """When it ends, in ms. Absent if it does not."""
+    """When it expires, in ms. Absent if it does not."""
 
     last_used_ago_ms: NotRequired[int]
     """How long ago it was used, in ms. There may have been more uses in the hour after that. Absent if it never was."""
 
 
 class Toleration(TypedDict):
-    """Selects taints that a consumer tolerates, as in Kubernetes."""
+    """Selects taints that a worker tolerates, as in Kubernetes."""
 
     effect: NotRequired[TaintEffect]
     """The effect of the taint. Without it, every effect is tolerated."""
@@ -4003,14 +4088,14 @@ class TransferLeaderRequest(TypedDict):
     """Makes another node the leader of a group."""
 
     node: int
-    """The node that is to lead. It must vote in the group."""
+    """The new leader. It must be a voter in the group."""
 
 
 class UnknownStart(TypedDict):
-    """Why nobody can say when an item begins."""
+    """Why the start of an item cannot be estimated."""
 
     detail: str
-    """The same for people, as a part of a sentence."""
+    """The reason as a human-readable phrase."""
 
     reason: str
     """`not_waiting`, `no_history`, `paused`, `no_worker`, `after_others`, `held_back` or `too_far`. Later versions may
@@ -4022,7 +4107,7 @@ class UnsavedRule(TypedDict):
     """A rule to try out."""
 
     each: NotRequired[CalendarPeriod]
-    """Its window of the calendar, in place of `per_ms`, in UTC."""
+    """Its calendar window, instead of `per_ms`, in UTC."""
 
     key_values: KeyValues
     """The key values of the counters that it applies to."""
@@ -4038,27 +4123,27 @@ class UnsavedRule(TypedDict):
 
     per_ms: NotRequired[int]
     """The length of its window, in ms. A new rule counts from zero. If there is a stored rule with this name and these
-    key values, the answer is as if that rule were changed: leave this out to keep its window, and 0 takes it away.
+    key values, the response is as if that rule were changed: leave this out to keep its window, and 0 removes it.
     """
 
 
 class UpdateIdentityRequest(TypedDict):
-    """Changes an identity. What is absent stays as it is."""
+    """Changes an identity. Omitted fields are unchanged."""
 
     certificates: NotRequired[list[str]]
     """Names of client certificates. This replaces all of them."""
 
     claims: NotRequired[list[Claims]]
-    """Signed tokens that prove this identity. This replaces all of them."""
+    """Signed tokens that authenticate this identity. This replaces all of them."""
 
     grants: NotRequired[list[Grant]]
     """What it may do. This replaces all of its grants."""
 
     quotas: NotRequired[Quotas]
-    """Its limits."""
+    """Its quotas."""
 
     revoke_tokens: NotRequired[bool]
-    """Whether all of its tokens end now."""
+    """Whether to revoke all of its tokens now."""
 
 
 class UpdateOverrideRequest(TypedDict):
@@ -4077,7 +4162,9 @@ class UpdateOverrideRequest(TypedDict):
     """The new name. Leave it out to keep the old one."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class UpdateQueueRequest(TypedDict):
@@ -4087,25 +4174,31 @@ class UpdateQueueRequest(TypedDict):
     """Options for items that do not set them."""
 
     history_bytes: NotRequired[int]
-    """The most bytes of its history. If you leave it out, it stays as it is, because older clients do not know it."""
+    """The maximum number of bytes of its history. If you leave it out, it stays as it is, because older clients do not
+    know it.
+    """
 
     max_dead_letters: NotRequired[int]
-    """The most dead letters that it keeps. It removes the oldest first. With access control, these are the oldest of the
-    identity that has added the most. The default is 10,000.
+    """The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
+    oldest of the identity that has added the most. The default is 10,000.
     """
 
     max_items: NotRequired[Limit]
-    """The most items that it may hold (waiting, delayed and in flight), or `"unlimited"`, which is the default."""
+    """Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
+    which is the default.
+    """
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
 
 class UpdateRuleRequest(TypedDict):
     """Replaces a rule's limit and mode, and its name if given."""
 
     each: NotRequired[CalendarPeriod]
-    """New window of the calendar, in place of `per_ms`."""
+    """New calendar window, instead of `per_ms`."""
 
     key_values: NotRequired[KeyValues]
     """Must be the key values of the rule, because these never change."""
@@ -4120,10 +4213,12 @@ class UpdateRuleRequest(TypedDict):
     """The new name. Leave it out to keep the old one."""
 
     per_ms: NotRequired[int]
-    """New length of the window, in ms. Leave it out to keep the old one. 0 takes the window away."""
+    """New length of the window, in ms. Leave it out to keep the old one. 0 removes the window."""
 
     request_id: NotRequired[str]
-    """For ten minutes, a repeat with the same id gets the recorded answer. The header `Idempotency-Key` does the same."""
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
 
     time_zone: NotRequired[str]
     """The new time zone of the calendar, such as `Europe/Berlin`. Leave it out to keep the old one."""
@@ -4133,14 +4228,14 @@ class ValidateReply(TypedDict):
     """Whether a fencing token is valid."""
 
     expires_in_ms: NotRequired[int]
-    """If it is valid: the time left until the holder's lease ends, in ms."""
+    """If it is valid: the time left until the holder's lease expires, in ms."""
 
     newest_token: NotRequired[int]
     """The newest token of this lock. Absent if the lock is not in use."""
 
     valid: bool
-    """True if somebody holds the lock with this token now. In any case, the resource must refuse a token that is smaller
-    than one it has seen before, because a lease alone does not keep others out.
+    """True if the lock is held with this token now. In any case, the resource must refuse a token that is smaller than
+    one it has seen before, because a lease alone does not guarantee mutual exclusion.
     """
 
 
@@ -4148,7 +4243,7 @@ class ValidateRequest(TypedDict):
     """Asks whether a fencing token is valid. This renews nothing."""
 
     token: int
-    """The token that somebody has shown to the protected resource."""
+    """The token that a client has presented to the protected resource."""
 
 
 class TypedValue(TypedDict):
@@ -4227,7 +4322,7 @@ class WaitingChannel(TypedDict):
 
 
 class WaitingConsumer(TypedDict):
-    """A consumer that waits for items of a queue."""
+    """A worker that waits for items of a queue."""
 
     consumer: NotRequired[str]
     """The name that it gave."""
@@ -4264,11 +4359,11 @@ class WatchRequest(TypedDict):
     """1 to 1000 deliveries."""
 
     wait_ms: NotRequired[int]
-    """How long to wait, in ms, at most 60000. With 0, the default, the call does not wait."""
+    """The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait."""
 
 
 class WeightedFair(TypedDict):
-    """A key whose values take turns, some of them more than one in a row."""
+    """A key whose values take turns, some of them more than one in a row (weighted fair queuing)."""
 
     key: str
     """The key, or `metadata.` and a metadata key."""
@@ -4278,10 +4373,10 @@ class WeightedFair(TypedDict):
 
 
 class WhatIfGap(TypedDict):
-    """Something that an answer could not know."""
+    """A limitation of a simulation."""
 
     detail: str
-    """The same for people, as a part of a sentence."""
+    """The reason as a human-readable phrase."""
 
     reason: str
     """`short_history`, `poor_fit`, `rule_unused`, `too_much`, `other_users`, `places`, `queries`, `options`,
@@ -4293,7 +4388,7 @@ class WhatIfGroup(TypedDict):
     """Work with the same values."""
 
     changed: WhatIfWaits
-    """The same work, played with the changes."""
+    """The same work, simulated with the changes."""
 
     count: int
     """The number of attempts."""
@@ -4302,7 +4397,7 @@ class WhatIfGroup(TypedDict):
     """What really happened."""
 
     unchanged: WhatIfWaits
-    """The same work, played without the changes. The nearer this is to `real`, the more you can trust `changed`."""
+    """The same work, simulated without the changes. The closer this is to `real`, the more you can trust `changed`."""
 
     values: Mapping[str, Any]
     """The values by key. Keys that the work does not have are left out."""
@@ -4322,7 +4417,7 @@ class WhatIfLimit(TypedDict):
 
 
 class WhatIfQueue(TypedDict):
-    """A queue that was played."""
+    """A queue that was simulated."""
 
     changed_places: int
     """The same with the changes."""
@@ -4331,33 +4426,33 @@ class WhatIfQueue(TypedDict):
     """Its name."""
 
     places: int
-    """How many items its workers can have at once, as far as they have shown it."""
+    """The number of slots of its workers, as far as it was observed."""
 
 
 class WhatIfReply(TypedDict):
-    """Who waited how long, and how long they would have waited."""
+    """The actual and the simulated wait times."""
 
     gaps: list[WhatIfGap]
-    """What the answer could not know, the most important first."""
+    """The limitations of the simulation, the most important first."""
 
     group_by: list[str]
     """The keys of the groups."""
 
     groups: list[WhatIfGroup]
-    """At most 100 groups. Those for which most changes come first."""
+    """At most 100 groups. Those that change most come first."""
 
     queues: list[WhatIfQueue]
-    """The queues that were played."""
+    """The queues that were simulated."""
 
     since_ms: int
-    """How far the answer reaches back, in ms."""
+    """How far the response reaches back, in ms."""
 
     total: WhatIfGroup
     """All work."""
 
 
 class WhatIfRequest(TypedDict):
-    """Asks who would have waited how long with other limits, shares or workers."""
+    """Simulates past wait times with other limits, shares or workers."""
 
     group_by: NotRequired[list[str]]
     """Work with the same values of these keys is one group. By default, these are the keys of the changed rules."""
@@ -4366,7 +4461,9 @@ class WhatIfRequest(TypedDict):
     """Other limits."""
 
     queue: NotRequired[str]
-    """The name or id of the queue. Without it, the queues are played whose history has work under the changed rules."""
+    """The name or id of the queue. Without it, the simulation covers the queues whose history has work under the changed
+    rules.
+    """
 
     shares: NotRequired[list[WhatIfShare]]
     """Other shares."""
@@ -4392,7 +4489,7 @@ class WhatIfShare(TypedDict):
 
 
 class WhatIfWaits(TypedDict):
-    """How long some work waited, in ms. Work that has not begun counts with its wait until now."""
+    """How long some work waited, in ms. Work that has not started counts with its wait until now."""
 
     max_ms: int
     """The longest wait."""
@@ -4401,30 +4498,30 @@ class WhatIfWaits(TypedDict):
     """The average."""
 
     median_ms: int
-    """Half waited no longer."""
+    """The median."""
 
     p90_ms: int
-    """Nine in ten waited no longer."""
+    """The 90th percentile."""
 
     still_waiting: int
-    """How many have not begun until now."""
+    """How many have not started yet."""
 
 
 class WhatIfWorkers(TypedDict):
-    """Other places of workers. A worker has a place for each item that it can have at the same time. Give either `add`
-    or `places`.
+    """A different number of worker slots. A worker has a slot for each item that it can have at the same time. Give
+    either `add` or `places`.
     """
 
     add: NotRequired[int]
-    """So many more, or fewer if it is negative."""
+    """The number of slots to add, or to remove if it is negative."""
 
     like: NotRequired[str]
-    """The name of a consumer. Only those change that ask for the same. Without it, all kinds of workers keep their
+    """The name of a worker. Only workers that ask for the same items change. Without it, all kinds of workers keep their
     proportions.
     """
 
     places: NotRequired[int]
-    """So many in all."""
+    """The total number of slots."""
 
 
 WorkResult: TypeAlias = Literal["done", "failed", "dead", "cancelled"]
