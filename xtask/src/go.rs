@@ -41,7 +41,8 @@ pub(crate) fn test_module(sh: &Shell, module: &Path, options: &[&str]) -> anyhow
     let _module = sh.push_dir(module);
     let unformatted = cmd!(sh, "gofmt -l .").read()?;
     anyhow::ensure!(unformatted.is_empty(), "run `gofmt -w .` in {}:\n{unformatted}", module.display());
-    Ok(cmd!(sh, "go test {options...} -vet=all ./...").env("WILLOW_BIN", willow).run()?)
+    // Go would reuse earlier results, although the server or the pages have changed.
+    Ok(cmd!(sh, "go test {options...} -count=1 -vet=all ./...").env("WILLOW_BIN", willow).run()?)
 }
 
 /// The folders that have a `go.mod`.
