@@ -59,7 +59,10 @@ pub trait Clock: Debug + Send + Sync + 'static {
 pub struct SystemClock;
 
 /// The clock that also goes on while the computer sleeps. On Linux, the monotonic clock does not.
-const ELAPSED: ClockId = if cfg!(target_os = "linux") { ClockId::Boottime } else { ClockId::Monotonic };
+#[cfg(target_os = "linux")]
+const ELAPSED: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const ELAPSED: ClockId = ClockId::Monotonic;
 
 impl Clock for SystemClock {
     fn now_ms(&self) -> u64 {

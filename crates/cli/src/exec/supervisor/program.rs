@@ -19,7 +19,7 @@ use std::{
 
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
-    io::Errno,
+    io::{Errno, FdFlags, fcntl_setfd},
     net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg},
     process::{Pid, Signal, WaitId, WaitIdOptions, waitid},
 };
@@ -58,6 +58,7 @@ pub(crate) fn run_if_asked() -> Option<ExitCode> {
 }
 
 /// Replaces this process by a command that the system ends together with its parent. Returns only if this fails.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has a parent death signal"))]
 fn become_command(parent: i32, program: OsString, arguments: impl Iterator<Item = OsString>) -> Failure {
     #[cfg(target_os = "linux")]
     {
@@ -126,14 +127,17 @@ impl Willow {
         let connection = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut files = RecvAncillaryBuffer::new(&mut space);
-        recvmsg(&connection, &mut [IoSliceMut::new(&mut [0])], &mut files, RecvFlags::CMSG_CLOEXEC)?;
+        recvmsg(&connection, &mut [IoSliceMut::new(&mut [0])], &mut files, RecvFlags::empty())?;
         let stdin = files.drain().find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut files) => files.next(),
             _ => None,
         });
+        let stdin = stdin.ok_or(io::ErrorKind::InvalidData)?;
+        // Not every system has `MSG_CMSG_CLOEXEC`. No child can have inherited the file yet.
+        fcntl_setfd(&stdin, FdFlags::CLOEXEC)?;
         connection.set_nonblocking(true)?;
         let willow = Self { connection, received: Vec::new(), has_gone: false };
-        Ok((willow, stdin.ok_or(io::ErrorKind::InvalidData)?))
+        Ok((willow, stdin))
     }
 
     fn first_order(&mut self) -> Option<Order> {
