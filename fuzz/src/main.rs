@@ -1,4 +1,4 @@
-//! Looks for bytes that are a plain request on the short way, and something else to hyper.
+//! Looks for bytes that are a plain request on the fast path, and something else to hyper.
 
 #![no_main]
 

@@ -172,7 +172,7 @@ impl Client for Worker {
     async fn cycle(&mut self) -> anyhow::Result<()> {
         let (queue, had_item) = (&mut self.of, self.has_item);
         if !had_item {
-            // A producer has a connection of its own. After so large a request, the worker's would leave the server's short way.
+            // A producer has a connection of its own. After so large a request, the worker's would leave the server's fast path.
             Connection::open(queue.connection.stream.peer_addr()?).await?.http(&queue.refill).await?;
         } else if !self.is_one_call {
             queue.connection.http(&queue.end).await?;

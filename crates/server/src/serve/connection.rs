@@ -77,7 +77,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Serves requests on the short way, and then with hyper. If `closing` is cancelled, the running ones are the last.
+/// Serves requests on the fast path, and then with hyper. If `closing` is cancelled, the running ones are the last.
 async fn serve_requests(mut io: TimedIo, admit: Admit, closing: &CancellationToken) {
     if !admit.is_spare {
         match fast_path::serve(&mut io, &admit, closing).await {
@@ -86,7 +86,7 @@ async fn serve_requests(mut io: TimedIo, admit: Admit, closing: &CancellationTok
             Err(error) => return tracing::debug!(%error, "a connection ended early"),
         }
     }
-    // Boxed, so that connections on the short way need no memory for it.
+    // Boxed, so that connections on the fast path need no memory for it.
     Box::pin(serve_with_hyper(io, admit, closing)).await;
 }
 

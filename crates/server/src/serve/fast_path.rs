@@ -1,4 +1,4 @@
-//! The short way for ordinary calls. Every connection begins here.
+//! The fast path for ordinary calls. Every connection begins here.
 //!
 //! ```text
 //!  read what is there ─► plain request for a known call? ──yes──► admit ─► … ─► write all answers at once ─► read …
@@ -45,7 +45,7 @@ const WRITE_BYTES: usize = 32 * 1024;
 /// Many clients write the head and the body separately. If the rest takes longer than this, hyper waits for it.
 const REST_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// Why a connection leaves the short way.
+/// Why a connection leaves the fast path.
 #[derive(Debug)]
 pub(super) enum Left {
     Closed,
@@ -65,8 +65,8 @@ enum Next {
     Other,
 }
 
-/// A connection on the short way.
-struct ShortWay<'a> {
+/// A connection on the fast path.
+struct FastPath<'a> {
     io: &'a mut TimedIo,
     admit: &'a Admit,
     /// What has arrived, and belongs to no request yet.
@@ -81,32 +81,32 @@ struct ShortWay<'a> {
 /// Serves requests for as long as they are plain. If `closing` is cancelled, the connection ends after the running ones.
 pub(super) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &CancellationToken) -> io::Result<Left> {
     let (unread, input, calls, output) = Default::default();
-    let mut way = ShortWay { io, admit, unread, input, calls, output };
+    let mut path = FastPath { io, admit, unread, input, calls, output };
     let mut closed = pin!(Rarely::new(closing.cancelled()));
     loop {
-        let goes_on = match way.next() {
+        let goes_on = match path.next() {
             Next::Call(routed, bytes) => {
                 let mut first = Some((routed, bytes));
                 let begin = |cx: &mut Context<'_>| {
-                    way.begin(first.take(), cx);
+                    path.begin(first.take(), cx);
                     Poll::Ready(())
                 };
                 poll_fn(begin).await;
-                way.answer(closing).await?
+                path.answer(closing).await?
             }
             Next::Nothing => {
-                let read = |cx: &mut Context<'_>| match way.poll_read(cx) {
+                let read = |cx: &mut Context<'_>| match path.poll_read(cx) {
                     Poll::Pending => closed.as_mut().poll(cx).map(|()| Ok(false)),
                     read @ Poll::Ready(_) => read,
                 };
                 poll_fn(read).await?
             }
-            Next::Part { has_head } if way.read_rest(has_head).await? => true,
-            Next::Part { .. } | Next::Other => return Ok(Left::ForHyper(way.unread)),
+            Next::Part { has_head } if path.read_rest(has_head).await? => true,
+            Next::Part { .. } | Next::Other => return Ok(Left::ForHyper(path.unread)),
         };
         if !goes_on {
-            way.calls.clear();
-            way.io.shutdown().await?;
+            path.calls.clear();
+            path.io.shutdown().await?;
             return Ok(Left::Closed);
         }
     }
@@ -120,7 +120,7 @@ fn is_in_line(call: &MaybeDone<Admitted>) -> bool {
     matches!(call, MaybeDone::Future(call) if call.is_in_line())
 }
 
-impl ShortWay<'_> {
+impl FastPath<'_> {
     fn next(&self) -> Next {
         if self.unread.is_empty() {
             return Next::Nothing;

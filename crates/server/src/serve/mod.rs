@@ -4,7 +4,7 @@
 //!  accept ──► too many? ─► only one answer: see `spare.rs`
 //!     │
 //!     ▼ one task a connection
-//!  (TLS) ──► TimedIo ──► short way, then hyper ───► admit ──► router
+//!  (TLS) ──► TimedIo ──► fast path, then hyper ───► admit ──► router
 //!     │ bytes in, bytes stuck         requests begin, end │
 //!     └──────────────► Activity ◄─────────────────────────┘
 //!                         ▲

@@ -1,7 +1,7 @@
 //! The bytes of a connection, with or without TLS. Each layer tells [`Activity`] what it sees.
 //!
 //! ```text
-//!  short way, hyper ─► TimedIo ─────────────► (TLS) ─► Socket ─► client
+//!  fast path, hyper ─► TimedIo ─────────────► (TLS) ─► Socket ─► client
 //!                      requests come,                  writes are stuck
 //!                      answers are written
 //! ```

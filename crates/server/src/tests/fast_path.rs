@@ -1,4 +1,4 @@
-//! The same bytes get the same answers on the short way and through hyper.
+//! The same bytes get the same answers on the fast path and through hyper.
 
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
@@ -124,7 +124,7 @@ async fn the_same_bytes_get_the_same_answers() {
     }
     assert_eq!(long.server.metric(SHORT).await, before);
     let on_short_way = short.server.metric(SHORT).await - before;
-    assert!(on_short_way > answers / 5, "only {on_short_way} of {answers} went the short way");
+    assert!(on_short_way > answers / 5, "only {on_short_way} of {answers} took the fast path");
 }
 
 #[tokio::test]
