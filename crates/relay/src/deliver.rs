@@ -187,7 +187,7 @@ fn place(problem: &Problem) -> Option<usize> {
 fn is_about_source(problem: &Problem) -> bool {
     let field = problem.facts.field.as_deref().unwrap_or_default();
     let in_item = field.split_once("].").map_or(field, |(_, in_item)| in_item);
-    in_item.starts_with("source")
+    matches!(in_item.split('.').next(), Some("source" | "source_id" | "source_created_at"))
 }
 
 fn is_no_queue(problem: &Problem) -> bool {

@@ -58,8 +58,15 @@ fn item(key_values: &[u8], data: Option<&[u8]>, options: Option<&[u8]>) -> Resul
         Some(options) => json += &format!(", {options}"),
         None => return Err("its column `options` is not an object".to_owned()),
     }
-    serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&json))
-        .map_err(|error| error.to_string().split(" at line ").next().unwrap_or_default().to_owned())
+    let item: Box<NewItem> = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(&json))
+        .map_err(|error| error.to_string().split(" at line ").next().unwrap_or_default().to_owned())?;
+    // `with_source` would replace them.
+    if item.source_id.is_some() || item.source_created_at.is_some() {
+        return Err("the relay sets `source_id` and `source_created_at` itself; remove them from `options`, and use \
+                    `idempotency_key` or the column `created_at` instead"
+            .to_owned());
+    }
+    Ok(item)
 }
 
 /// What identifies a row in flight to its queue. A restored or copied database can give the same position and the same id to another
@@ -100,6 +107,14 @@ mod tests {
         let item = read(br#"{"to": "ann@example.com"}"#, Some(r#"{"priority": 5, "delay_ms": 100}"#)).unwrap();
         assert_eq!((item.priority, item.delay_ms), (Some(5), Some(100)));
         assert_eq!(item.data.unwrap().get(), r#"{"to": "ann@example.com"}"#);
+    }
+
+    #[test]
+    fn options_that_the_relay_would_replace_are_refused() {
+        for options in [r#"{"source_id": "order-1"}"#, r#"{"source_created_at": "2026-12-24T08:00:00Z"}"#] {
+            let error = read(b"1", Some(options)).unwrap_err();
+            assert!(error.contains("remove them from `options`"), "{error}");
+        }
     }
 
     #[test]
