@@ -32,8 +32,7 @@ impl Arguments {
     }
 }
 
-/// These lanes wait for servers much of the time, so two run at once. Both sequences take about as long, and `docs` uses what
-/// the lanes before it have installed.
+/// These lanes wait for servers much of the time, so two run at once. `docs` uses what the lanes before it have installed.
 const SIDE_BY_SIDE: [&[Lane]; 2] = [&[Lane::Console, Lane::Clients, Lane::Docs, Lane::Sim], &[Lane::Go, Lane::Deploy]];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
