@@ -1,56 +1,56 @@
 //! Known bugs that the simulation puts back on purpose, to prove that its checkers find them.
 //!
-//! [`is_on`] is always false in normal builds. Only the simulation enables this crate's feature `bugs`, and then
-//! switches on one bug at a time, per thread. Each bug is one line at the place where somebody would make the mistake.
+//! [`is_on`] is always false in normal builds. Only the simulation enables this crate's feature `bugs`, and then switches on one
+//! bug at a time, per thread. Each bug is one line where a developer would make the mistake.
 
 /// A bug that systems like this one have had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
-    /// Locks: a new caller gets a lock that others are already waiting for.
+    /// Locks: a new client gets a lock that others are already waiting for.
     BargingNewcomer,
-    /// Locks: an ended session stays in line, and can still be granted a lock.
+    /// Locks: an ended session stays in the wait queue, and can still be granted a lock.
     GrantToDeadSession,
     /// Locks: each lock counts its own tokens, and starts at 1 again when it is created again.
     TokenPerLock,
-    /// Locks: a heartbeat is answered, but the lease is not extended.
+    /// Locks: a heartbeat succeeds, but the lease is not extended.
     RenewalForgotten,
     /// Limits: a request passes while the limit is not reached yet, however large its amount is.
     LimitWithoutAmount,
-    /// Limits: a window counts from its last full length, so around this moment, twice the limit can begin.
+    /// Limits: a rate limit uses fixed windows, so twice the limit can start around a window boundary.
     FixedWindow,
-    /// Limits: work that has borrowed the room of others is never asked to give it back.
+    /// Limits: work on borrowed capacity is never preempted.
     LentRoomKept,
-    /// Limits: a delivery whose lease ends does not give back its share of the limits.
+    /// Limits: a delivery whose lease expires does not release its capacity.
     SlotLeakedOnExpiry,
     /// Queue: a failed attempt overwrites newer data of the item with its own.
     StalePayloadOnNack,
-    /// Queue: any lease token is accepted for a running delivery.
+    /// Queue: any lease token is accepted for a delivery in flight.
     StaleLeaseAccepted,
-    /// Queue: the work on a cancelled item is tried again when it fails.
+    /// Queue: a cancelled item is retried when it fails.
     CancelledWorkRetried,
     /// Queue: each channel has a turn, so a value with many channels has many turns.
     TurnForEachChannel,
-    /// Queue: others overtake a failed item of a channel that is done in order, until it is due again.
+    /// Queue: in a strict FIFO channel, other items overtake a failed item until it is due again.
     FailedItemOvertaken,
-    /// Queue: an item is delivered before those that it waits for have ended.
+    /// Queue: an item is delivered before its dependencies have finished.
     BeginsTooEarly,
-    /// Queue: a recurring item is added again if a node reports the same due time again.
+    /// Queue: a scheduled item is enqueued again if a node reports the same due time again.
     DueTimeCountsTwice,
     /// Queue: the next page of items starts at the next channel, even if this channel has more items.
     PageForgetsPlace,
-    /// Queue: the next page of items starts after the last item's row id, not after its place in the order.
+    /// Queue: the next page of items starts after the last item's row id, not after its position in the order.
     PageByDocId,
-    /// Requests: the answer of a call that had to wait is not recorded.
+    /// Requests: the response to a request that had to wait is not recorded.
     WaitNotRecorded,
-    /// Callers: a lock or item is granted to a caller that has left.
+    /// Callers: a lock or item is granted to a client that has disconnected.
     AbsentCallerServed,
-    /// Callers: a grant stays in place although the answer reached nobody.
+    /// Callers: a grant is not revoked although its response could not be written.
     LostAnswerKept,
-    /// Callers: if a connection is reset soon after an answer was written, the grant is taken back.
+    /// Callers: if a connection is reset soon after a response was written, the grant is revoked.
     ResetMeansUnread,
     /// Snapshots: they leave out the recorded requests.
     RecordNotInSnapshot,
-    /// Snapshots: waiters for a lock are restored, but not put back in line.
+    /// Snapshots: waiters for a lock are restored, but not put back in the wait queue.
     WaiterNotRestored,
     /// Snapshots: an entry that changes while the snapshot is written is saved in its new state.
     SnapshotSeesChanges,
@@ -62,45 +62,45 @@ pub enum Bug {
     AckBeforeSync,
     /// Disk: a vote is given, but not saved.
     VoteNotSaved,
-    /// Disk: a node with a full disk refuses everything, also what would make room.
+    /// Disk: a node with a full disk rejects everything, even commands that would free space.
     FullDiskRefusesAll,
-    /// Election: a leader that cannot save the term of the next one goes on believing that it leads.
+    /// Election: a leader that cannot save the term of the next one keeps believing that it leads.
     OldLeaderGoesOn,
-    /// Election: a leader whose disk hangs hands over to itself, and waits for ever.
+    /// Election: a leader whose disk hangs hands over to itself, and waits forever.
     LeaderFollowsItself,
     /// Election: a restarted leader continues its term, even if it has lost entries of it.
     LeaderResumesTerm,
-    /// Reads: a leader answers without checking that it still leads.
+    /// Reads: a leader serves a read without confirming its leadership.
     ReadWithoutQuorum,
     /// Time: a new leader stamps entries with its own clock, even if the log's time is different.
     LeaseShortenedOnFailover,
-    /// Routing: a call that may have taken effect is repeated at the next leader, which cannot recognize the repeat.
+    /// Routing: a request that may have taken effect is retried at the next leader, which cannot deduplicate it.
     UnsafeRetry,
     /// Moves: a snapshot leaves out a space before the new group of the space has a leader.
     SpaceLeftOutTooEarly,
     /// Moves: a node that leaves a group forgets its votes and how much it had.
     VoteForgottenAtLeave,
-    /// Moves: a new member of a group begins without data, as if the group were new.
+    /// Moves: a new member of a group starts without data, as if the group were new.
     MemberBegunEmpty,
-    /// Moves: the time of a new group begins with the wall clock of its leader.
+    /// Moves: the time of a new group starts with the wall clock of its leader.
     NewGroupWithOwnTime,
-    /// Moves: the revisions of a new space do not begin after those of deleted spaces.
+    /// Moves: the revisions of a new space do not start after those of deleted spaces.
     DeletedRevisionIgnored,
     /// Moves: a late message creates a space again in the group that it has left.
     MovedSpaceCreatedAgain,
-    /// Moves: waiting calls are not sent on to the new group of their space.
+    /// Moves: waiting calls are not forwarded to the new group of their space.
     WaitsLeftBehind,
     /// Moves: the rows of a queue that leaves its space are read as they are later, and not as they were at the entry.
     QueueReadTooLate,
     /// Moves: a queue that has left its space can still be used there.
     QueueInTwoSpaces,
-    /// Access: an identity uses rights that it has lost, at a node that does not know this.
+    /// Access: an identity uses permissions that it has lost, at a node that does not know this.
     LostRightsCount,
-    /// Access: an identity gets what it has waited for, although it has lost its rights.
+    /// Access: a waiting request is granted although its identity has lost its permissions.
     WaitOutlivesRights,
-    /// Addresses: a node tells the others where it is only if it has a leader. But without them, it never gets one.
+    /// Addresses: a node announces its address only if it has a leader. But without the other nodes, it never gets one.
     MovedNodeSilent,
-    /// Chains: a call that closes a circle waits like any other, and so do all others in the circle.
+    /// Chains: a request that would deadlock waits like any other, and so do all others in the cycle.
     CircleNotSeen,
     /// Disk: a log that has lost its tail is opened as if it were complete.
     LostTailIgnored,
@@ -108,7 +108,7 @@ pub enum Bug {
     DamagedNodeVotes,
     /// Disk: a node follows a leader whose log contradicts what the node has applied.
     AppliedEntryOverwritten,
-    /// Disk: replicas whose digests differ go on serving.
+    /// Disk: replicas whose digests differ keep serving.
     DigestMismatchIgnored,
     /// Snapshots: the log is purged up to the newest snapshot, so the older one cannot replace it.
     PurgedPastOlderSnapshot,

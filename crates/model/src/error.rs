@@ -3,7 +3,7 @@
 use crate::value::ValueType;
 use crate::{limits, reserved};
 
-/// Why an input was refused. The message tells the caller what to do.
+/// Why an input was rejected. The message tells the caller what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -129,10 +129,10 @@ pub enum Error {
         /// What is wrong and what to do.
         reason: &'static str,
     },
-    /// A fault in the text form of key values.
+    /// A syntax error in the text form of key values.
     #[error("at byte {at}: {reason}")]
     Text {
-        /// Position of the fault, in bytes from the start.
+        /// Position of the error, in bytes from the start.
         at: usize,
         /// What is wrong and what to do.
         reason: String,
@@ -159,7 +159,7 @@ impl Error {
         error
     }
 
-    /// Whether the error is about a reserved key. The API then answers `RESERVED_KEY`.
+    /// Whether the error is about a reserved key. The API then responds with `RESERVED_KEY`.
     #[must_use]
     pub fn is_reserved_key(&self) -> bool {
         matches!(

@@ -10,7 +10,7 @@ use crate::{
     reserved::{RESERVED_KEYS, WILLOW_PREFIX},
 };
 
-/// The fields of one kind of resource that queries can use. They have the names and the values of the API's answers.
+/// The fields of one kind of resource that queries can use. They have the names and the values of the API's responses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fields {
     /// What has them, in plural.
@@ -75,7 +75,7 @@ pub const DEAD_LETTERS: Fields = Fields {
     ],
 };
 
-/// The fields of work that has ended, in the history of a queue.
+/// The fields of finished work, in the history of a queue.
 pub const HISTORY: Fields = Fields {
     of: "the history of a queue",
     all: &[
@@ -156,7 +156,7 @@ pub const LOCKS: Fields = Fields {
     ],
 };
 
-/// The fields of those who have had a lock.
+/// The fields of the past and present holders of a lock.
 pub const PAST_HOLDERS: Fields = Fields {
     of: "past holders",
     all: &[
@@ -181,7 +181,7 @@ pub const SESSIONS: Fields = Fields {
     ],
 };
 
-/// The fields of waiting consumers.
+/// The fields of waiting workers.
 pub const CONSUMERS: Fields = Fields {
     of: "consumers",
     all: &[

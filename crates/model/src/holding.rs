@@ -1,4 +1,4 @@
-//! What a program has, and gives back when it is done: an item, a lock or a hold.
+//! What a client holds, and releases when it is done: an item, a lock or a hold.
 
 use std::{fmt, str::FromStr};
 
@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Id, Revision};
 
-/// Something that a program has. A call that waits can say that it runs *within* it: the program does not give it back
-/// before the call has ended.
+/// Something that a client holds. A waiting request can declare that it runs *within* it: the client does not release it before
+/// the request has finished.
 ///
 /// As text, it is `item:ID`, `lock:ID:TOKEN:SESSION_END` or `hold:ID`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub enum Holding {
     },
 }
 
-/// A text that names no [`Holding`].
+/// A text that is not a valid [`Holding`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "write each as item:ID, hold:ID or lock:ID:TOKEN:SESSION_END (the last 8 characters of the session), with commas between them"
@@ -35,7 +35,7 @@ pub enum Holding {
 pub struct HoldingError;
 
 impl Holding {
-    /// The most that one call names. Of a longer list, the last ones count.
+    /// The maximum number that one request can declare. Only the last entries of a longer list count.
     pub const MOST: usize = 16;
 
     /// The grant of a lock to a session.

@@ -43,7 +43,7 @@ pub struct Id([u8; 16]);
 
 /// Positions of the hyphens in a UUID.
 const HYPHENS: [usize; 4] = [8, 13, 18, 23];
-/// Where the two digits of each byte begin.
+/// Where the two digits of each byte start.
 const PLACES: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
 /// Length of a UUID in characters.
 const TEXT_LEN: usize = 36;
@@ -121,7 +121,7 @@ impl FromStr for Id {
     fn from_str(text: &str) -> Result<Self, Error> {
         let error = || Error::Id { text: text.chars().take(40).collect() };
         let bytes: &[u8; TEXT_LEN] = text.as_bytes().try_into().map_err(|_| error())?;
-        // Every call has ids. So there is no branch for each digit.
+        // Every request has ids, so this avoids a branch per digit.
         let mut faults = 0;
         let mut read = |digits: &[u8]| {
             u128::from(digits.iter().fold(0_u64, |bits, digit| {

@@ -3,8 +3,8 @@
 //! Plain JSON strings, integers, floats and booleans are values of type `string`, `i64`, `f64` and `bool`. Other types
 //! are named, as in `{"u8": 7}`. `{"any": true}` is the wildcard. Key values are an object of such values.
 //!
-//! [`Json`] is a tree that keeps the order of fields and repeated fields. So repeated fields can be refused, and errors
-//! can say where they are.
+//! [`Json`] is a tree that keeps the order of fields and duplicate fields, so that duplicates can be rejected, and errors can say
+//! where they are.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ const NESTING: usize = 64;
 /// 2^63. A float from here on may have been written as an integer that `i64` cannot hold.
 const INTEGER_LIMIT: f64 = 9_223_372_036_854_775_808.0;
 
-/// Any JSON value. Keeps the order of fields, and repeated fields.
+/// Any JSON value. Keeps the order of fields, and duplicate fields.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Json {
     /// `null`

@@ -50,7 +50,7 @@ impl Origin {
         Ok(())
     }
 
-    /// The most reserved pairs.
+    /// The maximum number of reserved pairs.
     fn reserved_pairs(self) -> usize {
         if self == Self::User { limits::RESERVED_PAIRS_OF_USERS } else { limits::RESERVED_PAIRS }
     }
@@ -255,7 +255,7 @@ impl Builder {
     /// If the key or value is malformed, or not allowed for this origin.
     pub fn push(&mut self, key: impl Into<String>, value: impl Into<Value>) -> Result<(), Error> {
         let (key, value) = (key.into(), value.into());
-        // Refuse far too many pairs before collecting them all.
+        // Reject far too many pairs before collecting them all.
         if self.pairs.len() == limits::PAIRS + limits::RESERVED_PAIRS {
             return Err(Error::TooManyPairs { len: self.pairs.len() + 1 });
         }

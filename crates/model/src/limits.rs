@@ -31,8 +31,7 @@ pub const QUERY_NESTING: usize = 8;
 /// parentheses, but too few to overflow the stack.
 pub const QUERY_TEXT_NESTING: usize = 32;
 
-/// Bytes in a query's text. 128 terms with ordinary values take less than 16 KiB; the rest leaves room for a few long
-/// strings.
+/// Bytes in a query's text. 128 terms with ordinary values take less than 16 KiB; the rest allows for a few long strings.
 pub const QUERY_TEXT_BYTES: usize = 256 * 1024;
 
 /// Comparisons in one query. Each one costs an index lookup, or a test for each document.
@@ -63,17 +62,17 @@ pub const CURSOR_NAME_BYTES: usize = 128;
 /// and put its address in the item.
 pub const ITEM_DATA_BYTES: usize = 1024 * 1024;
 
-/// Bytes of what the work on an item returns. Larger results belong into a storage, and their address here.
+/// Bytes in the result of an item. Keep a larger result in an object store, and return its address.
 pub const OUTPUT_BYTES: usize = 16 * 1024;
 
 /// Bytes in the idempotency key of an item: enough for several UUIDs or hashes.
 pub const IDEMPOTENCY_KEY_BYTES: usize = 256;
 
-/// Bytes in the name of a source of items. A queue remembers each for good.
+/// Bytes in the name of a source of items. A queue remembers each permanently.
 pub const SOURCE_NAME_BYTES: usize = 128;
 
 /// Bytes in the id of an item in its source.
 pub const SOURCE_ID_BYTES: usize = 128;
 
-/// The highest position in a source of items. Up to here, JavaScript can tell all whole numbers apart.
+/// The highest position in a source of items. Up to here, JavaScript represents every integer exactly.
 pub const SOURCE_POSITION_MAX: u64 = (1 << 53) - 1;

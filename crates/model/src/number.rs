@@ -204,7 +204,7 @@ impl NumberKey {
         let Some((exponent, mantissa)) = self.magnitude() else {
             return Some(0.0);
         };
-        // A subnormal has one bit less for every step below the smallest normal exponent.
+        // A subnormal has one bit less forevery step below the smallest normal exponent.
         let below_normal = u32::try_from(-1022 - exponent).unwrap_or(0);
         let shift = 11 + below_normal;
         let significand = mantissa.checked_shr(shift)?;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  _willow_queue_name   belongs to Willow, and is in the table of this file, like _willow_queue_waiting
-//!  _tenant, _ci_run …   belong to those who may set them; everybody may match on them
+//!  _tenant, _ci_run …   belong to clients that may set them; any client may match on them
 //! ```
 //! All other keys that start with `_willow_` are free for [`crate::fields`] of resources, which only queries use.
 

@@ -38,7 +38,7 @@ impl KeyValues {
     /// Parses the text form.
     ///
     /// # Errors
-    /// [`Error::Text`] with the position of the fault, or an error if the origin does not allow a pair.
+    /// [`Error::Text`] with the position of the syntax error, or an error if the origin does not allow a pair.
     pub fn parse(origin: Origin, text: &str) -> Result<Self, Error> {
         let mut builder = Self::builder(origin);
         let mut at = 0;

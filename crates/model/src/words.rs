@@ -1,4 +1,4 @@
-//! Words that mean the same in the API and in the log. The API writes their names, the log their places.
+//! Enums that the API and the log share. The API writes the names of their variants, and the log their indexes.
 
 use serde::{Deserialize, Serialize};
 
