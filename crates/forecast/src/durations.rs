@@ -1,11 +1,12 @@
-//! How long like work takes.
+//! The distribution of the durations of similar work.
 //!
-//! Work is alike if the [keys](crate::keys) that explain its duration best say the same about it. A duration is drawn from those of
-//! like work that has run at least as long.
+//! Work is similar if it has the same classes for the [keys](crate::keys) that best explain its duration. A duration is sampled
+//! from those of similar work that has run at least as long.
 //!
-//! Long work is rare in a history, because it is still in flight. So work in flight counts, too: "at least so long". But work that began
-//! before the history does is only known because it is long: the short work of its time is forgotten. So it counts only from the age
-//! that it had then. This is the estimator of Kaplan and Meier, with delayed entry.
+//! Long work is underrepresented in a history, because it is still in flight. Work in flight therefore counts too, as a lower
+//! bound (right censoring). But work that started before the history is known only because it is long: the short work of that
+//! time has been evicted. It therefore counts only from the age that it had then. This is the Kaplan-Meier estimator with delayed
+//! entry.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -23,15 +24,16 @@ const SAMPLES_MAX: usize = 300;
 const SPREAD_MIN: f64 = 0.03;
 /// The spread that is assumed before there are samples. It counts like one sample.
 const SPREAD_ASSUMED: f64 = 0.3;
-/// The error of a mean, in standard errors. It is more than one, because the first work that ends is the short one, and because a
-/// kind may be several that cannot be told apart yet.
+/// The error of a mean, in standard errors. It is more than one, because short work finishes first, and because a kind may be
+/// several that cannot be distinguished yet.
 const DOUBT: f64 = 2.0;
-/// How far the mean of the next work may be from that of the last, as a part of the spread. Like work often comes in batches.
+/// How far the mean of future work may be from that of recent work, as a fraction of the spread. Similar work often arrives in
+/// batches.
 const DRIFT: f64 = 0.2;
-/// For a kind that varies as much as the next wider one, that one counts like so many samples.
+/// If a kind varies as much as the next wider kind, the wider kind has the weight of this many samples.
 const BORROWED: f64 = 3.0;
-/// The most by which the logarithm of a duration grows on average, once it is the longest of its kind: for work that may get so
-/// far, and for work that has.
+/// The maximum mean growth of the logarithm of a duration beyond the longest of its kind: for work that may get that far, and for
+/// work that already has.
 const TAIL_MAX: f64 = 1.0;
 const TAIL_OF_OVERDUE_MAX: f64 = 4.0;
 
@@ -43,7 +45,7 @@ pub(crate) struct Durations<'a> {
     kinds: BTreeMap<Vec<Class<'a>>, Rc<Kind>>,
 }
 
-/// Work that is alike.
+/// A set of similar work.
 #[derive(Debug)]
 pub(crate) struct Kind {
     /// The samples that have ended, the shortest first.
@@ -53,7 +55,7 @@ pub(crate) struct Kind {
     /// By how much the logarithm of a duration exceeds that of the longest one on average, if it does.
     tail: f64,
     wider: Option<Rc<Self>>,
-    /// Tells its random numbers from those of other kinds.
+    /// Separates its random numbers from those of other kinds.
     seed: u64,
 }
 
@@ -61,7 +63,7 @@ pub(crate) struct Kind {
 struct End {
     ms: u64,
     has_failed: bool,
-    /// The part of all work that takes longer.
+    /// The fraction of all work that takes longer.
     longer: f64,
 }
 
@@ -73,7 +75,7 @@ struct Sample {
     has_failed: bool,
 }
 
-/// How an attempt goes.
+/// The outcome of an attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Work {
     /// From its start to its end.
@@ -82,7 +84,7 @@ pub(crate) struct Work {
 }
 
 impl<'a> Durations<'a> {
-    /// Learns from attempts. Those that have ended come in the order of their ends. Those that ended before `since_ms` are missing.
+    /// Learns from attempts. Finished ones are ordered by their end time. Those that finished before `since_ms` are missing.
     pub(crate) fn new(attempts: &[Attempt<'a>], since_ms: u64, now_ms: u64) -> Self {
         let sample = |attempt: &Attempt<'a>| {
             let (started_ms, goes_on) = (attempt.started_ms?, attempt.ended_ms.is_none());
@@ -143,19 +145,20 @@ impl Kind {
         entries.sort_unstable();
         let (mut ends, mut longer) = (Vec::new(), 1.0);
         for (shorter, Sample { ms, has_failed, .. }) in samples.iter().enumerate().filter(|(_, one)| !one.goes_on) {
-            // Those that were seen at this age. Even if it was the only one, older ones show that some work goes on.
+            // The samples that were observed at this age. Even if this was the only one, older ones show that some work
+            // continues.
             let seen = entries.partition_point(|entry_ms| entry_ms <= ms) - shorter;
             longer *= 1.0 - 1.0 / seen.max((samples.len() - shorter).min(2)) as f64;
             ends.push(End { ms: *ms, has_failed: *has_failed, longer });
         }
-        // The further other work has got beyond the longest duration without an end, the rarer are ends there.
+        // The further unfinished work has run beyond the longest duration, the less likely work is to finish there.
         let longest_ms = ends[ends.len() - 1].ms;
         let beyond = |one: &Sample| (logarithm(one.ms) - logarithm(longest_ms.max(first_seen_ms(one)))).max(0.0);
         let tail = spread + in_flight.iter().map(beyond).sum::<f64>();
         Some(Self { ends, spread, tail, wider, seed })
     }
 
-    /// Draws how work goes that has run for `worked_ms` already.
+    /// Samples the outcome of work that has already run for `worked_ms`.
     pub(crate) fn draw(&self, worked_ms: u64, run: u64, random: &mut Random) -> Work {
         if let Some(wider) = &self.wider {
             let own = self.ends.len() - self.ends.partition_point(|end| end.ms < worked_ms);
@@ -167,7 +170,7 @@ impl Kind {
         // The samples show the true mean only roughly. This error is the same for all work of a run, so it does not even out.
         let count = self.ends.len() as f64;
         let doubt = ((DOUBT * self.spread).powi(2) / count + (DRIFT * self.spread).powi(2) + SPREAD_MIN.powi(2)).sqrt();
-        // And a few samples do not have all durations that there are.
+        // A few samples also do not cover all possible durations.
         let factor = (doubt * Random::even_normal(run, self.seed) + self.spread / count * random.normal()).exp();
         let age_ms = worked_ms as f64 / factor;
         let shorter = self.ends.partition_point(|end| (end.ms as f64) < age_ms);
@@ -180,7 +183,7 @@ impl Kind {
         Work { ms: ((ms * factor).round() as u64).max(worked_ms), fails }
     }
 
-    /// A duration of work that runs longer than all like work that has ended.
+    /// A duration for work that has run longer than all similar work that has finished.
     fn beyond(&self, age_ms: f64, random: &mut Random) -> f64 {
         let longest_ms = self.ends[self.ends.len() - 1].ms as f64;
         let tail = self.tail.min(if age_ms > longest_ms { TAIL_OF_OVERDUE_MAX } else { TAIL_MAX });

@@ -1,31 +1,31 @@
-//! Which keys tell how long work takes.
+//! Selects the keys that predict the duration of work.
 //!
-//! They are found in the history, one after the other: `suite` may tell much, and `commit` nothing. A number such as `pages` may have
-//! another value each time. Then its ranges are tried, too.
+//! Keys are selected from the history one at a time: `suite` may predict a lot, and `commit` nothing. A number such as `pages`
+//! may have a different value each time, so its ranges are tried too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{KeyValues, ValueRef};
 
-/// Keys that tell kinds of work apart, and keys that are tried for this.
+/// The maximum number of keys that distinguish kinds of work, and of candidate keys.
 const KEYS_MAX: usize = 4;
 const KEYS_TRIED: usize = 16;
-/// A kind needs so many samples that have ended. Otherwise, a wider kind is used.
+/// A kind needs this many finished samples. Otherwise, a wider kind is used.
 pub(crate) const SAMPLES_MIN: usize = 3;
-/// A key must reduce the error to this part.
+/// A key must reduce the error to this fraction.
 const ERROR_LEFT: f64 = 0.95;
 /// The ranges of a number. Each has about as many samples.
 const RANGES: [usize; 2] = [4, 16];
 
-/// A key that tells kinds of work apart.
+/// A key that distinguishes kinds of work.
 #[derive(Debug)]
 pub(crate) struct Telling<'a> {
     key: &'a str,
-    /// Where its ranges begin. If there are none, each value stands for itself.
+    /// The lower bounds of its ranges. If there are none, each value is its own class.
     bounds: Vec<f64>,
 }
 
-/// What a key says about some work.
+/// The class of some work under one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Class<'a> {
     Value(Option<&'a [u8]>),
@@ -57,8 +57,8 @@ fn number(key_values: &KeyValues, key: &str) -> Option<f64> {
     }
 }
 
-/// The keys that explain these values best, the most telling one first. Each sample is predicted from the others of its kind, so a key
-/// with many rare values gains nothing.
+/// The keys that explain these values best, the most predictive one first. Each sample is predicted from the others of its kind,
+/// so a key with many rare values gains nothing.
 pub(crate) fn telling_keys<'a>(samples: &[(&'a KeyValues, f64)]) -> Vec<Telling<'a>> {
     let all: BTreeSet<&str> = samples.iter().flat_map(|(of, _)| of.encoded_pairs().map(|(key, _)| key)).collect();
     let with_classes = |key: Telling<'a>| (numbered(samples.iter().map(|(of, _)| key.class(of))), key);

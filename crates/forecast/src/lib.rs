@@ -1,17 +1,17 @@
-//! Says when waiting items will begin, and who would have waited how long with other limits or workers.
+//! Estimates when waiting items will start, and how wait times would have changed with other limits or workers.
 //!
 //! ```text
-//!  ordinary reads ─► Workload: rules, items, history, consumers      (a bounded copy)
+//!  ordinary reads ─► Workload: rules, items, history, workers        (a bounded copy)
 //!                       │
-//!        durations ◄────┼────► workers          what like work takes; who takes what, and how many at once
+//!        durations ◄────┼────► workers          how long similar work takes; who takes what, with how many slots
 //!                       ▼
 //!                    player: a Machine of its own, in virtual time
 //!                       ├─► when      the future, many times, each with other durations ─► ranges
 //!                       └─► what_if   the past, as it was and with a change             ─► waits by group
 //! ```
-//! The machine is the real one, so limits, shares, priorities and fair turns mean what they mean on the server.
+//! The machine is the real one, so limits, shares, priorities and fair queuing behave as they do on the server.
 //!
-//! **Architecture invariants.** This crate is pure: the same workload gives the same answer. All work is bounded by counts.
+//! **Architecture invariants.** This crate is pure: the same workload gives the same result. All work is bounded by counts.
 #![warn(missing_docs)]
 
 mod durations;

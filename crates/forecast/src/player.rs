@@ -1,8 +1,8 @@
-//! Plays producers and workers against a machine of its own, in virtual time.
+//! Simulates producers and workers against a private state machine, in virtual time.
 //!
 //! ```text
-//!  tasks, each at its time ─► enqueue ─► Machine ◄─ a waiting dequeue for each pool with a free place
-//!                                           │ delivery: the task begins
+//!  tasks, each at its time ─► enqueue ─► Machine ◄─ a waiting dequeue for each pool with a free slot
+//!                                           │ delivery: the task starts
 //!                                           ▼
 //!                                  after its duration: ack or nack
 //! ```
@@ -27,23 +27,23 @@ use crate::{
     workload::{Attempt, RuleCopy, Workload},
 };
 
-/// The longest attempt, and the longest look into the future. A lease lasts a little longer.
+/// The longest attempt, and the forecast horizon. A lease lasts a little longer.
 pub(crate) const LONGEST_MS: u64 = LEASE_MAX_MS - 60_000;
-/// How often workers renew their leases, if somebody with a share waits. Only then they hear that they have to stop.
+/// How often workers renew their leases while the owner of a share is waiting. They learn of a preemption only then.
 const RENEWAL_MS: u64 = 10_000;
-/// Starts that are counted again for rules with a window.
+/// Past starts that are replayed for rate limits.
 const BEGUN_MAX: usize = 500;
 
-/// An item of a play.
+/// An item of a simulation.
 #[derive(Clone, Debug)]
 pub(crate) struct Task<'a> {
     pub(crate) queue: usize,
     pub(crate) attempt: Attempt<'a>,
     /// When it is enqueued.
     pub(crate) at_ms: u64,
-    /// The pool that has it when the play begins.
+    /// The pool that holds it when the simulation starts.
     pub(crate) pool: Option<usize>,
-    /// Whether the play goes on until it has begun.
+    /// Whether the simulation continues until it has started.
     pub(crate) is_wanted: bool,
     pub(crate) item: Option<ItemDetails<'a>>,
 }
@@ -55,40 +55,40 @@ pub(crate) struct ItemDetails<'a> {
     pub(crate) attempts_left: Option<u32>,
     pub(crate) delay_ms: u64,
     pub(crate) expires_in_ms: Option<u64>,
-    /// Earlier tasks that must end first.
+    /// Earlier tasks that it depends on.
     pub(crate) after: Vec<usize>,
     pub(crate) ignores_failures: bool,
 }
 
-/// What to play.
+/// The input of a simulation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Script<'a> {
     pub(crate) workload: &'a Workload,
     pub(crate) rules: &'a [RuleCopy],
-    /// The pools of each queue. `places_now` are their places.
+    /// The pools of each queue. `places_now` is their number of slots.
     pub(crate) pools: &'a [Vec<Pool>],
     /// In the order in which they are enqueued.
     pub(crate) tasks: &'a [Task<'a>],
-    /// What has begun before the play, the oldest first: when, its counter, its weight.
+    /// Work that started before the simulation, oldest first: its time, its counter and its weight.
     pub(crate) begun: &'a [(u64, KeyValues, u32)],
     pub(crate) from_ms: u64,
     pub(crate) until_ms: u64,
-    /// Whether the play begins now. Then pauses, taints and what others use are known.
+    /// Whether the simulation starts at the present. Only then are pauses, taints and other usage known.
     pub(crate) is_future: bool,
-    /// The most work of the machine: about three for each task.
+    /// The work budget of the machine: about three per task.
     pub(crate) budget: usize,
 }
 
-/// How a play went.
+/// The result of a simulation.
 #[derive(Debug)]
 pub(crate) struct Played {
-    /// When each task began first.
+    /// When each task first started.
     pub(crate) started_ms: Vec<Option<u64>>,
     /// Whether the budget was used up before the end.
     pub(crate) is_cut_short: bool,
-    /// Whether a pool once had no free place.
+    /// Whether a pool ever had no free slot.
     pub(crate) were_all_busy: bool,
-    /// The most items that each pool of each queue had at once.
+    /// The peak concurrency of each pool of each queue.
     pub(crate) peaks: Vec<Vec<u32>>,
     pub(crate) work: usize,
 }
@@ -109,25 +109,25 @@ struct Places {
 
 struct Player<'a, F> {
     script: Script<'a>,
-    /// How the work on a task goes, by its number and attempt. `None` if it never ends.
+    /// The outcome of a task, by its number and attempt. `None` if it never finishes.
     work: F,
     stage: Stage,
     places: Vec<Vec<Places>>,
-    /// Pools that may have a free place for which they do not ask yet.
+    /// Pools that may have a free slot for which they have not requested an item yet.
     to_ask: BTreeSet<(usize, usize)>,
     asking: BTreeMap<WaiterId, (usize, usize)>,
-    /// By their ends.
+    /// Ordered by end time.
     running: BTreeMap<(u64, usize), Running>,
     ids: Vec<Option<Id>>,
     started_ms: Vec<Option<u64>>,
     wanted: usize,
-    /// Tasks with a share that wait.
+    /// Waiting tasks that have a share.
     entitled: BTreeSet<usize>,
     renewal_ms: Option<u64>,
     were_all_busy: bool,
 }
 
-/// Plays a script.
+/// Runs a script.
 pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Work>) -> Played {
     let tasks = script.tasks;
     let mut player = Player {
@@ -157,7 +157,7 @@ pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Wo
     Played { started_ms, is_cut_short, were_all_busy, peaks, work: stage.work }
 }
 
-/// The starts before `before_ms` that rules with a window still count then.
+/// The starts before `before_ms` that still count against rate limits at that time.
 pub(crate) fn begun(workload: &Workload, attempts: &[Vec<Attempt<'_>>], before_ms: u64) -> Vec<(u64, KeyValues, u32)> {
     let Some(window_ms) = workload.rules.iter().filter_map(|rule| rule.view.limit.per_ms()).max() else {
         return Vec::new();
@@ -175,7 +175,8 @@ pub(crate) fn begun(workload: &Workload, attempts: &[Vec<Attempt<'_>>], before_m
 }
 
 impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
-    /// Work in flight may exceed the limits, so the rules come after it. But windows only count what begins after them.
+    /// Work in flight may exceed the limits, so the rules are added after it. But rate limits count only what starts after they
+    /// are added.
     fn set_up(&mut self) {
         let Script { workload, rules, tasks, begun, from_ms, is_future, .. } = self.script;
         workload.queues.iter().for_each(|queue| self.stage.add_queue(queue));
@@ -245,7 +246,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
 
     fn enqueue(&mut self, numbers: &[usize]) {
         let Script { workload, rules, tasks, .. } = self.script;
-        // A task that waits for others needs their ids.
+        // A task with dependencies needs their ids.
         let is_free = |task: &Task<'_>| task.item.as_ref().is_none_or(|item| item.after.is_empty());
         let batches = numbers.chunk_by(|one, next| tasks[*one].queue == tasks[*next].queue && is_free(&tasks[*next]));
         for batch in batches.flat_map(|batch| batch.chunks(BATCH_ITEMS)) {
@@ -272,7 +273,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         let Task { attempt, item, .. } = &self.script.tasks[number];
         let data = Data::from(number.to_le_bytes());
         let mut new = NewItem::new(attempt.key_values.clone(), data, "");
-        // Each task is work that is done. An updatable one would replace the one before.
+        // Every task must run. An updatable item would replace the previous one.
         new.options = SomeItemOptions {
             updatable: Some(false),
             in_order: Some(attempt.runs_alone),
@@ -299,7 +300,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         new
     }
 
-    /// Hands out what waiting pools have got, and lets all pools with a free place ask.
+    /// Starts the items that waiting pools have received, and lets all pools with a free slot dequeue.
     fn serve(&mut self) {
         loop {
             for (waiter, reply) in std::mem::take(&mut self.stage.resolved) {
@@ -325,7 +326,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
     }
 
     fn take(&mut self, queue: usize, pool: usize, outcome: Option<Outcome>) {
-        // A pool whose request is refused does not ask again.
+        // A pool whose request is rejected does not retry.
         let Some(deliveries) = outcome.and_then(Dequeue::reply) else { return };
         deliveries.iter().for_each(|delivery| self.start(delivery, pool, self.stage.now_ms));
         self.to_ask.insert((queue, pool));
@@ -369,7 +370,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         self.serve();
     }
 
-    /// Work that has borrowed room stops when it is asked to, and begins anew later.
+    /// Work on borrowed capacity stops when it is preempted, and restarts later.
     fn renew(&mut self) {
         if self.entitled.is_empty() {
             return;

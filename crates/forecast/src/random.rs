@@ -1,6 +1,6 @@
 //! Random numbers from a seed. Pure crates cannot use `rand`.
 
-/// The golden ratio, as a part of 2⁶⁴.
+/// The golden ratio, as a fraction of 2⁶⁴.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// The generator `SplitMix64` of Steele, Lea and Flood.

@@ -1,4 +1,4 @@
-//! A machine of its own, and how it gets the queues and limits of a workload.
+//! A private state machine, and how the queues and limits of a workload are loaded into it.
 
 use willow_core::{
     Batch, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, Refusal, Reply, SpaceNumber, WaiterId,
@@ -20,9 +20,9 @@ const STEPS_MAX: usize = 200;
 pub(crate) struct Stage {
     pub(crate) machine: Machine,
     pub(crate) now_ms: u64,
-    /// Waits that have ended, and that nobody has looked at yet.
+    /// Waits that have ended, and that the simulation has not processed yet.
     pub(crate) resolved: Vec<(WaiterId, Reply)>,
-    /// Entries and items so far. It bounds a play.
+    /// Entries and items so far. This bounds a simulation.
     pub(crate) work: usize,
 }
 
@@ -42,7 +42,7 @@ impl Stage {
         reply
     }
 
-    /// The same for an operation that does not wait. `None` if it is refused.
+    /// The same for an operation that does not wait. `None` if it is rejected.
     pub(crate) fn ask<O: Operation>(&mut self, operation: O) -> Option<O::Reply> {
         O::reply(self.send(operation).ok()?)
     }
@@ -101,14 +101,14 @@ impl Stage {
         }
     }
 
-    /// Adds what holds, counters and other queues use now. Nobody knows when they end, so they stay.
+    /// Adds the current usage of holds, counters and other queues. When it will end is unknown, so it stays.
     pub(crate) fn add_others(&mut self, workload: &Workload) {
         for counter in &workload.others {
             self.ask(SetCounter { key_values: counter.key_values.clone(), amount: counter.amount, only_begun: false });
         }
     }
 
-    /// Adds a rule with its overrides and shares. Returns the first refusal.
+    /// Adds a rule with its overrides and shares. Returns the first error.
     pub(crate) fn add_rule(&mut self, rule: &RuleCopy) -> Result<(), Refusal> {
         let (view, zone) = (&rule.view, rule.zone.clone().map(Box::new));
         let (name, key_values) = (view.name.clone(), view.key_values.clone());
@@ -124,7 +124,7 @@ impl Stage {
         result
     }
 
-    /// Counts something as begun now, under the rules that are there.
+    /// Records a start at the current time, under the existing rules.
     pub(crate) fn begin(&mut self, key_values: KeyValues, amount: u64) {
         self.ask(Increment {
             key_values,
@@ -136,7 +136,7 @@ impl Stage {
         });
     }
 
-    /// Adds what has begun under windows, but is not in the history: older work, and that of other programs.
+    /// Adds usage of rate limits that is not in the history: older work, and that of other programs.
     pub(crate) fn fill_windows(&mut self, workload: &Workload) {
         let query = Query { limit: PAGE_LIMIT, ..Query::default() };
         let Ok(played) = self.machine.read(&QueryBuckets { query, of_rules: Filter::all() }) else { return };

@@ -1,10 +1,10 @@
-//! The past again, with other limits, shares or workers.
+//! What-if analysis: replays the past with other limits, shares or workers.
 //!
-//! Each attempt in the history becomes due when it did, and takes as long as it did. The past is played twice: as it was, and with
-//! the changes. The first play shows how well the machine can tell what really happened.
+//! Each attempt in the history has its actual due time and duration. The past is simulated twice: as it was, and with the
+//! changes. The first simulation, the baseline, shows how well the machine reproduces what actually happened.
 //!
-//! Workers have as many places as they show now, or as they ever used. But under a limit of 1, a worker with four places uses one. If
-//! it has left, nothing says that it had no more, so it gets as many as the work needs.
+//! Workers have as many slots as they show now, or as they ever used. But under a limit of 1, a worker with four slots uses one.
+//! If it has exited, nothing shows that it had no more, so it gets as many as the work needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,19 +24,20 @@ use crate::{
     workload::{Attempt, QueueCopy, RuleCopy, Workload, was_worked_on},
 };
 
-/// Entries of all histories together that are played.
+/// The maximum number of entries that are replayed, over all histories.
 pub const HISTORY_ENTRIES: usize = 20_000;
-/// The work of the machine in one play.
+/// The work budget of the machine in one simulation.
 const WORK: usize = 400_000;
-/// Pools for which a further play finds out whether their places ever held work up. Others keep the places that they used.
+/// Pools for which an additional simulation determines whether their slots ever delayed work. Others keep the slots that they
+/// used.
 const POOLS_TRIED: usize = 3;
-/// Work was held up if it could have begun so much earlier. Less may be the time between two calls.
+/// Work was delayed if it could have started this much earlier. A smaller gap may be the time between two requests.
 const HELD_UP_MS: u64 = 250;
-/// Groups in an answer.
+/// Groups in a result.
 pub const GROUPS_MAX: usize = 100;
 /// Keys of the groups.
 pub const GROUP_KEYS_MAX: usize = 4;
-/// A key with more values, such as the number of a build, forms no groups unless somebody asks for them.
+/// A key with more values, such as the number of a build, forms no groups unless the client requests them.
 const FEW_VALUES: usize = 10;
 
 /// What would have been different.
@@ -71,47 +72,47 @@ pub enum Change {
         /// The amount.
         guarantee: u64,
     },
-    /// The workers of the first queue have other places.
+    /// The workers of the first queue have a different number of slots.
     Workers {
-        /// Only those that ask for the same as this consumer.
+        /// Only those that request the same work as this worker.
         like: Option<Box<str>>,
         /// How many.
         places: Places,
     },
 }
 
-/// How many items workers can have at once.
+/// A number of worker slots.
 #[derive(Clone, Copy, Debug)]
 pub enum Places {
-    /// So many in all.
+    /// This many in total.
     Exactly(u32),
-    /// So many more, or fewer.
+    /// This many more, or fewer.
     More(i32),
 }
 
-/// Why a question has no answer.
+/// Why an analysis is not possible.
 #[derive(Debug)]
 pub enum Error {
-    /// The queue has had no consumer with this name lately.
+    /// The queue has had no worker with this name recently.
     NoSuchConsumer(Box<str>),
-    /// The server would refuse the changed rules.
+    /// The server would reject the changed rules.
     Refused(Refusal),
 }
 
-/// Who waited how long, and how long they would have waited.
+/// The actual and the simulated wait times.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Answer {
-    /// How far the play reaches back, in ms.
+    /// How far the simulation reaches back, in ms.
     pub since_ms: u64,
     /// The keys of the groups.
     pub group_by: Vec<String>,
     /// All work.
     pub total: Group,
-    /// The groups for which most changes come first.
+    /// The groups that change the most come first.
     pub groups: Vec<Group>,
-    /// The places of the workers of each queue, before and after the change.
+    /// The slots of the workers of each queue, before and after the change.
     pub places: Vec<(u32, u32)>,
-    /// What the answer could not know.
+    /// The gaps in the input.
     pub gaps: BTreeSet<Gap>,
 }
 
@@ -124,45 +125,45 @@ pub struct Group {
     pub count: u64,
     /// What really happened.
     pub real: Waits,
-    /// The play without changes.
+    /// The baseline: the simulation without changes.
     pub unchanged: Waits,
-    /// The play with the changes.
+    /// The simulation with the changes.
     pub changed: Waits,
 }
 
-/// How long some work waited, in ms. Work that has not begun counts with its wait until now.
+/// Wait times, in ms. Work that has not started counts with its wait so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waits {
     /// The average.
     pub mean_ms: u64,
-    /// Half waited no longer.
+    /// The median.
     pub median_ms: u64,
-    /// Nine in ten waited no longer.
+    /// The 90th percentile.
     pub p90_ms: u64,
     /// The longest wait.
     pub max_ms: u64,
-    /// How many have not begun until now.
+    /// How many have not started yet.
     pub still_waiting: u64,
 }
 
-/// Something that an answer could not know.
+/// A gap in the input of an analysis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Gap {
     /// The histories do not reach back as far as was asked.
     ShortHistory,
-    /// The play without changes differs much from what happened.
+    /// The baseline differs significantly from what happened.
     PoorFit,
-    /// A changed rule refuses nothing, or applies to none of the work.
+    /// A changed rule rejects nothing, or applies to none of the work.
     RuleUnused,
-    /// There was too much to copy or to play.
+    /// There was too much to copy or to simulate.
     TooMuch,
     /// Holds, counters or further queues use the same limits now. Their past is not known.
     OtherUsers,
-    /// With the change, all workers were busy at times. They may have had more places than they ever used.
+    /// With the change, all workers were busy at times. They may have had more slots than they ever used.
     Places,
-    /// With the change, some workers have more items at once than they ever had. Nobody knows whether they have so many places.
+    /// With the change, some workers exceed their past peak concurrency. Whether they have that many slots is unknown.
     AssumedPlaces,
-    /// Some consumers have not called since the node started, so nobody knows what they ask for.
+    /// Some workers have sent no request since the node started, so their queries are unknown.
     Queries,
     /// Some entries are too old to have a priority and a weight.
     Options,
@@ -170,11 +171,11 @@ pub enum Gap {
     Durations,
     /// Some items were cancelled or expired while they waited. They are left out.
     Cancelled,
-    /// Locks, holds, pauses and earlier settings are in no history. This is always so.
+    /// The history does not record locks, holds, pauses and earlier settings. This gap is always present.
     NotInHistory,
 }
 
-/// Answers a question.
+/// Runs a what-if analysis.
 ///
 /// # Errors
 /// If the changes are not possible.
@@ -193,7 +194,7 @@ pub fn answer(workload: &Workload, question: &Question) -> Result<Answer, Error>
     rules.iter().try_for_each(|rule| trial.add_rule(rule)).map_err(Error::Refused)?;
     let unchanged = past.play(&workload.rules, &past.pools);
     let changes_places = question.changes.iter().any(|change| matches!(change, Change::Workers { .. }));
-    // Who changes the workers of the first queue says how many places they have.
+    // A change to the workers of the first queue specifies their number of slots.
     let mut open = if question.changes.is_empty() { Vec::new() } else { past.pools_never_full(&unchanged) };
     open.retain(|(queue, _)| *queue > 0 || !changes_places);
     let changed = past.play(&rules, &without_bounds(&pools, &open));
@@ -234,7 +235,7 @@ fn gaps_of(workload: &Workload) -> BTreeSet<Gap> {
     found.into_iter().filter_map(|(gap, is_there)| is_there.then_some(gap)).collect()
 }
 
-/// From when all work is known: a history that has forgotten entries knows what has ended since its oldest one.
+/// The time from which all work is known. A history that has evicted entries has everything that finished since its oldest one.
 fn beginning(
     workload: &Workload,
     attempts: &[Vec<Attempt<'_>>],
@@ -251,7 +252,7 @@ fn beginning(
     asked_ms.max(known_ms).max(first_ms).min(workload.now_ms)
 }
 
-/// What both plays have in common.
+/// What both simulations have in common.
 struct Past<'a> {
     workload: &'a Workload,
     from_ms: u64,
@@ -292,7 +293,8 @@ impl<'a> Past<'a> {
         player::play(script, |task, _| self.work[task])
     }
 
-    /// The pools whose places nobody knows, each with its queue: they hide them, and were never full while work was free to run.
+    /// The pools whose number of slots is unknown, each with its queue: they do not reveal it, and were never full while work was
+    /// ready to run.
     fn pools_never_full(&self, unchanged: &player::Played) -> Vec<(usize, usize)> {
         let of_queue = |queue: usize| (0..self.pools[queue].len()).map(move |pool| (queue, pool));
         let hiding = (0..self.pools.len()).flat_map(of_queue).filter(|at| self.pools[at.0][at.1].hides_places);
@@ -307,7 +309,7 @@ impl<'a> Past<'a> {
         hiding.take(POOLS_TRIED).filter(was_never_full).collect()
     }
 
-    /// The tasks that had not begun when the play begins.
+    /// The tasks that had not started when the simulation starts.
     fn scored(&self) -> impl Iterator<Item = usize> {
         (0..self.tasks.len()).filter(|task| self.tasks[*task].is_wanted)
     }
@@ -352,14 +354,14 @@ impl<'a> Past<'a> {
     }
 }
 
-/// The same pools, but the chosen ones have a place for every item.
+/// The same pools, but the chosen ones have a slot forevery item.
 fn without_bounds(pools: &[Vec<Pool>], chosen: &[(usize, usize)]) -> Vec<Vec<Pool>> {
     let mut pools = pools.to_vec();
     chosen.iter().for_each(|(queue, pool)| pools[*queue][*pool].places_now = u32::MAX);
     pools
 }
 
-/// How an attempt went, or how it will probably go. Its retries are attempts of their own, so it never fails.
+/// The actual or the probable outcome of an attempt. Its retries are separate attempts, so it never fails.
 fn work_of<'a>(attempt: &Attempt<'a>, durations: &Durations<'a>, now_ms: u64) -> Option<Work> {
     let worked_ms = attempt.started_ms.map_or(0, |at_ms| attempt.ended_ms.unwrap_or(now_ms).saturating_sub(at_ms));
     if attempt.ended_ms.is_some() {
@@ -415,7 +417,7 @@ fn new_share(rule: Id, key_values: &KeyValues, guarantee: u64) -> OverrideView {
     }
 }
 
-/// Several pools get the new places in the proportion of their old ones.
+/// The new slots are divided among several pools in proportion to their old ones.
 fn change_places(queue: &QueueCopy, pools: &mut Vec<Pool>, like: Option<&str>, places: Places) -> Result<(), Error> {
     if pools.is_empty() {
         pools.push(Pool::new(queue, None));
@@ -431,7 +433,7 @@ fn change_places(queue: &QueueCopy, pools: &mut Vec<Pool>, like: Option<&str>, p
     });
     chosen[0].places_now = if before == 0 { 1 } else { first_places };
     let mut old_left = u64::from(before.max(1));
-    // The smallest pools come first, so that rounding does not take their last place.
+    // The smallest pools come first, so that rounding does not take their last slot.
     chosen.sort_by_key(|pool| pool.places_now);
     for pool in chosen.into_iter().filter(|pool| pool.places_now > 0) {
         let old = u64::from(pool.places_now);
@@ -441,7 +443,8 @@ fn change_places(queue: &QueueCopy, pools: &mut Vec<Pool>, like: Option<&str>, p
     Ok(())
 }
 
-/// The keys that tell apart those whom the changes affect. If there are none, the key with the fewest values, if these are few.
+/// The keys that distinguish the work that the changes affect. If there are none, the key with the fewest values, if these are
+/// few.
 fn keys_of(changes: &[Change], workload: &Workload, tasks: &[Task<'_>]) -> Vec<String> {
     let mut values: BTreeMap<&str, BTreeSet<&[u8]>> = BTreeMap::new();
     for (key, value) in tasks.iter().flat_map(|task| task.attempt.key_values.encoded_pairs()) {

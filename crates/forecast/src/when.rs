@@ -1,7 +1,7 @@
-//! When the items that wait now will begin.
+//! Estimates when the currently waiting items will start.
 //!
-//! The future is played many times. Each run draws other durations, and other work that arrives meanwhile and may overtake. The
-//! estimate of an item is the middle of its starts, and its range is the shortest one that holds most of them.
+//! This is a Monte Carlo simulation. Each run samples new durations, and new work that arrives meanwhile and may overtake. The
+//! estimate of an item is the median of its start times, and its range is the shortest one that contains most of them.
 
 use std::collections::BTreeMap;
 
@@ -21,11 +21,12 @@ pub const HISTORY_ENTRIES: usize = 1000;
 /// Runs of a short queue. Longer ones get fewer, down to [`RUNS_MIN`]. Their waits are sums of many durations, which vary less.
 const RUNS_MAX: usize = 39;
 const RUNS_MIN: usize = 3;
-/// The work of the machines of all runs together, unless the fewest runs need more. An optimized build does it in a fifth of a second.
+/// The work budget of all runs together, unless the minimum number of runs needs more. An optimized build uses it up in a fifth
+/// of a second.
 const WORK: usize = 45_000;
-/// The work of one run. It is enough for all waiting items, and all that arrive meanwhile.
+/// The work budget of one run. It is enough for all waiting items, and all that arrive meanwhile.
 const WORK_OF_RUN: usize = 20_000;
-/// Items that arrive in a run: so many, and twice as many as wait.
+/// Items that arrive in a run: this many, plus twice the number of waiting items.
 const ARRIVALS: usize = 100;
 /// The fewest past arrivals from which a run takes its rate, and their shortest span.
 const ARRIVALS_SEEN: usize = 20;
@@ -33,10 +34,10 @@ const SPAN_MIN_MS: u64 = 1000;
 /// The parts of the past whose rates of arrivals are compared, and the most by which the logarithm of a future rate deviates.
 const PERIODS: usize = 8;
 const UNSTEADY_MAX: f64 = 0.7;
-/// The part of the runs that a range holds. It is more than four of five, because the future is not quite like the past.
+/// The fraction of the runs that a range contains. It is more than 80%, because the future is not quite like the past.
 const HELD: f64 = 0.87;
 
-/// When the items of a queue begin.
+/// The estimated start times of the items of a queue.
 #[derive(Clone, Debug, Default)]
 pub struct Forecast {
     /// When the copy was made, in ms since the Unix epoch.
@@ -49,45 +50,45 @@ pub struct Forecast {
     pub work: usize,
 }
 
-/// When an item begins.
+/// The estimated start time of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Start {
     /// The times, or why they are not known.
     pub times: Result<Times, Unknown>,
-    /// How many of the items that wait now begin before it, and could go to the same workers. If its time is not known, this is
-    /// how many have their turn before it.
+    /// How many of the currently waiting items start before it, and could go to the same workers. If its time is unknown, this is
+    /// the number of items ahead of it in the dequeue order.
     pub ahead: u64,
 }
 
 /// Times in ms since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// It rarely begins before this.
+    /// It rarely starts before this.
     pub earliest_ms: u64,
-    /// It begins before this as often as after it.
+    /// The median start time.
     pub likely_ms: u64,
-    /// It rarely begins after this.
+    /// It rarely starts after this.
     pub latest_ms: u64,
 }
 
-/// Why nobody can say when an item begins.
+/// Why the start time of an item cannot be estimated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unknown {
-    /// No work has ended yet, so nobody knows how long it takes.
+    /// No work has finished yet, so no durations are known.
     NoHistory,
     /// Its channel is paused.
     Paused,
-    /// No consumer is there that would take it.
+    /// No active worker would take it.
     NoWorker,
-    /// It waits for items whose end is not known.
+    /// It has dependencies whose completion time is unknown.
     AfterOthers,
-    /// A limit or a taint holds it back, and nothing is known that ends this.
+    /// A limit or a taint blocks it indefinitely.
     HeldBack,
-    /// Too much comes before it.
+    /// Too many items are ahead of it.
     TooFar,
 }
 
-/// Estimates when the items of the first queue begin.
+/// Estimates when the items of the first queue start.
 #[must_use]
 pub fn estimate(workload: &Workload) -> Forecast {
     let Some(queue) = workload.queues.first() else { return Forecast::default() };
@@ -173,7 +174,7 @@ impl<'a> Future<'a> {
         this
     }
 
-    /// What keeps an item of the first queue from beginning, whatever others do.
+    /// What prevents an item of the first queue from starting, regardless of other work.
     fn obstacle(&self, item: &ItemView) -> Option<Unknown> {
         let queue = &self.workload.queues[0];
         if queue.is_paused(item) {
@@ -189,7 +190,7 @@ impl<'a> Future<'a> {
         }
     }
 
-    /// Why an item has not begun in too many runs.
+    /// Why an item did not start in too many of the runs.
     fn why_not(&self, item: &'a ItemView, starts: &[u64], is_cut_short: bool) -> Unknown {
         let has_no_history = |(queue, durations): (&QueueCopy, &Durations<'a>)| {
             queue.in_flight.iter().chain(&queue.waiting).next().is_some() && durations.of(&item.key_values).is_none()
@@ -211,7 +212,7 @@ impl<'a> Future<'a> {
         let (mut starts, mut is_cut_short, mut work) = (vec![Vec::new(); self.tasks.len()], false, 0);
         let (past, mut largest) = (self.past_arrivals(), 0);
         for run in 0..RUNS_MAX as u64 {
-            // A run that the total cuts short would look like one in which nothing begins. So each gets its full budget.
+            // A run that the total budget cuts short would look like one in which nothing starts, so each gets its full budget.
             let is_enough = run >= RUNS_MIN as u64 && work + largest > WORK;
             if is_enough || !self.tasks.iter().any(|task| task.is_wanted) {
                 break;
@@ -246,7 +247,8 @@ impl<'a> Future<'a> {
         Runs { starts, is_cut_short, work }
     }
 
-    /// The items that came while the history looked on, the oldest first. None if newer work cannot hold up what waits now.
+    /// The items that arrived in the period that the history covers, oldest first. None if newer work cannot delay the waiting
+    /// items.
     fn past_arrivals(&self) -> Vec<(usize, Attempt<'a>)> {
         let waiting = || self.tasks.iter().filter(|task| task.is_wanted);
         let lowest = waiting().map(|task| task.attempt.priority).min().unwrap_or_default();
@@ -256,7 +258,7 @@ impl<'a> Future<'a> {
             && waiting().all(|task| task.item.as_ref().is_some_and(|item| item.after.is_empty() && item.delay_ms == 0));
         let mut past = Vec::new();
         for (queue, attempts) in self.attempts.iter().enumerate() {
-            // Of what came earlier, only the part that was slow is still to be seen.
+            // Of earlier arrivals, only the slow ones are still visible.
             let since_ms = attempts.iter().filter_map(|attempt| attempt.ended_ms).min().unwrap_or(u64::MAX);
             let matters =
                 |one: &&Attempt<'_>| !one.is_retry && one.due_ms >= since_ms && (!is_plain || one.priority > lowest);
@@ -266,7 +268,7 @@ impl<'a> Future<'a> {
         past
     }
 
-    /// What arrives in a run: what came in a recent span of time, again and again. Each run has another span, and another pace.
+    /// The arrivals of a run: those of a recent period, repeated. Each run has a different period and a different rate.
     fn arrivals(&self, past: &[(usize, Attempt<'a>)], run: u64) -> Vec<Task<'a>> {
         let now_ms = self.workload.now_ms;
         let ends = self.attempts.iter().flatten().filter_map(|attempt| attempt.ended_ms);
@@ -299,10 +301,10 @@ fn unsteadiness(past: &[(usize, Attempt<'_>)]) -> f64 {
     (lengths.iter().map(|length| (length - mean).powi(2)).sum::<f64>() / count).sqrt().min(UNSTEADY_MAX)
 }
 
-/// The shortest range that holds enough of these sorted starts. `None` if the item did not begin in too many runs.
+/// The shortest range that holds enough of these sorted starts. `None` if the item did not start in too many runs.
 ///
-/// Another start is equally likely to fall into each gap between them, before the first, and after the last. These two outer gaps get
-/// an end, too, so that a few runs give a range that is wider than they are apart.
+/// A new start is equally likely to fall into each gap between them, before the first, and after the last. These two outer gaps
+/// get an end, too, so that a few runs give a range that is wider than they are apart.
 fn range(starts: &[u64], due_ms: u64) -> Option<Times> {
     let (count, first_ms, last_ms) = (starts.len(), *starts.first()?, *starts.last()?);
     let middle_half_ms = starts[count - 1 - count / 4] - starts[count / 4];
@@ -315,7 +317,7 @@ fn range(starts: &[u64], due_ms: u64) -> Option<Times> {
     Some(Times { earliest_ms: *earliest_ms, likely_ms: starts[count / 2], latest_ms: *latest_ms })
 }
 
-/// Counts for each item how many are before it.
+/// Counts the items ahead of each item.
 fn with_places_in_line(
     queue: &QueueCopy,
     pools: &[Pool],

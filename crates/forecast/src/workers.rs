@@ -1,7 +1,7 @@
-//! Who takes which items, and how many at once.
+//! Infers which items each worker takes, and its concurrency.
 //!
-//! A consumer does not say how many items it can work on. So this is the most that it had at the same time, and more if it asks
-//! for more now. Consumers that ask for the same are one pool.
+//! A worker does not report its number of slots. It is inferred from the worker's peak concurrency, and is higher if the worker
+//! is requesting more items now. Workers that request the same work form one pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,44 +15,45 @@ use willow_query::Query;
 
 use crate::workload::{Attempt, QueueCopy};
 
-/// A consumer that neither works nor waits is gone if it has not called for so long. Before that, it may be between two calls.
+/// A worker that is neither busy nor waiting is gone if it has sent no request for this long. Before that, it may be between two
+/// requests.
 const GONE_AFTER_MS: u64 = 10_000;
-/// Pools of a queue. Further consumers count as one that takes everything.
+/// Pools of a queue. Further workers count as one that takes everything.
 const POOLS_MAX: usize = 64;
-/// The attempts of a consumer that show how many items it takes these days: so many, and twice as many as it has now.
+/// The attempts of a worker that show its recent concurrency: this many, plus twice the number that it has in flight.
 const RECENT_ATTEMPTS: usize = 8;
 
-/// Consumers that ask for the same.
+/// Workers that request the same work.
 #[derive(Clone, Debug)]
 pub(crate) struct Pool {
     pub(crate) request: Dequeue,
     pub(crate) names: BTreeSet<Box<str>>,
-    /// How many items those that are there now can have at once.
+    /// The total number of slots of the current workers.
     pub(crate) places_now: u32,
-    /// The most items that all of them together had at once.
+    /// The peak concurrency of all of them together.
     pub(crate) peak: u32,
-    /// Whether nobody knows what they ask for. Then they take everything.
+    /// Whether their query is unknown. They then take every item.
     pub(crate) is_assumed: bool,
-    /// Whether some that have had items do not show their free places: they have left, or they ask without waiting.
+    /// Whether some that have had items do not reveal their free slots: they have exited, or they dequeue without waiting.
     pub(crate) hides_places: bool,
 }
 
-/// The consumers of a queue.
+/// The workers of a queue.
 #[derive(Debug)]
 pub(crate) struct Workers {
     pub(crate) pools: Vec<Pool>,
-    /// The pool that had each attempt. `None` if it has not begun.
+    /// The pool that had each attempt. `None` if it has not started.
     pub(crate) pool_of: Vec<Option<usize>>,
 }
 
-/// A consumer, as far as it belongs to one pool.
+/// A worker, as far as it belongs to one pool.
 #[derive(Default)]
 struct Worker {
     /// Start and end of its attempts, those in flight last.
     spans: Vec<(u64, u64)>,
     idle_places: u32,
     seen_ms: u64,
-    /// Whether its calls wait. Then it is full if it works and has no call that waits.
+    /// Whether its requests wait. If so, it is full when it is busy and has no waiting request.
     waits: bool,
 }
 
@@ -127,14 +128,14 @@ impl Workers {
                     perhaps += peak(recent).max(1);
                 }
             }
-            // Consumers that do one item and leave have many names, but were never there together.
+            // Workers that process one item and exit have many names, but never ran concurrently.
             pool.places_now = certain.max((certain + perhaps).min(pool.peak.max(1)));
         }
     }
 }
 
 impl Pool {
-    /// A pool without places.
+    /// A pool without slots.
     pub(crate) fn new(queue: &QueueCopy, asked: Option<&Dequeue>) -> Self {
         Self {
             request: request(queue, asked),
@@ -155,7 +156,7 @@ impl Pool {
     }
 }
 
-/// A request for one item, whose lease and wait outlast a play.
+/// A request for one item, whose lease and wait outlast a simulation.
 fn request(queue: &QueueCopy, asked: Option<&Dequeue>) -> Dequeue {
     let everything = || vec![Toleration { key: None, operator: TolerationOperator::Exists, effect: None }];
     Dequeue {
@@ -170,7 +171,7 @@ fn request(queue: &QueueCopy, asked: Option<&Dequeue>) -> Dequeue {
     }
 }
 
-/// The most spans that overlap. One may begin in the millisecond in which another ends.
+/// The maximum number of overlapping spans. One may start in the millisecond in which another ends.
 fn peak(spans: &[(u64, u64)]) -> u32 {
     let mut changes: Vec<(u64, i64)> = spans.iter().flat_map(|(from, to)| [(*from, 1), (*to, -1)]).collect();
     changes.sort_unstable();

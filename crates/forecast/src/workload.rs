@@ -1,5 +1,5 @@
-//! A bounded copy of what decides when work begins. It is made by ordinary reads, one after the other, so the state may change
-//! in between. Later reads win: an item that was seen waiting and then in flight counts as in flight.
+//! A bounded copy of the state that determines when work starts. It is made by ordinary reads, one after the other, so the state
+//! may change in between. Later reads win: an item that was seen waiting and then in flight counts as in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,19 +23,19 @@ use willow_model::{
 use willow_query::{Filter, Query, eval::pattern_matches};
 
 const PAGE: usize = PAGE_LIMIT as usize;
-/// Waiting items of a queue that are copied, and as many in flight. The most urgent ones come first.
+/// Waiting items of a queue that are copied, and as many in flight. The highest-priority ones come first.
 pub const WAITING_MAX: usize = 2 * PAGE;
-/// Queues that are played together, because they share limits.
+/// Queues that are simulated together, because they share limits.
 pub const QUEUES_MAX: usize = 5;
-/// Rules that are looked at, and overrides of all rules together.
+/// The maximum number of rules that are examined, and of overrides of all rules together.
 const RULES_MAX: usize = 2 * PAGE;
 
-/// Answers the reads of one space.
+/// Serves the reads of one space.
 pub trait Source: Sync {
     /// Why a read fails.
     type Error: Send;
 
-    /// Answers a read.
+    /// Serves a read.
     fn read<R>(&self, read: R) -> impl Future<Output = Result<R::Reply, Self::Error>> + Send
     where
         R: ReadOperation + Send,
@@ -54,7 +54,7 @@ pub struct Workload {
     pub(crate) rules: Vec<RuleCopy>,
     /// What holds, counters and further queues use under these rules.
     pub(crate) others: Vec<CounterView>,
-    /// What has begun under rules with a window.
+    /// The usage of rate limits.
     pub(crate) windows: Vec<BucketView>,
     /// Whether there were too many rules or overrides to copy.
     pub(crate) lacks_rules: bool,
@@ -70,7 +70,7 @@ pub(crate) struct RuleCopy {
 #[derive(Clone, Debug)]
 pub(crate) struct QueueCopy {
     pub(crate) view: QueueView,
-    /// Items that wait or are delayed, in the order of their turns.
+    /// Items that are waiting or delayed, in dequeue order.
     pub(crate) waiting: Vec<ItemView>,
     pub(crate) in_flight: Vec<ItemView>,
     /// Whether there were too many items to copy.
@@ -87,7 +87,7 @@ pub(crate) struct QueueCopy {
     pub(crate) now_ms: u64,
 }
 
-/// The work on an item, whether it has ended, goes on, or has not begun.
+/// The work on an item: finished, in flight or not yet started.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt<'a> {
     pub(crate) key_values: &'a KeyValues,
@@ -180,7 +180,7 @@ impl QueueCopy {
         let (mut waiting, mut lacks_waiting) = (Vec::new(), false);
         let both = [(ItemState::Delayed, counts.delayed, PAGE), (ItemState::Waiting, counts.waiting, WAITING_MAX)];
         for (state, count, most) in both {
-            // To sort takes a pass over all items. Without it, those of a channel come in their true order.
+            // Sorting takes a pass over all items. Without it, those of a channel come in their true order.
             let (query, most) = match state {
                 _ if count <= most as u64 => (all(), most),
                 ItemState::Delayed => (parsed("order by @due_in_ms"), most),
@@ -221,7 +221,7 @@ impl QueueCopy {
 
     /// Removes items that a later read has seen, too.
     fn remove_outdated(&mut self) {
-        // An item that is done again and again has the same id and attempt each time. So only the newest entries count.
+        // An item that is processed repeatedly has the same id and attempt each time, so only the newest entries count.
         let ended: BTreeMap<(Id, u32), u64> =
             self.history.iter().map(|entry| ((entry.item, entry.attempt), entry.ended_ms)).collect();
         let now_ms = self.now_ms;
@@ -255,7 +255,7 @@ impl QueueCopy {
                 revision: entry.revision.0,
             }
         });
-        // A play of the past has no pauses. Paused items would begin there, and seem to gain from every change.
+        // A replay of the past has no pauses. Paused items would start in it, and seem to benefit from every change.
         let due = self.waiting.iter().filter(|item| item.state == ItemState::Waiting && !self.is_paused(item));
         ended.chain(self.in_flight.iter().chain(due).map(|item| self.attempt_of(item))).collect()
     }
@@ -265,7 +265,7 @@ impl QueueCopy {
         pauses.any(|(_, query)| query.as_ref().is_none_or(|query| query.selects(item.channel, &item.key_values)))
     }
 
-    /// From when the history has all ends. It has forgotten earlier ones, or they were not copied.
+    /// The time from which the history is complete. Earlier entries were evicted, or were not copied.
     pub(crate) fn known_since_ms(&self) -> u64 {
         self.history.first().filter(|entry| entry.number > 0).map_or(0, |entry| entry.ended_ms)
     }
@@ -299,7 +299,7 @@ pub(crate) fn was_worked_on(entry: &HistoryEntry) -> bool {
     entry.worked_ms > 0 || entry.consumer.is_some() || matches!(entry.result, WorkResult::Done | WorkResult::Failed)
 }
 
-/// An item that has failed is old, but stands behind newer ones of its channel. So it gets the turn of these.
+/// A failed item is old, but is behind newer items of its channel, so it takes their position in the order.
 fn in_turns(mut items: Vec<ItemView>, are_in_channel_order: bool) -> Vec<ItemView> {
     for at in 1..if are_in_channel_order { items.len() } else { 0 } {
         let (before, item) = (&items[at - 1], &items[at]);
@@ -346,7 +346,8 @@ async fn users_of<S: Source>(
     let (mut counters, _) = pages(source, query, 2 * WAITING_MAX, |query| QueryCounters { query }).await?;
     let mut of_items: BTreeMap<KeyValues, u64> = BTreeMap::new();
     for queue in queues {
-        // Items that began after the copy are in the counters already. Those that are in it twice would block places for good.
+        // Items that started after the copy are already in the counters. Those that are counted twice would block slots
+        // permanently.
         for item in queue.in_flight.iter().chain(&queue.waiting) {
             *of_items.entry(queue.counter_of(&item.key_values)).or_default() += u64::from(item.options.weight);
         }
@@ -369,7 +370,7 @@ fn parsed(text: &str) -> Query {
     text.parse().expect("the queries of this file are well-formed")
 }
 
-/// Reads up to `most` resources. Also says whether there are more.
+/// Reads up to `most` resources. Also returns whether there are more.
 async fn pages<S, R, V>(
     source: &S,
     mut query: Query,

@@ -39,7 +39,7 @@ pub(crate) fn print() {
     }
 }
 
-/// Work has come nearly as fast as it can be done, some of it urgent. Then all these items come at once.
+/// Work has arrived nearly as fast as it can be processed, some with a high priority. Then all these items arrive together.
 fn world(items: usize, has_rule: bool, is_fair: bool, urgent_tenths: usize) -> World {
     let mut world = World::new();
     if has_rule {

@@ -1,8 +1,8 @@
-//! A forecaster who knows more than any real one. Its ranges show how narrow honest ranges can be.
+//! An ideal forecaster, which knows more than any real one. It shows how narrow a calibrated range can be.
 //!
-//! It knows all pods that will come, and the durations of all pods of each shape, including future ones. It only does not know which of
-//! these durations a pod has. Its range is the shortest one that holds 80% of its plays. It has a scheduler of its own, which is much
-//! faster than a machine, and is checked against it.
+//! It knows all pods that will arrive, and the durations of all pods of each shape, including future ones. It only does not know
+//! which of these durations a pod has. Its range is the shortest one that holds 80% of its simulations. It has a scheduler of its
+//! own, which is much faster than a machine, and is checked against it.
 
 use std::{
     cmp::Reverse,
@@ -21,7 +21,7 @@ const PLAYS: usize = 100;
 
 pub(crate) struct Ideal<'a> {
     trace: &'a Trace,
-    /// When each job really began.
+    /// The actual start time of each job.
     started_ms: &'a [u64],
     /// The durations of each shape, the shortest first, and the shape of each job.
     durations: Vec<Vec<u64>>,
@@ -41,7 +41,8 @@ impl<'a> Ideal<'a> {
         Self { trace, started_ms, durations, shapes }
     }
 
-    /// Its estimate for a job that has just come. Also says whether its scheduler finds the real start from the real durations.
+    /// Its estimate for a job that has just arrived. Also returns whether its scheduler reproduces the actual start from the
+    /// actual durations.
     pub(crate) fn estimate(&self, asked: usize) -> (Start, bool) {
         let Trace { jobs, patterns, .. } = self.trace;
         let has_ended = |job: usize| self.started_ms[job] + jobs[job].work_ms <= jobs[asked].at_ms;
@@ -61,7 +62,7 @@ impl<'a> Ideal<'a> {
         (Start { times: Ok(times), ahead: 0 }, is_exact)
     }
 
-    /// When the job begins. The most urgent job that fits is always next.
+    /// When the job starts. The highest-priority job that fits is always next.
     fn play(&self, asked: usize, rivals: &[usize], duration: &mut impl FnMut(usize, u64) -> u64) -> u64 {
         let Trace { jobs, patterns, limits } = self.trace;
         let (mut now_ms, mut room) = (jobs[asked].at_ms, limits[&patterns[asked]]);

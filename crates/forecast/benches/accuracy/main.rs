@@ -1,4 +1,5 @@
-//! How good are the estimates? Plays work in virtual time, asks with only what is known then, and compares with what follows.
+//! Measures the accuracy of estimates. Runs a workload in virtual time, requests estimates that use only what is known at that
+//! moment, and compares them with the actual start times.
 //!
 //! `cargo xtask bench forecast [PODS.csv]`. The file has the pods of the Alibaba cluster trace gpu-v2023.
 
@@ -71,7 +72,7 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Plays the CI once for each seed, one after the other, and asks for all waiting builds five times in each.
+/// Runs the CI workload once per seed, and requests estimates for all waiting builds five times in each run.
 fn ci(name: &str, branches: &[String], spread: f64, seeds: impl Iterator<Item = u64>) {
     let (mut all, mut asked, mut last) = (World::default(), Vec::new(), World::default());
     let (begun, mut forecasts) = (Instant::now(), 0);
@@ -87,7 +88,7 @@ fn ci(name: &str, branches: &[String], spread: f64, seeds: impl Iterator<Item = 
     print(name, &Score::new(&all, &asked), None, begun.elapsed().as_millis() / forecasts, &last);
 }
 
-/// Plays the trace, and asks for pods that have to wait, when they come.
+/// Replays the trace, and requests an estimate for each pod that has to wait, when it arrives.
 fn trace(load: &Load, pods: &[Pod], args: &Args) {
     let trace = Trace::new(pods, load);
     let (jobs, mut first) = (&trace.jobs, trace.world());

@@ -1,7 +1,7 @@
 //! The pods of the cluster trace, under limits.
 //!
-//! The cluster of the trace is so large that no pod would wait. So each load has limits that are enough for a part of the pods when
-//! they come.
+//! The cluster of the trace is so large that no pod would wait. Each load therefore has limits that admit only a fraction of the
+//! pods on arrival.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -11,10 +11,10 @@ use willow_core::limiter::Limit;
 
 use crate::world::{Job, MINUTE, SECOND, World};
 
-/// Pods that run longer end then, because a lease does.
+/// Pods that run longer are cut off at this time, because their lease expires.
 const LONGEST_MS: u64 = 29 * 24 * 60 * MINUTE;
 
-/// The loads. They were chosen before any was played. Do not drop one because its figures are bad.
+/// The loads. They were chosen before any was simulated. Do not drop one because its figures are bad.
 pub(crate) const LOADS: [Load; 6] = [
     Load { name: "GPUs for 80%", percent: 80, by_key: None, in_parts: false },
     Load { name: "GPUs for 50%", percent: 50, by_key: None, in_parts: false },
@@ -27,7 +27,7 @@ pub(crate) const LOADS: [Load; 6] = [
 /// Which limits the pods have.
 pub(crate) struct Load {
     pub(crate) name: &'static str,
-    /// A limit is enough for this part of its pods when they come, and for the largest one.
+    /// A limit admits this fraction of its pods on arrival, and is large enough for the largest one.
     percent: usize,
     /// Each value of this key has a limit of its own.
     by_key: Option<&'static str>,
@@ -56,7 +56,7 @@ pub(crate) struct Trace {
     pub(crate) limits: BTreeMap<String, u64>,
 }
 
-/// The pods in the order in which they come.
+/// The pods in order of arrival.
 pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<Pod>> {
     let read = || csv::Reader::from_path(file)?.deserialize().collect::<Result<Vec<Pod>, _>>();
     let mut pods = read().with_context(|| format!("{} is no list of pods", file.display()))?;
@@ -71,7 +71,7 @@ impl Pod {
         (&self.qos, self.num_gpu, self.gpu_milli, self.cpu_milli, self.memory_mib)
     }
 
-    /// It comes when it did, and runs as long as it did. Latency-sensitive pods go first.
+    /// It has its actual arrival time and duration. Latency-sensitive pods go first.
     fn job(&self, load: &Load) -> Job {
         let Self { cpu_milli, memory_mib, num_gpu, gpu_milli, gpu_spec, qos, .. } = self;
         let key_values = format!(
@@ -108,7 +108,7 @@ impl Trace {
         Self { jobs, patterns, limits }
     }
 
-    /// A world in which no pod has come yet. It has more workers than it needs.
+    /// A world in which no pod has arrived yet. It has more workers than it needs.
     pub(crate) fn world(&self) -> World {
         let mut world = World::new();
         for (number, (pattern, limit)) in self.limits.iter().enumerate() {
@@ -124,7 +124,7 @@ pub(crate) fn weight(job: &Job) -> u64 {
     job.item.options.weight.unwrap().into()
 }
 
-/// The limit that is enough for this part of the jobs when they come, if none has waited.
+/// The limit that admits this fraction of the jobs on arrival, if none has waited.
 fn enough(jobs: &[&Job], percent: usize) -> u64 {
     let change = |job: &&Job| {
         let amount = weight(job).cast_signed();

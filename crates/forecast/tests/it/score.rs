@@ -12,11 +12,11 @@ pub(crate) type Asked = (u64, Id, Option<Start>);
 /// How good some estimates were.
 #[derive(Debug)]
 pub(crate) struct Score {
-    /// Questions about items that began later, and estimates for items that never did.
+    /// Requests about items that started later, and estimates for items that never did.
     pub(crate) asked: usize,
-    /// The part of them without an estimate.
+    /// The fraction of them without an estimate.
     pub(crate) unknown: f64,
-    /// The parts of the estimates whose items began before, within and after the range.
+    /// The fractions of the estimates whose items started before, within and after the range.
     pub(crate) early: f64,
     pub(crate) within: f64,
     pub(crate) late: f64,

@@ -78,7 +78,7 @@ fn other_workers_give_the_waits_of_a_world_with_these() {
     }
 }
 
-/// One worker with so many places has done eight items of a minute each under a limit. Returns the answer for a limit of 4.
+/// One worker with this many slots has processed eight one-minute items under a limit. Returns the result for a limit of 4.
 fn with_limit_of_four(places: usize, limit: u64, has_left: bool) -> Answer {
     let mut world = World::new();
     let rule = world.rule("gpu", "team=*", Limit::At(limit));

@@ -1,4 +1,4 @@
-//! When items begin.
+//! When items start.
 
 use willow_core::{
     limiter::{Limit, Selector, SetCounter},
@@ -88,7 +88,7 @@ fn a_range_begins_now_if_a_place_is_most_likely_to_be_free_soon() {
     world.workers(10, "w", "");
     world.plan((0..600).map(|_| Job::new(0, "kind=any", (-10.0 * MINUTE as f64 * random.unit().ln()) as u64)));
     world.run_until(500 * MINUTE);
-    // The next of ten places is free after a minute on average. Of these waits, 87% are shorter than two minutes.
+    // The next of ten slots is free after a minute on average. Of these waits, 87% are shorter than two minutes.
     let times = start_of(&world, world.started_ms.len()).times.unwrap();
     let [earliest, latest] = [times.earliest_ms, times.latest_ms].map(|at_ms| at_ms - START_MS - world.now_ms);
     assert!(earliest < 5 * SECOND && (80 * SECOND..170 * SECOND).contains(&latest), "{earliest} to {latest}");

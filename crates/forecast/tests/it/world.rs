@@ -25,7 +25,7 @@ use willow_model::{Id, KeyValues, Origin};
 
 pub(crate) const SECOND: u64 = 1000;
 pub(crate) const MINUTE: u64 = 60 * SECOND;
-/// When each world begins.
+/// When each world starts.
 pub(crate) const START_MS: u64 = 1_800_000_000_000;
 
 /// An item that a producer adds.
@@ -118,7 +118,7 @@ impl World {
         self.serve();
     }
 
-    /// All workers that wait go away when their calls end.
+    /// All waiting workers exit when their requests end.
     pub(crate) fn workers_leave(&mut self) {
         self.asking.clear();
         self.run_until(self.now_ms + WAIT_MAX_MS + MINUTE);
@@ -151,7 +151,7 @@ impl World {
         self.apply(Vec::new());
     }
 
-    /// Runs until no work goes on and none is to come.
+    /// Runs until no work is in flight and no more will arrive.
     pub(crate) fn finish(&mut self) {
         while let Some(at_ms) =
             self.running.keys().map(|(at_ms, _)| *at_ms).chain(self.to_come.back().map(|job| job.at_ms)).max()
