@@ -50,7 +50,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::WaitNotRecorded | Bug::RecordNotInSnapshot => &["repeats"],
         Bug::AbsentCallerServed | Bug::LostAnswerKept => &["nothing for nobody"],
         Bug::ResetMeansUnread => &["locks linearizable", "leases last", "once in flight"],
-        // If such a node leads, it gives the lock to others. If not, it still grants it to the waiters in its own line.
+        // If such a node leads, it gives the lock to others. If not, it still grants it to the waiters in its own wait queue.
         Bug::WaiterNotRestored => &["lines are fair", "locks linearizable", "tokens increase"],
         // Acknowledged data is gone or has changed. Which of these checkers notices it depends on the data.
         Bug::SnapshotSeesChanges | Bug::AckBeforeSync | Bug::LeaderResumesTerm => HISTORY,

@@ -1,5 +1,5 @@
-//! A machine without a cluster, which loses answers. If the checkers find something wrong, the fault is in the machine
-//! or in the checkers.
+//! A machine without a cluster, which loses responses. If the checkers find something wrong, the fault is in the machine or in
+//! the checkers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -102,7 +102,7 @@ impl Solo {
         self.call(command, request_id).0
     }
 
-    /// Applies a command like a node. Also returns what to report if the answer does not reach the caller.
+    /// Applies a command like a node. Also returns what to report if the response does not reach the caller.
     fn call(&self, command: Command, request_id: Option<RequestId>) -> (Reply, Option<CallerGone>) {
         let entropy = self.inner.lock().rng.random();
         let call = CallId::first(entropy);
@@ -120,7 +120,7 @@ impl Solo {
         for effect in applied.effects {
             let Effect::Resolve { waiter, reply } = effect else { continue };
             for caller in inner.waiters.remove(&waiter).into_iter().flatten() {
-                // If the caller has hung up, its receipt reports it.
+                // If the caller has disconnected, its receipt reports it.
                 let _gone = caller.send(reply.clone());
             }
         }
@@ -132,7 +132,7 @@ impl Solo {
     }
 }
 
-/// Reports that the caller is gone, unless it has its answer.
+/// Reports that the caller is gone, unless it has its response.
 struct Receipt {
     solo: Arc<Solo>,
     gone: Option<CallerGone>,

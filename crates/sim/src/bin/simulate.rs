@@ -1,4 +1,4 @@
-//! Runs simulations in parallel. Lists the seeds that fail, with a command to repeat each.
+//! Runs simulations in parallel. Lists the seeds that fail, with a command to reproduce each.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -16,9 +16,9 @@ use willow_sim::{bugs, check};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The search for a linear order may give up on at most this percentage of the objects. More would prove too little.
+/// The linearizability search may give up on at most this percentage of the objects. More would prove too little.
 const UNDECIDED_PERCENT: u64 = 1;
-/// A run takes seconds. But simulated time stands still while any task can go on, so one that never waits goes on for ever.
+/// A run takes seconds. But simulated time stands still while any task is runnable, so a task that never waits runs forever.
 const ENDLESS: Duration = Duration::from_secs(600);
 /// Two runs with three nodes and one with five.
 const REPEATED: [u64; 3] = [0, 4, 13];
@@ -99,7 +99,7 @@ fn run(seed: u64, options: &Options) -> Report {
     report
 }
 
-/// Checks that the same seed gives the same run. Otherwise failures could not be repeated.
+/// Checks that the same seed gives the same run. Otherwise failures could not be reproduced.
 fn are_repeatable(seeds: &[u64], bug: Option<Bug>, options: &Options) -> bool {
     let quiet = Options { verbose: false, ..options.clone() };
     let runs: Vec<u64> = seeds.iter().flat_map(|seed| [*seed, *seed]).collect();

@@ -1,5 +1,5 @@
-//! **Cancelled work stops.** Once the cancellation of an item was answered, no later call gets the item. When everything
-//! is quiet, it is gone, unless a consumer still has it.
+//! **Cancelled work stops.** Once the cancellation of an item was acknowledged, no later call gets the item. When everything is
+//! quiet, it is gone, unless a worker still has it.
 
 use std::collections::BTreeMap;
 

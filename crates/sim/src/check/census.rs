@@ -1,7 +1,7 @@
-//! **In flight equals live leases.** When everything is quiet and all holds have ended, the following is true for each
-//! counter. The amount that it counts as held is the weight of the items that its channel has in flight, because the
-//! end of a lease always releases its share. If no call on the counter was left unanswered, the rest is the sum of the
-//! granted increments minus the decrements.
+//! **In flight equals live leases.** When everything is quiet and all holds have ended, the following is true for each counter.
+//! The amount that it counts as held is the weight of the items that its channel has in flight, because the end of a lease always
+//! releases its capacity. If no call on the counter was left unanswered, the rest is the sum of the granted increments minus the
+//! decrements.
 
 use std::collections::{BTreeMap, BTreeSet};
 

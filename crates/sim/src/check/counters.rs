@@ -3,8 +3,8 @@
 //! such that in that order
 //! - an increment, a hold or a delivery is admitted only if each bucket it falls in, with it, stays within its
 //!   limit;
-//! - what is given back was there; a hold that is said to be gone was given back, or its lease can have ended;
-//! - every answer and every read tells the amount that there is.
+//! - what is released was there; a hold that is said to be gone was released, or its lease can have ended;
+//! - every response and every read reports the actual amount.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ pub fn search(history: &History) -> Found {
     for operation in history.first_calls() {
         for (counter, call) in calls_of(operation, issued).into_iter().chain(taken_back(operation)) {
             let Some(group) = groups.of(counter, &call) else { continue };
-            // Nobody knows when the deliveries of cancelled items have ended.
+            // When the deliveries of cancelled items ended is unknown.
             let call = match call {
                 Call::Held { id: Some(id), counter, amount, .. } if is_of(&id, &cancelled) => unheard(&counter, amount),
                 Call::GivenBack { id } | Call::Gone { id } | Call::Renewed { id } if is_of(&id, &cancelled) => continue,
@@ -59,13 +59,13 @@ struct State {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Hold {
-    /// Unknown if the call was never answered.
+    /// Unknown if the call never got a response.
     id: Option<String>,
     counter: String,
     amount: u64,
     ttl_ms: u64,
-    /// The hold cannot have ended earlier, unless it was released. 0 if the answer reached nobody, because it can then
-    /// be taken back at any time.
+    /// The hold cannot have ended earlier, unless it was released. 0 if the response was not delivered, because it can then be
+    /// revoked at any time.
     until_us: Micros,
 }
 
@@ -168,8 +168,7 @@ impl Model for Counters<'_> {
     }
 
     fn needs(&self, call: &Call, unheard: &Call) -> bool {
-        // Released amounts make room. Added amounts take it, and matter only for callers who saw a total that includes
-        // them.
+        // Released amounts free capacity. Added amounts use it, and matter only for callers who saw a total that includes them.
         let Call::Held { counter: unheard, .. } = unheard else { return true };
         match call {
             Call::Added { counter, total: Some(_), .. }
@@ -316,7 +315,7 @@ fn calls_of<'a>(operation: &'a Operation, issued: &Issued) -> Vec<(&'a str, Call
         (Action::Increment { counter, amount, hold_ttl_ms, .. }, outcome) => {
             let (total, id) = match outcome {
                 Outcome::Ok(Answer::Incremented { amount, hold }) => (Some(*amount), hold.clone()),
-                // A repeat gets this answer if the original grant has ended in the meantime.
+                // A retry gets this response if the original grant has ended in the meantime.
                 Outcome::Unknown(_) | Outcome::Refused(Refusal::NoSuchHold) => {
                     return vec![(counter, unheard(counter, *amount))];
                 }
@@ -375,14 +374,14 @@ fn calls_of<'a>(operation: &'a Operation, issued: &Issued) -> Vec<(&'a str, Call
     }
 }
 
-/// The amount that an earlier try of an answered increment may have added for a while.
+/// The amount that an earlier attempt of an answered increment may have added for a while.
 fn taken_back(operation: &Operation) -> Option<(&str, Call)> {
     let Action::Increment { counter, amount, hold_ttl_ms, .. } = &operation.action else { return None };
     let may_have_lost = operation.may_have_lost(hold_ttl_ms.unwrap_or(u64::MAX));
     (may_have_lost && !operation.is_unknown()).then(|| (&**counter, unheard(counter, *amount)))
 }
 
-/// An amount from a call whose answer did not reach the caller. It can be taken back at any time.
+/// An amount from a call whose response did not reach the caller. It can be revoked at any time.
 fn unheard(counter: &str, amount: u64) -> Call {
     Call::Held { counter: counter.to_owned(), amount, id: None, ttl_ms: 0, from_us: None, total: None }
 }

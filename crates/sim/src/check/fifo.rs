@@ -1,10 +1,10 @@
-//! **Lines are fair.** If a reader sees acquire a before acquire b in the line of a lock, then no reader sees b before
-//! a. If both are granted, a has the smaller token. So waiters keep their place, whoever leads. And if an acquire is
-//! called after a was seen in line, it does not get the lock before a does, or before a is seen there again.
+//! **Wait queues are FIFO.** If a reader sees acquire a before acquire b in the wait queue of a lock, then no reader sees b
+//! before a. If both are granted, a has the smaller token. So waiters keep their position across leader changes. And if an
+//! acquire is called after a was seen waiting, it does not get the lock before a does, or before a is seen there again.
 //!
-//! Some calls are excluded. A session that asks for a lock twice may get it again without waiting. If a call took
-//! longer than its wait, the wait may have ended and started again. If a call was retried, or a new leader started in
-//! the meantime, others may have gone first until its caller was known to be there.
+//! Some calls are excluded. A session that asks for a lock twice may get it again without waiting. If a call took longer than its
+//! wait, the wait may have ended and started again. If a call was retried, or a new leader started in the meantime, others may
+//! have gone first until its caller was known to be connected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Acquires that were called after another one was seen in line, but got the lock first.
+/// Acquires that were called after another one was seen waiting, but got the lock first.
 fn newcomers(
     history: &History,
     grants: &BTreeMap<(&str, &str), (u64, OpId)>,
@@ -90,7 +90,7 @@ fn newcomers(
     violations
 }
 
-/// Acquires that started, got the lock and ended while another one was in line all the time.
+/// Acquires that started, got the lock and ended while another one was waiting all the time.
 fn passers(history: &History) -> Vec<Violation> {
     let first_over = |operation: &Operation| match &operation.action {
         Action::Acquire { owner, wait_ms, .. } if !may_be_passed_over(history, operation) => {
@@ -99,7 +99,7 @@ fn passers(history: &History) -> Vec<Violation> {
         _ => None,
     };
     let first_over: BTreeMap<String, Micros> = history.first_calls().filter_map(first_over).collect();
-    // By lock and owner: the first and the last time at which it was certainly in line, with the reads.
+    // By lock and owner: the first and the last time at which it was certainly waiting, with the reads.
     let mut lines: BTreeMap<(&str, &str), [(Micros, OpId); 2]> = BTreeMap::new();
     for operation in history.first_calls() {
         let Action::ReadLock { lock, stale } = &operation.action else { continue };

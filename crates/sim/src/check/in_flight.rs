@@ -1,8 +1,7 @@
-//! **Nothing is in flight twice.** Let d1 and d2 be deliveries of the same item, or of a channel whose items can be
-//! updated, where d2 has the larger fence. Then d1 was, or may have been, acknowledged, refused or returned between
-//! them, or its item may have been cancelled, or its lease can have ended: d2 was delivered at or after the earliest end of
-//! d1's lease. If d1 was acknowledged, there is no d2 of the same item. Once d2 was received, calls that end or renew d1 are
-//! refused.
+//! **Nothing is in flight twice.** Let d1 and d2 be deliveries of the same item, or of a channel whose items can be updated,
+//! where d2 has the larger fence. Then d1 was, or may have been, acked, nacked or released between them, or its item may have
+//! been cancelled, or its lease can have ended: d2 was delivered at or after the earliest end of d1's lease. If d1 was
+//! acknowledged, there is no d2 of the same item. Once d2 was received, calls that end or renew d1 are rejected.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
-//! **Work is in order.** Fences of deliveries and revisions of items come from one counter. So:
-//! - If a channel is done in order, nothing of it is delivered between two deliveries of the same item.
-//! - If an item waits for those that another channel has, none of them is delivered after it.
+//! **Ordering and dependencies hold.** Fences of deliveries and revisions of items come from one counter. So:
+//! - If a channel is strict FIFO, nothing of it is delivered between two deliveries of the same item.
+//! - If an item depends on the items of another channel, none of them is delivered after it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::history::{Answer, Delivery, History, OpId};
 
 const NAME: &str = "work is in order";
 
-/// Lists items that were overtaken, or that began too early.
+/// Lists items that were overtaken, or that started too early.
 #[must_use]
 pub(super) fn check(history: &History) -> Vec<Violation> {
     let mut channels: BTreeMap<&str, Vec<(&Delivery, OpId)>> = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! Finds out when a token can have been issued, from the order of all tokens.
 //!
-//! Tokens for grants, deliveries and revisions of items all come from one counter. So a larger token was issued later
-//! than a smaller one: after the call for the smaller one began, and before any call with a still larger one ended.
+//! Tokens for grants, deliveries and revisions of items all come from one counter. So a larger token was issued later than a
+//! smaller one: after the call for the smaller one started, and before any call with a still larger one ended.
 
 use crate::history::{Answer, History, How, Micros, OpId, Operation};
 

@@ -1,7 +1,7 @@
-//! **A lease lasts at least as long as it was granted for**, whoever leads in the meantime. If it was granted or last
-//! renewed at the true time x for t, it does not end before x + t·(1 − ε), unless it was released, taken away or ended
-//! with its session, or the item was cancelled. ε is how much faster than true time the log time may run. A lease has
-//! certainly ended when its owner is told so, or when the lock is granted to somebody else.
+//! **A lease lasts at least as long as it was granted for**, even across leader changes. If it was granted or last renewed at the
+//! true time x for t, it does not end before x + t·(1 − ε), unless it was released, force-released or ended with its session, or
+//! the item was cancelled. ε is how much faster than true time the log time may run. A lease has certainly ended when its owner
+//! is told so, or when the lock is granted to another session.
 //!
 //! x is not before the start of the call, and not before the start of any call that got a smaller token.
 

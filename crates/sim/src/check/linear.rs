@@ -7,9 +7,9 @@
 //! configuration, open calls take effect there in every order that the model allows, until it has. The history is
 //! linearizable if at least one configuration is left after the last return.
 //!
-//! An *unheard* call has no known outcome, so it stays open forever. It may take effect at any time, or never. Each
-//! such call would double the number of configurations. So the following cases are not tried, because other orders lead
-//! to the same result:
+//! An *unheard* call has no known outcome (it is indeterminate), so it stays open forever. It may take effect at any time, or
+//! never. Each such call would double the number of configurations. So the following cases are not tried, because other orders
+//! lead to the same result:
 //! - An unheard call takes effect although the next call does not need it ([`Model::needs`]).
 //! - It takes effect before an equal one that was called earlier.
 //! - More unheard calls have taken effect than in another configuration that is otherwise the same.
@@ -25,11 +25,10 @@ const BUDGET: usize = 400_000;
 pub trait Model {
     /// The object's state.
     type State: Clone + Ord;
-    /// A call, with its answer if that is known.
+    /// A call, with its response if that is known.
     type Call: PartialEq;
 
-    /// All possible states after `call`, if it takes effect within `window`. Empty if the call cannot have got its
-    /// answer.
+    /// All possible states after `call`, if it takes effect within `window`. Empty if the call cannot have got its response.
     fn step(&self, state: &Self::State, call: &Self::Call, window: Window) -> Vec<Self::State>;
 
     /// Whether `call` may need that `unheard` took effect right before it. It does not if `call` alone, or followed by
@@ -63,13 +62,13 @@ pub struct Timed<C> {
 pub enum Verdict {
     /// The history is linearizable.
     Linearizable,
-    /// The history is not linearizable: this operation cannot have got its answer.
+    /// The history is not linearizable: this operation cannot have got its response.
     Impossible(OpId),
     /// There are too many orders to try.
     Undecided,
 }
 
-/// Checks whether `calls`, in the order of their start, can have got their answers.
+/// Checks whether `calls`, in the order of their start, can have got their responses.
 pub fn check<M: Model>(model: &M, initial: M::State, calls: &[Timed<M::Call>]) -> Verdict {
     Search { model, calls, twins: twins(calls), open: BTreeSet::new(), steps: 0 }.run(initial)
 }

@@ -1,6 +1,6 @@
-//! **After healing, everything continues.** When all nodes run and reach each other again, the following is true after
-//! a limited time. Every call is answered (a wait may take its own time in addition). No deadline is overdue. The final
-//! checks of the test succeed: free locks can be acquired, waiting consumers get work, and ended leases are removed.
+//! **Liveness after healing.** When all nodes run and reach each other again, the following is true after a limited time. Every
+//! call gets a response (a wait may take its own time in addition). No deadline is overdue. The final checks of the test succeed:
+//! free locks can be acquired, waiting workers get work, and ended leases are removed.
 
 use super::{Violation, violation};
 use crate::history::{Action, CANCELLED, HUNG_UP, History, Micros, Outcome, REFUSED_AT_LAST};
@@ -30,7 +30,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Whether the outcome is neither an answer nor a cancellation by the caller.
+/// Whether the outcome is neither a response nor a cancellation by the caller.
 fn is_no_answer(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Ok(_) | Outcome::Refused(_) => false,

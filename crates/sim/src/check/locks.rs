@@ -1,13 +1,12 @@
-//! **Grants of each lock are linearizable.** For each lock there is a total order of all answered calls on it, and of
-//! some of the unanswered ones. The order respects real time: a call that returned before another one began comes
-//! first. In this order:
-//! - When an exclusive lock is granted, nobody else holds it. When a shared one is granted, there is no exclusive
-//!   holder. Permits never exceed the maximum.
+//! **Grants of each lock are linearizable.** For each lock there is a total order of all answered calls on it, and of some of the
+//! unanswered ones. The order respects real time: a call that returned before another one started comes first. In this order:
+//! - When an exclusive lock is granted, no other session holds it. When a shared one is granted, there is no exclusive holder.
+//!   Permits never exceed the maximum.
 //! - Each new grant has a larger token than all earlier grants of this lock.
 //! - A holder loses the lock only by a release, by force, with its session, or when its lease can have ended: at or
 //!   after the earliest time of its grant or renewal, plus its length.
-//! - If a release or renewal succeeds, the grant was held. If it is refused, the grant was not held.
-//! - If an attempt to get an exclusive lock is refused, somebody held it. A read shows exactly the current holders.
+//! - If a release or renewal succeeds, the grant was held. If it is rejected, the grant was not held.
+//! - If an attempt to get an exclusive lock is rejected, another session held it. A read shows exactly the current holders.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +44,7 @@ struct State {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct Holding {
-    /// Unknown if the grant was never answered.
+    /// Unknown if the grant never got a response.
     session: Option<String>,
     token: Option<u64>,
     /// If the token is unknown, it is larger than this one.
@@ -54,8 +53,8 @@ struct Holding {
     permits: u32,
     depth: u32,
     ttl_ms: u64,
-    /// The lease cannot have ended earlier. 0 if the answer may have reached nobody, because the grant can then be
-    /// taken back at any time.
+    /// The lease cannot have ended earlier. 0 if the response may not have been delivered, because the grant can then be revoked
+    /// at any time.
     until_us: Micros,
 }
 
@@ -63,7 +62,7 @@ struct Holding {
 enum Call {
     /// Granted, or possibly granted.
     Granted(Granted),
-    /// An attempt to get a single exclusive lock was refused, because others held it.
+    /// An attempt to get a single exclusive lock was rejected, because others held it.
     Held {
         session: Option<String>,
     },
@@ -95,15 +94,14 @@ enum Call {
 /// A grant.
 #[derive(Clone, Debug, PartialEq)]
 struct Granted {
-    /// Unknown if the call started a new session and was not answered.
+    /// Unknown if the call started a new session and got no response.
     session: Option<String>,
-    /// The token, and how often the lock is held. Unknown if the call was not answered.
+    /// The token, and how often the lock is held. Unknown if the call got no response.
     told: Option<(u64, u32)>,
     mode: Mode,
     ttl_ms: u64,
-    /// The earliest time at which the lease can have started. This is when the command that grants the lock was written
-    /// to the log, before it took effect. `None` if the answer may have reached nobody. The grant can then be taken
-    /// back at any time.
+    /// The earliest time at which the lease can have started. This is when the command that grants the lock was written to the
+    /// log, before it took effect. `None` if the response may not have been delivered. The grant can then be revoked at any time.
     from_us: Option<Micros>,
 }
 
@@ -143,7 +141,7 @@ impl Model for Lock<'_> {
     }
 
     fn needs(&self, call: &Call, unheard: &Call) -> bool {
-        // Released locks make room. Granted ones take it, and matter only for callers who saw them.
+        // Releases free a lock. Grants take it, and matter only for callers who saw them.
         let Call::Granted(unheard) = unheard else { return true };
         match call {
             Call::Held { .. } | Call::Read { .. } => true,
@@ -316,7 +314,7 @@ fn partition(history: &History) -> BTreeMap<&str, Vec<Timed<Call>>> {
     calls
 }
 
-/// Locks that some acquire wants together with others. Another lock can then block their lines.
+/// Locks that some acquire wants together with others. Another lock can then block their wait queues.
 fn locks_of_several(history: &History) -> std::collections::BTreeSet<&str> {
     let several = history.operations.iter().filter_map(|operation| match &operation.action {
         Action::Acquire { locks, .. } if locks.len() > 1 => Some(locks),
@@ -333,7 +331,7 @@ fn calls_of<'a>(
 ) -> Vec<(&'a str, Call)> {
     let Operation { action, outcome, .. } = operation;
     match (action, outcome) {
-        // A repeat gets this answer if the original grant has ended in the meantime.
+        // A retry gets this response if the original grant has ended in the meantime.
         (Action::Acquire { .. }, Outcome::Ok(_) | Outcome::Unknown(_) | Outcome::Refused(Refusal::SessionExpired)) => {
             grants_of(operation, issued)
         }
@@ -379,7 +377,7 @@ fn calls_of<'a>(
     }
 }
 
-/// The grants that earlier tries of an answered acquire may have got for a while.
+/// The grants that earlier attempts of an answered acquire may have got for a while.
 fn taken_back(operation: &Operation) -> Vec<(&str, Call)> {
     let Action::Acquire { locks, ttl_ms, .. } = &operation.action else { return vec![] };
     if !operation.may_have_lost(*ttl_ms) || operation.is_unknown() {
@@ -396,16 +394,16 @@ fn grants_of<'a>(operation: &'a Operation, issued: &Issued) -> Vec<(&'a str, Cal
         Some(Answer::Acquired { session, grants, .. }) => (Some(session.clone()), &grants[..]),
         _ => (given.clone(), &[][..]),
     };
-    // If the answer reached nobody, the grant is taken back.
+    // If the response was not delivered, the grant is revoked.
     let called_us = operation.is_ok().then_some(operation.invoked_us);
     let granted = |place: usize, mode: Mode| {
         let told = told.get(place).map(|grant| (grant.token, grant.depth));
         let from_us = match (told, given) {
-            // Nobody knew the session before the grant.
+            // No client knew the session before the grant.
             (Some((token, _)), None) => Some(issued.not_before(token)),
             _ => called_us,
         };
-        // Nobody can renew a session that nobody knows.
+        // A session that no client knows cannot be renewed.
         let ttl_ms = if session.is_some() { *ttl_ms } else { 0 };
         Call::Granted(Granted { session: session.clone(), told, mode, ttl_ms, from_us })
     };

@@ -1,7 +1,7 @@
-//! **Nothing acknowledged is lost.** For every enqueue that was answered with item i and revision r, one of the
-//! following is true when everything is quiet. i is stored (waiting, in flight, or as a dead letter) with a revision of
-//! at least r. Or a delivery of i with a revision of at least r was, or may have been, acknowledged. Or i was, or may have
-//! been, cancelled. Or i could be updated, and there was, or may have been, a later enqueue to its channel.
+//! **Nothing acknowledged is lost.** For every enqueue that returned item i and revision r, one of the following is true when
+//! everything is quiet. i is stored (waiting, in flight, or as a dead letter) with a revision of at least r. Or a delivery of i
+//! with a revision of at least r was, or may have been, acknowledged. Or i was, or may have been, cancelled. Or i could be
+//! updated, and there was, or may have been, a later enqueue to its channel.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// The newest revision of each item that a consumer has, or may have, acknowledged. All revisions of cancelled items.
+/// The newest revision of each item that a worker has, or may have, acknowledged. All revisions of cancelled items.
 fn done(history: &History) -> BTreeMap<&str, u64> {
     let mut acks: BTreeSet<(&str, &str)> = BTreeSet::new();
     for operation in history.operations.iter().filter(|operation| operation.may_have_happened()) {
@@ -54,7 +54,7 @@ fn done(history: &History) -> BTreeMap<&str, u64> {
     done
 }
 
-/// The newest update of each channel. Unlimited if an update was never answered.
+/// The newest update of each channel. Unlimited if an update never got a response.
 fn newest_updates(history: &History) -> BTreeMap<(&str, &str), u64> {
     let mut newest: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for operation in history.first_calls() {

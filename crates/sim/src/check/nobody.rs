@@ -1,10 +1,11 @@
-//! **Nothing for nobody.** When everything is quiet, everything that is held belongs to somebody who was told. The node of the
-//! holder of a lock has written the answer to its acquire. An item in flight was part of an answer. A counter is the sum of the
-//! answered increments minus the decrements. The reason is that a grant is taken back if its answer could not be written, and
-//! that callers who have left get nothing. Whether somebody has read the answer does not matter, because nobody can know.
+//! **No orphaned grants.** When everything is quiet, everything that is held belongs to a client that was sent a response. The
+//! node of the holder of a lock has written the response to its acquire. An item in flight was part of a response. A counter is
+//! the sum of the acknowledged increments minus the decrements. The reason is that a grant is revoked if its response could not
+//! be written, and that disconnected clients get nothing. Whether the client read the response does not matter, because the
+//! server cannot know.
 //!
-//! A node that dies cannot report which of its callers have left. So if a node has died since a call was made, this
-//! call may have got something without an answer, unless its caller was told that it is cancelled.
+//! A node that dies cannot report which of its callers have disconnected. So if a node has died since a call was made, this call
+//! may have got something without a response, unless its caller was told that it is cancelled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::history::{Action, Answer, Census, History, ItemState, Micros, OpId, O
 
 const NAME: &str = "nothing for nobody";
 
-/// Lists everything that is held but that nobody knows about.
+/// Lists everything that is held but that no client knows about.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
     let Some(census) = &history.facts.census else { return vec![] };
@@ -46,7 +47,7 @@ fn locks(history: &History, census: &Census) -> Vec<Violation> {
 
 fn items(history: &History, census: &Census) -> Vec<Violation> {
     let mut delivered: BTreeSet<&str> = BTreeSet::new();
-    // By queue: calls that may have taken something without an answer, and whether one of them is excused.
+    // By queue: calls that may have taken something without a response, and whether one of them is excused.
     let mut unheard: BTreeMap<&str, (Vec<OpId>, bool)> = BTreeMap::new();
     for operation in history.first_calls() {
         let Action::Dequeue { queue, .. } = &operation.action else { continue };
@@ -103,8 +104,8 @@ fn counters(history: &History, census: &Census) -> Vec<Violation> {
     violations
 }
 
-/// Whether the call may have got something without an answer that we know of: its node could not report that the answer was not
-/// written, or nobody knows what was written.
+/// Whether the call may have got something without a response that we know of: its node could not report that the response was
+/// not written, or it is unknown what was written.
 fn is_excused(history: &History, operation: &Operation) -> bool {
     let over_us = operation.completed_us.unwrap_or(Micros::MAX).saturating_add(history.facts.bound_us);
     let mut deaths = history.facts.deaths_us.iter();
@@ -171,7 +172,7 @@ mod tests {
         assert_eq!(check(&script.history).len(), 3);
     }
 
-    /// Nobody knows whether real processes have written an answer before the caller hung up.
+    /// With real processes, it is unknown whether a response was written before the caller disconnected.
     #[test]
     fn grants_of_real_processes_may_have_unread_answers() {
         let mut script = Script::new();

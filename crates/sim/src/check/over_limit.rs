@@ -1,6 +1,6 @@
-//! **Never over a limit.** At any time, and for every bucket, the claims that certainly exist add up to at most its
-//! limit. A claim certainly exists from the end of the call that granted it until the start of the first call that may
-//! have released it, or until the earliest end of its lease. Deliveries of cancelled items may end at any time.
+//! **Never over a limit.** At any time, and forevery bucket, the claims that certainly exist add up to at most its limit. A claim
+//! certainly exists from the end of the call that granted it until the start of the first call that may have released it, or
+//! until the earliest end of its lease. Deliveries of cancelled items may end at any time.
 //!
 //! This is weaker than the linearizability of counters, but it always gives a result.
 

@@ -1,6 +1,6 @@
-//! **Pages show everything exactly once.** If a client reads all pages of a collection in which nothing is changed or
-//! removed, each item whose enqueue had returned before the first page was requested is on exactly one page. No item is
-//! on two pages. This is true whichever nodes answered, and whoever led in the meantime.
+//! **Pages show everything exactly once.** If a client reads all pages of a collection in which nothing is changed or removed,
+//! each item whose enqueue had returned before the first page was requested is on exactly one page. No item is on two pages. This
+//! is true whichever nodes responded, and across leader changes.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ struct Walk<'a> {
     finished: bool,
 }
 
-/// Lists items that were missing or repeated.
+/// Lists items that were missing or duplicated.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
     let mut walks: BTreeMap<u64, Walk<'_>> = BTreeMap::new();

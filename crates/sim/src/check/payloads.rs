@@ -1,6 +1,6 @@
 //! **Payloads are new.** Revisions of items and fences of deliveries come from one counter. So:
-//! - A delivery or a stored item with revision r has the data of the enqueue that was answered with this item and r, or
-//!   of one that was never answered.
+//! - A delivery or a stored item with revision r has the data of the enqueue that returned this item and r, or of one that never
+//!   got a response.
 //! - A delivery has the newest revision of its item that is smaller than its fence.
 //! - If the items of a channel are updated, a delivery is at least as new as every enqueue to the channel that is
 //!   smaller than its fence, except those that were cancelled. So a failed run never brings old data back.

@@ -1,7 +1,7 @@
 //! **Reads are fresh.** Unless a read may be stale, it sees everything that was acknowledged before it was called:
 //! - If the acknowledgement of an item had returned, the item is not there.
-//! - If the enqueue of an item had returned, and nobody had started to acknowledge, fail or cancel the item before the read
-//!   returned, it is there. The exception are items that can be updated, because they can be replaced.
+//! - If the enqueue of an item had returned, and no client had started to acknowledge, fail or cancel the item before the read
+//!   returned, it is there. The exceptions are items that can be updated, because they can be replaced.
 //! - The revision of an item is at least that of every earlier enqueue, delivery or read of it.
 //!
 //! Reads of locks and counters are part of their linearizability.
@@ -41,7 +41,7 @@ struct Known {
     revisions: Vec<(Micros, u64, OpId)>,
     enqueued: Option<(Micros, OpId)>,
     acked: Option<(Micros, OpId)>,
-    /// When somebody first tried to end a delivery of it.
+    /// When a client first tried to end a delivery of it.
     touched_us: Option<Micros>,
     updatable: bool,
 }

@@ -1,5 +1,5 @@
-//! **Due times count once.** A recurring item is added exactly once for each due time, whoever leads, and whatever the
-//! clocks show.
+//! **Each due time fires once.** A scheduled item is enqueued exactly once for each due time, regardless of leader changes and
+//! clock skew.
 
 use super::{Violation, violation};
 use crate::history::{History, Recurring};

@@ -1,15 +1,15 @@
-//! **Repeats have one effect and the same answer.** If a call has the request id of an earlier operation that
-//! succeeded, it gets the same answer: the same grants, holds, items and revisions. There are some exceptions: leases
-//! show the time that they have left now, deliveries whose lease has ended are left out, and the call may be refused if
-//! its lease has ended. During an upgrade, a node that is behind may also refuse a call that others already accept. The
-//! other checkers ignore repeats, so they show that there is no second effect.
+//! **Retries are idempotent.** If a call has the request id of an earlier operation that succeeded, it gets the same response:
+//! the same grants, holds, items and revisions. There are some exceptions: leases show the time that they have left now,
+//! deliveries whose lease has ended are left out, and the call may be rejected if its lease has ended. During an upgrade, a node
+//! that is behind may also reject a call that others already accept. The other checkers ignore retries, so they show that there
+//! is no second effect.
 
 use super::{Violation, violation};
 use crate::history::{Answer, History, Outcome, Refusal};
 
 const NAME: &str = "repeats";
 
-/// Lists repeats that got another answer.
+/// Lists retries that got a different response.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
     let by_id = history.by_id();
@@ -46,7 +46,7 @@ fn is_same(first: &Answer, again: &Answer) -> bool {
     }
 }
 
-/// Whether the answer depends on a lease.
+/// Whether the response depends on a lease.
 fn has_lease(answer: &Answer) -> bool {
     matches!(
         answer,

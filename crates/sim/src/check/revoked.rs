@@ -1,12 +1,12 @@
-//! **Lost rights stay lost.** Once all groups have confirmed that an identity has lost its rights, it gets nothing more, from
-//! no node.
+//! **Revoked permissions stay revoked.** Once all groups have confirmed that an identity has lost its permissions, no node grants
+//! it anything.
 
 use super::{Violation, violation};
 use crate::history::History;
 
 const NAME: &str = "lost rights stay lost";
 
-/// Lists what identities got after they had lost their rights.
+/// Lists what identities got after they had lost their permissions.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
     history.facts.granted_to_guests.iter().map(|what| violation(NAME, what.clone(), [])).collect()

@@ -1,5 +1,5 @@
-//! **No grant to a dead session.** Once anybody was told that a session is over, it gets no more locks. So the token of
-//! every grant to it was issued before that. It is not larger than the token of any call that started afterwards.
+//! **No grant to a dead session.** Once any client was told that a session is over, it gets no more locks. So the token of every
+//! grant to it was issued before that. It is not larger than the token of any call that started afterwards.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ fn dead(history: &History) -> BTreeMap<&str, (Micros, OpId)> {
     dead
 }
 
-/// The session that is over according to the answer of this operation.
+/// The session that is over according to the response to this operation.
 fn told_over(operation: &Operation) -> Option<&str> {
     let refused = matches!(operation.outcome, Outcome::Refused(Refusal::SessionExpired));
     match &operation.action {

@@ -1,5 +1,5 @@
-//! **Spaces go on.** A space has the same locks after it has moved. If a space is deleted and created again, its fencing
-//! tokens are greater than before.
+//! **Spaces keep their state.** A space has the same locks after it has moved. If a space is deleted and created again, its
+//! fencing tokens are greater than before.
 
 use super::{Violation, violation};
 use crate::history::{History, ShortLived};

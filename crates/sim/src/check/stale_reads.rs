@@ -1,7 +1,6 @@
-//! **Stale reads of a node never go back in time.** If a node answers two reads between the same start and crash, and
-//! the second one was called after the first had returned, the second does not show an older state. This shows in three
-//! things: the oldest token among the holders of a lock, the revision of an item, and that an item which was gone does
-//! not come back.
+//! **Stale reads of a node never go back in time.** If a node serves two reads between the same start and crash, and the second
+//! one was called after the first had returned, the second does not show an older state. This shows in three things: the oldest
+//! token among the holders of a lock, the revision of an item, and that an item which was gone does not come back.
 
 use std::collections::BTreeMap;
 

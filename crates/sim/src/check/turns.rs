@@ -1,8 +1,8 @@
-//! **Values take turns.** Let consumers be fair by a key, and let an item with the value v wait until it is delivered. Between
-//! the delivery of v before it and this one, each other value has at most one delivery that certainly began while the item was
-//! there. So a value with few items is served soon, however many the others have.
+//! **Fair queuing is round-robin.** Let workers be fair by a key, and let an item with the value v wait until it is delivered.
+//! Between the delivery of v before it and this one, each other value has at most one delivery that certainly started while the
+//! item was there. So a value with few items is served soon, however many the others have.
 //!
-//! If the answer to a dequeue was lost, the values of its items have had their turn, and the items go back. So each item that
+//! If the response to a dequeue was lost, the values of its items have had their turn, and the items go back. So each item that
 //! such a call may have taken allows one delivery more.
 
 use std::collections::BTreeMap;
@@ -51,7 +51,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// All deliveries to fair consumers, in their order.
+/// All deliveries to fair workers, in their order.
 fn turns(history: &History) -> Vec<Turn<'_>> {
     let mut turns = Vec::new();
     for call in history.first_calls() {

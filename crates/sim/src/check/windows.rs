@@ -1,6 +1,6 @@
-//! **Windows are never exceeded.** If a limit has a window, at most so much begins within any span of log time of this length,
-//! wherever the span starts, and whatever has ended since. Clients do not see log time. But while a lease of this length would
-//! certainly not have ended, everything that begins is in one window.
+//! **Rate limits are never exceeded.** At most `limit` starts happen in any span of log time of the window's length, wherever the
+//! span starts, and whatever has ended since. Clients do not see log time. But while a lease of this length would certainly not
+//! have ended, everything that starts is in one window.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::history::{Action, Answer, History, Micros, OpId};
 
 const NAME: &str = "windows are never exceeded";
 
-/// Something that began between two times.
+/// Something that started between two times.
 #[derive(Clone, Copy, Debug)]
 struct Start {
     from_us: Micros,
@@ -19,7 +19,7 @@ struct Start {
     operation: OpId,
 }
 
-/// Lists windows in which too much certainly began.
+/// Lists windows in which too much certainly started.
 #[must_use]
 pub fn check(history: &History) -> Vec<Violation> {
     if history.setup.windows.is_empty() {
@@ -75,7 +75,7 @@ mod tests {
     use crate::check::testing::{Script, delivery};
     use crate::history::Window;
 
-    /// Three may begin within a second.
+    /// Three may start within a second.
     fn script() -> Script {
         let mut script = Script::new();
         let counters = BTreeSet::from(["c".to_owned()]);

@@ -11,7 +11,7 @@ use crate::history::Micros;
 use crate::time;
 use crate::workload::Recorder;
 
-/// A node crashes, and comes back with an address that nobody knows.
+/// A node crashes, and comes back with an address that the other nodes do not know.
 pub(super) fn move_one(host: &Host, mode: Crash, for_us: Micros) {
     if !host.is_retired() {
         host.move_to(next_addr(host), None);
@@ -19,7 +19,7 @@ pub(super) fn move_one(host: &Host, mode: Crash, for_us: Micros) {
     }
 }
 
-/// All nodes crash, and come back in another network. Whoever moves them sets the new addresses.
+/// All nodes crash, and come back in another network. The operator sets the new addresses.
 pub(super) fn move_all(world: &World, mode: Crash, for_us: Micros) {
     let addrs = world.members().iter().map(next_addr).collect();
     give(world, addrs, mode, for_us);

@@ -1,4 +1,4 @@
-//! Two clients each have a lock, and want that of the other. One of them must be refused, so that the other gets on.
+//! A deadlock: two clients each hold a lock, and want the other's. One of them must be rejected, so that the other can proceed.
 
 use futures_util::future::join;
 use willow_core::{
@@ -45,7 +45,7 @@ impl Client<'_> {
         }
     }
 
-    /// Waits for a lock within its own, and then gives everything back.
+    /// Waits for a lock within its own, and then releases everything.
     async fn want(&self, lock: &str, own: Acquired) -> Result<(), CallError> {
         let within: Vec<_> =
             own.locks.iter().map(|grant| Holding::of_grant(grant.lock, grant.token, own.session.0)).collect();

@@ -20,12 +20,12 @@ use crate::time;
 
 /// How long a node is down before the damage, so that it lacks what the damaged one has acknowledged.
 const LAG_US: Micros = 700_000;
-/// How long the leader stays away after the damage. The others could elect another one meanwhile.
+/// How long the leader stays down after the damage. The others could elect another one meanwhile.
 const LEADER_AWAY_US: Micros = 2_000_000;
-/// How long a node is watched after its restart, and how often it is looked at.
+/// How long a node is watched after its restart, and how often it is polled.
 const WATCH_US: Micros = 2_500_000;
 const LOOK_US: Micros = 20_000;
-/// Each batch of the log begins at a sector.
+/// Each batch of the log starts at a sector.
 const SECTOR: usize = 512;
 
 /// Statistics about damaged disks.

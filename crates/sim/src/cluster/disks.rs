@@ -1,8 +1,8 @@
-//! Trouble with disks at the end of a run, when everything else works. So each call must get its answer soon, whichever node
-//! it is sent to.
+//! Disk faults at the end of a run, when everything else works. Each call must therefore get a prompt response, whichever node it
+//! is sent to.
 //!
 //! - The disk of the leader gets full, read-only or slow. Another node leads then.
-//! - All disks are full. People can still make room.
+//! - All disks are full. Operators can still free space.
 
 use std::io::ErrorKind;
 
@@ -26,16 +26,16 @@ use crate::workload::Recorder;
 const SOON_US: Micros = 2_500_000;
 /// How often each node is used. This fills the disk.
 const ROUNDS: u32 = 100;
-/// More calls than a disk has room for.
+/// More calls than fit on a disk.
 const MANY: u32 = 5_000;
-/// How long a disk is slow, if nobody makes it fast again.
+/// How long a disk is slow, unless it is healed earlier.
 const LONG_US: Micros = 60_000_000;
-/// The longest time for all nodes to be well again. A disk counts as slow for a while after its last slow write.
+/// The longest time for all nodes to be healthy again. A disk counts as slow for a while after its last slow write.
 const WELL_US: Micros = 30_000_000;
-/// A node that lacks so few entries has caught up.
+/// A node that is at most this many entries behind has caught up.
 const CLOSE: u64 = 10;
 
-/// Makes the trouble begin. [`nemesis::heal`] ends it.
+/// Injects the fault. [`nemesis::heal`] ends it.
 pub(super) fn begin(trouble: DiskTrouble, host: &Host, for_us: Micros) {
     match trouble {
         DiskTrouble::Full => host.disk().set_capacity(Some(host.disk().used_bytes())),
@@ -48,7 +48,7 @@ pub(super) fn begin(trouble: DiskTrouble, host: &Host, for_us: Micros) {
     }
 }
 
-/// Checks that trouble with disks stops nobody who need not stop.
+/// Checks that disk faults block only the calls that they must block.
 pub(super) async fn stop_nobody(world: &World, recorder: &Recorder, seed: u64) {
     let stuck = |what: String| recorder.facts(|facts| facts.stuck.push(what));
     let Some(space) = spaces::create(world, "disks").await else {

@@ -20,7 +20,7 @@ use crate::workload::{CallError, Endpoint, Look, Looked, Proposal};
 
 /// The time for a message between a client and a node.
 const HOP_US: u64 = 300;
-/// How soon after an answer some proxies reset their connection.
+/// How soon after a response some proxies reset their connection.
 const RESET_US: u64 = 20_000;
 
 /// All hosts, and one space of the cluster. Clones share the hosts.
@@ -107,7 +107,7 @@ impl Endpoint for World {
                     },
                 }
             });
-            // The node writes its answer. If the caller hangs up after that, the answer counts as received all the same.
+            // The node writes its response. If the caller disconnects after that, the response counts as received anyway.
             let answer = match proposed.await.ok_or_else(gone)? {
                 Ok(Some((outcome, receipt))) => {
                     written.set(&outcome);

@@ -97,7 +97,7 @@ async fn locks_are_free(prober: &mut Caller, recorder: &Recorder) {
     }
 }
 
-/// Somebody uses the whole limit and renews the lease. Who has a share of it must get it all the same.
+/// A borrower uses the whole limit and renews its lease. The owner of a share must still get its guarantee.
 async fn lent_room_comes_back(prober: &mut Caller, recorder: &Recorder) {
     let [guest, owner] = LENT.map(str::to_owned);
     let action = Action::Increment { counter: guest, amount: LIMIT, hold_ttl_ms: Some(5000), wait_ms: 0 };
@@ -128,7 +128,7 @@ async fn lent_room_comes_back(prober: &mut Caller, recorder: &Recorder) {
     }
 }
 
-/// Takes all items, and checks that waiting consumers get new ones.
+/// Takes all items, and checks that waiting workers get new ones.
 async fn work_is_handed_out(prober: &mut Caller, recorder: &Recorder) {
     for _ in 0..200 {
         let action = Action::Dequeue { queue: WORK.to_owned(), max_items: 20, lease_ms: 5000, wait_ms: 0 };

@@ -21,7 +21,7 @@ use crate::faults::Crash;
 use crate::history::Micros;
 use crate::time;
 
-/// Time until the next try after a failed start.
+/// Time until the next attempt after a failed start.
 const RESTART_US: u64 = 500_000;
 
 /// Each run has several comparisons of digests.
@@ -61,7 +61,7 @@ struct Running {
     node: Option<Node>,
     /// The node's id, once it has started.
     id: Option<NodeId>,
-    /// Whether it was removed from the cluster for good.
+    /// Whether it was removed from the cluster permanently.
     is_retired: bool,
     /// Why the last start failed.
     failure: Option<String>,
@@ -289,7 +289,7 @@ impl Host {
         drop(node);
     }
 
-    /// Removes the computer for good.
+    /// Removes the computer permanently.
     pub(super) fn retire(&self) {
         self.crash(Crash::LoseUnsynced);
         self.0.running.lock().is_retired = true;

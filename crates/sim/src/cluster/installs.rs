@@ -14,7 +14,7 @@ use crate::time;
 /// One in this many parts of a snapshot is followed by a crash.
 const PARTS_PER_CRASH: u32 = 16;
 
-/// Does so until all faults end.
+/// Runs until all faults end.
 pub(super) async fn disturb(world: World, seed: u64, until_us: Micros) {
     let (mut rng, mut parts) = (StdRng::seed_from_u64(seed ^ 0x1057_a115), world.net.snapshot_parts());
     while let Some(place) = parts.recv().await {

@@ -50,8 +50,8 @@ impl Vfs for LazyVfs {
 #[derive(Debug)]
 struct LazyFile {
     file: Box<dyn VfsFile>,
-    /// Whether the start of the file was written since the last sync. Then a segment is being created, and nobody waits
-    /// for it.
+    /// Whether the start of the file was written since the last sync. Then a segment is being created, and no client waits for
+    /// it.
     is_made: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! What operators do with a cluster while it serves: they let it grow from one node, upgrade it, and make mistakes.
+//! What operators do with a running cluster: they grow it from one node, upgrade it, and make mistakes.
 
 use willow_core::LogVersion;
 
@@ -11,12 +11,12 @@ use crate::time;
 
 /// How long the first node serves alone.
 const ALONE_US: Micros = 1_000_000;
-/// The time for the cluster to grow. Faults begin after it.
+/// The time for the cluster to grow. Faults start after it.
 pub(super) const GROWTH_US: Micros = 4_000_000;
 /// How long a node is down for its upgrade.
 const UPGRADE_US: Micros = 300_000;
 
-/// Whether the cluster begins as one node without peer settings.
+/// Whether the cluster starts as one node without peer settings.
 pub(super) fn grows(seed: u64) -> bool {
     seed % 7 == 3
 }
@@ -57,7 +57,7 @@ pub(super) async fn upgrade(world: &World, until_us: Micros) {
         time::sleep_us(pause_us).await;
         let newest =
             world.members().iter().filter_map(|other| Some(other.node()?.0.peek(|machine| machine.version()))).max();
-        // A wiped node has lost its place in the catalogue.
+        // A wiped node has lost its entry in the catalogue.
         if newest > Some(host.version()) && host.node().is_some() {
             world.complain(format!("the log has version {newest:?}, but n{} cannot follow it", host.place()));
         }

@@ -3,7 +3,7 @@
 //! A move needs few messages, so random faults rarely hit it. Some faults happen on purpose at the worst moment:
 //! - Right after a space has left its group, all nodes write a snapshot on slow disks, and crash.
 //! - A late message creates the space again where it was before.
-//! - A group leaves a node and comes back, while an old member is cut off and does not know it.
+//! - A group leaves a node and comes back, while an old member is partitioned and does not know it.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -103,7 +103,7 @@ impl Mover {
         time::within_us(PATIENCE_US, placed).await??
     }
 
-    /// Repeats the command that created the space, like a message that was on its way for long.
+    /// Resends the command that created the space, like a long-delayed message.
     fn create_again(&mut self, record: &SpaceRecord) {
         let SpaceRecord { space, name, after, .. } = record.clone();
         for _ in 0..3 {
@@ -147,8 +147,8 @@ impl Mover {
         }
     }
 
-    /// Lets the group of the space leave a node and come back. Meanwhile, another member reaches only this node. It does
-    /// not know that it is no member any more, and must not be elected. Returns the number of moves.
+    /// Makes the group of the space leave a node and come back. Meanwhile, another member reaches only this node. It does not
+    /// know that it is no longer a member, and must not be elected. Returns the number of moves.
     async fn leave_and_come_back(&mut self) -> Option<usize> {
         let (world, hosts) = (self.world.clone(), self.world.nodes());
         let leads =
@@ -183,7 +183,7 @@ impl Mover {
     }
 }
 
-/// Waits until something is the case, but not for long. Returns whether it is.
+/// Waits for a condition, with a timeout. Returns whether it holds.
 async fn until(is_so: impl Fn() -> bool) -> bool {
     let give_up_us = time::now_us() + STEP_US;
     while !is_so() {
@@ -214,7 +214,7 @@ pub(super) async fn have_arrived(world: &World, recorder: &Recorder) {
     recorder.facts(|facts| facts.stuck.push(format!("these spaces do not arrive: {moving:?}")));
 }
 
-/// Checks that a call that waits in a space gets its answer although the space moves.
+/// Checks that a call that waits in a space gets its response although the space moves.
 pub(super) async fn waits_go_along(world: &World, recorder: &Recorder) {
     const NAME: &str = "waits";
     if let Err(what) = wait_and_move(world, NAME).await {

@@ -1,4 +1,4 @@
-//! Makes the faults of a plan happen.
+//! Injects the faults of a plan.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use crate::faults::{Crash, DiskTrouble, Fault, Kind, Plan, Shape};
 use crate::history::Micros;
 use crate::time;
 
-/// Makes all faults of the plan.
+/// Injects all faults of the plan.
 pub(super) async fn run(world: &World, plan: &Plan, seed: u64, options: &Options) {
     for fault in &plan.faults {
         time::sleep_until_us(fault.at_us).await;

@@ -1,9 +1,9 @@
 //! The simulated network between the hosts.
 //!
-//! It behaves like TCP connections. If a request cannot get through, it is repeated for a while, and then fails as
-//! undelivered. If an answer cannot get back, the outcome is unknown. A crash of the other side is noticed at once, but
-//! a broken link only after a while. Raft messages between nodes can also arrive twice, late or in another order.
-//! Requests that nodes forward for clients never arrive twice, because no connection does that.
+//! It behaves like TCP connections. If a request cannot get through, it is retransmitted for a while, and then fails as
+//! undelivered. If a response cannot get back, the outcome is unknown. A crash of the other side is noticed immediately, but a
+//! broken link only after a while. Raft messages between nodes can also arrive twice, late or in another order. Requests that
+//! nodes forward for clients never arrive twice, because no connection does that.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,9 +22,9 @@ use crate::faults::Shape;
 use crate::history::Micros;
 use crate::time;
 
-/// Time after which a message that cannot get through is given up.
+/// Time after which a message that cannot get through is dropped.
 const GIVE_UP_US: Micros = 1_500_000;
-/// Time between two tries of such a message.
+/// Time between two attempts of such a message.
 const AGAIN_US: Micros = 50_000;
 /// How often a long call checks whether its connection still exists.
 const LOOK_US: Micros = 400_000;
@@ -94,7 +94,7 @@ impl Net {
             Some(known) => *known = listener,
             None => state.hosts.push(listener),
         }
-        // Nobody is left where it was before, unless another host has got that address.
+        // Nothing listens at its old address, unless another host has taken it.
         state.by_addr.retain(|_, listens| *listens != host);
         state.by_addr.insert(addr.to_owned(), host);
         service
@@ -179,7 +179,7 @@ impl Net {
         state.cuts.values().filter(apart).map(|(_, since_us)| *since_us).min()
     }
 
-    /// Sends a message. Returns when it has arrived, or when it is lost for good.
+    /// Sends a message. Returns when it has arrived, or when it is lost permanently.
     async fn travel(&self, from: usize, to: usize, lane: Lane, bytes: &Bytes) -> Fate {
         let (delay_us, is_lost) = {
             let mut state = self.0.lock();
@@ -255,7 +255,7 @@ impl Net {
         if lane == Lane::Bulk
             && let Some(parts) = &self.0.lock().snapshot_parts
         {
-            // Nobody may be interested any more.
+            // The receiver may be gone.
             let _gone = parts.send(to);
         }
         if self.is_doubled(lane) {
@@ -318,7 +318,7 @@ impl Transport for Wire {
             });
             match answer.await {
                 Ok(answer) => answer,
-                // The remaining tasks of a crashed node get no more answers.
+                // The remaining tasks of a crashed node get no more responses.
                 Err(_over) => std::future::pending().await,
             }
         })

@@ -1,10 +1,10 @@
 //! A proxy between clients and nodes, which behaves like HAProxy:
 //!
-//! - It chooses the node. If nobody listens there, it tries another one.
-//! - It resets the connection to the node when its client has the answer.
-//! - Sometimes it does not wait as long as its client does, and answers 504. This ends with all other faults, because every
-//!   call must be answered then.
-//! - Sometimes it does not notice that its client has hung up. Then the node writes an answer that nobody reads.
+//! - It chooses the node. If nothing listens there, it tries another one.
+//! - It resets the connection to the node when its client has the response.
+//! - Sometimes it does not wait as long as its client does, and responds with 504. This ends with all other faults, because every
+//!   call must get a response then.
+//! - Sometimes it does not notice that its client has disconnected. Then the node writes a response that is never read.
 
 use std::sync::Arc;
 
@@ -22,11 +22,11 @@ use crate::workload::{CallError, Endpoint, Look, Looked, Proposal};
 
 /// Nodes that are tried for one call.
 const TRIES: usize = 3;
-/// How long an impatient proxy waits for an answer.
+/// How long an impatient proxy waits for a response.
 const IMPATIENT_US: Micros = 900_000;
 const PATIENT_US: Micros = 20_000_000;
 
-/// The way through the proxy into one space.
+/// The route through the proxy to one space.
 #[derive(Clone, Debug)]
 pub(super) struct Proxy {
     world: World,

@@ -1,4 +1,4 @@
-//! A recurring item that is due every second, while there are faults. Nobody takes its items, so they can be counted.
+//! A schedule that is due every second, while there are faults. No worker takes its items, so they can be counted.
 
 use willow_core::limiter::Selector;
 use willow_core::queue::{CreateQueue, GetQueue, GetSchedule, IfMissed, NewItem, QueueConfig, SetSchedule, Timetable};
@@ -17,11 +17,11 @@ const EVERY_MS: u64 = 1000;
 /// No clock of a node is further behind.
 const SLOWEST_MS: u64 = 60_000;
 
-/// Begins, and returns the first due time. `None` if nobody answers.
+/// Creates the schedule, and returns the first due time. `None` if no node responds.
 pub(super) async fn begin(world: &World) -> Option<u64> {
     let config = QueueConfig { max_items: None, max_dead_letters: 0, defaults: defaults() };
     let create = CreateQueue { name: QUEUE.into(), key_values: None, config };
-    // So it is due at once, whoever leads.
+    // This makes it due immediately, whichever node leads.
     let first_ms = (now_ms() - SLOWEST_MS) / EVERY_MS * EVERY_MS;
     let timetable =
         Timetable { cron: vec!["* * * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::AddEach };

@@ -1,11 +1,11 @@
-//! Takes rights away from identities while there are faults, and looks whether they still get something.
+//! Revokes the permissions of identities while there are faults, and checks whether they are still granted anything.
 //!
 //! ```text
-//!  somebody holds the gate ─ a guest waits for it ─ the guest loses its rights ─ the gate opens
+//!  a client holds the gate ─ a guest waits for it ─ the guest loses its rights ─ the gate opens
 //!                                                          │                        └─ the guest must not get it
-//!                                                          └─ the guest asks every node for another lock: refused
+//!                                                          └─ the guest asks every node for another lock: rejected
 //! ```
-//! The guest's node may not know of the change. So this always uses the rights that the guest had.
+//! The guest's node may not know of the change. So this always uses the permissions that the guest had.
 
 use std::sync::Arc;
 
@@ -27,7 +27,8 @@ use crate::workload::{Endpoint, Proposal, Recorder};
 const WAIT_MS: u64 = 60_000;
 const GATE_MS: u64 = 600_000;
 
-/// Revokes the rights of one guest after the other. The guests use one of these places in turns. Returns the number of guests.
+/// Revokes the permissions of one guest after the other. The guests use one of these targets in turn. Returns the number of
+/// guests.
 pub(super) async fn run(places: [World; 2], seed: u64, until_us: Micros, recorder: &Recorder) -> usize {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut guests = 0;
@@ -44,7 +45,7 @@ pub(super) async fn run(places: [World; 2], seed: u64, until_us: Micros, recorde
     guests
 }
 
-/// One guest. Returns what it got after it had lost its rights.
+/// One guest. Returns what it got after it had lost its permissions.
 async fn receive(world: &World, rng: &mut StdRng, number: usize) -> Option<String> {
     let (name, gate) = (format!("guest-{number}"), format!("gate-{number}"));
     let right = change(world, rng, create(&name, false)).await?.identity?.right;
@@ -87,7 +88,7 @@ async fn receive(world: &World, rng: &mut StdRng, number: usize) -> Option<Strin
     }
 }
 
-/// Revokes the rights, until all groups have confirmed it.
+/// Revokes the permissions, until all groups have confirmed it.
 async fn revoke(world: &World, rng: &mut StdRng, name: &str) -> bool {
     for _ in 0..TRIES {
         let (grants, other_proofs, quotas) = (None, None, None);
@@ -107,7 +108,7 @@ fn create(name: &str, is_admin: bool) -> access::Command {
     access::Command::Create(CreateIdentity { name, grants, proofs, token, quotas, by: "".into(), is_first: false })
 }
 
-/// Changes access control at some node. `None` if nobody has confirmed it.
+/// Changes access control at some node. `None` if no node has confirmed it.
 async fn change(world: &World, rng: &mut StdRng, command: access::Command) -> Option<willow_node::AccessChanged> {
     let request = RequestId::new(&format!("access-{}", rng.random::<u64>()));
     for _ in 0..TRIES {
@@ -130,7 +131,7 @@ fn acquire(name: &str, wait_ms: u64) -> Command {
     Acquire { locks, session: None, ttl_ms: Some(GATE_MS), wait_ms, owner: None, within: Box::default() }.into()
 }
 
-/// Takes the lock for somebody else.
+/// Acquires the lock for another client.
 async fn hold(world: &World, gate: &str) -> Option<locker::SessionId> {
     for place in 0..TRIES {
         let taken = world.propose(place % world.nodes().max(1), Proposal::new(acquire(gate, 0), RequestId::new(gate)));

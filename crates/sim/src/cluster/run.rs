@@ -66,7 +66,7 @@ impl Options {
         if self.verbose {
             let mut line = what();
             line.push('\n');
-            // It does not matter if nobody reads the output.
+            // It does not matter if the output is not read.
             let _unread = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
         }
     }
@@ -89,7 +89,7 @@ pub struct Report {
     pub done: usize,
     /// Number of messages between nodes.
     pub messages: u64,
-    /// A hash of all messages, calls and answers. It is the same for the same seed.
+    /// A hash of all messages, calls and responses. It is the same for the same seed.
     pub trace: u64,
     /// Duration in virtual time.
     pub virtual_us: Micros,
@@ -326,7 +326,7 @@ fn standing(world: &World) -> String {
     line
 }
 
-/// Creates the resources that the clients use, and a recurring item in the space that moves. Returns its first due time.
+/// Creates the resources that the clients use, and a scheduled item in the space that moves. Returns its first due time.
 async fn prepare(world: &World, other: &World) -> Option<u64> {
     for space in [world, other] {
         if !propose_all(space, workload::prepare()).await {
@@ -346,7 +346,7 @@ pub(super) async fn propose_all(world: &World, commands: Vec<Command>) -> bool {
             match proposed {
                 // The new nodes have not raised the version of the log yet.
                 Some(Err(CallError::Refused(Refusal::NodeTooOld { .. }))) => {}
-                // An earlier try succeeded, but its answer was lost.
+                // An earlier attempt succeeded, but its response was lost.
                 Some(Ok(_) | Err(CallError::Refused(_))) => break,
                 Some(Err(_)) | None => {}
             }

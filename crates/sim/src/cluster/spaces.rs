@@ -13,9 +13,9 @@ use crate::workload::{CallError, Endpoint, Proposal, Recorder};
 
 /// How long a client waits for a node before it tries another one.
 pub(super) const PATIENCE_US: Micros = 3_000_000;
-/// Tries for each step. A step that fails so often is left out.
+/// Attempts per step. A step that fails this often is skipped.
 pub(super) const TRIES: usize = 20;
-/// The pause between two tries.
+/// The pause between two attempts.
 pub(super) const PAUSE_US: Micros = 200_000;
 
 /// Creates a space, unless it exists. Returns its number.
@@ -25,7 +25,7 @@ pub(super) async fn create(world: &World, name: &'static str) -> Option<SpaceNum
             let created = life.run(async move {
                 match node.create_space(name, None).await {
                     Ok(record) => Some(record.space),
-                    // An earlier try may have succeeded.
+                    // An earlier attempt may have succeeded.
                     Err(_) => node.find_space(name, None).await.ok().flatten(),
                 }
             });
@@ -42,7 +42,7 @@ async fn delete(world: &World, name: &'static str) -> bool {
     for node in 0..TRIES {
         if let Some((node, life)) = world.host(node % world.nodes().max(1)).and_then(|host| host.node()) {
             let deleted = life.run(async move {
-                // If an earlier try has succeeded, there is no such space any more.
+                // If an earlier attempt has succeeded, there is no such space any more.
                 node.delete_space(name, None).await.is_ok() || node.find_space(name, None).await == Ok(None)
             });
             if time::within_us(PATIENCE_US, deleted).await == Some(Some(true)) {
@@ -61,7 +61,7 @@ pub(super) fn acquire(wait_ms: u64) -> Acquire {
     Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms, owner: None, within: Box::default() }
 }
 
-/// Takes the lock in the space. Returns its fencing token, or `None` if somebody holds it or nobody answers.
+/// Takes the lock in the space. Returns its fencing token, or `None` if another client holds it or no node responds.
 async fn take_lock(world: &World, request: &str) -> Option<u64> {
     for node in 0..TRIES {
         let taken = world.propose(node % world.nodes().max(1), Proposal::new(acquire(0), RequestId::new(request)));
@@ -76,9 +76,8 @@ async fn take_lock(world: &World, request: &str) -> Option<u64> {
     None
 }
 
-/// Again and again creates a space with the same name, and deletes it. Some are deleted while they move, or from a group of
-/// their own. [`crate::check::short_lived`] checks what happened in them. Returns the number of spaces in which it got a
-/// lock.
+/// Repeatedly creates a space with the same name, and deletes it. Some are deleted while they move, or from a group of their own.
+/// [`crate::check::short_lived`] checks what happened in them. Returns the number of spaces in which it got a lock.
 pub(super) async fn come_and_go(mut mover: Mover, recorder: &Recorder) -> usize {
     let (world, name) = (mover.world.clone(), mover.name);
     let (mut number, mut locked) = (0, 0);

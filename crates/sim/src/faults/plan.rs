@@ -64,7 +64,7 @@ pub enum Rest {
 /// What is wrong with a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskTrouble {
-    /// There is no room.
+    /// The disk is full.
     Full,
     /// It can only be read.
     ReadOnly,
@@ -103,7 +103,7 @@ pub enum Kind {
     Crash(usize, Crash),
     /// A node crashes in the middle of its nth write from now, and restarts after a while.
     CrashInWrite(usize, u64, Crash),
-    /// All nodes crash at once, and restart after a while.
+    /// All nodes crash simultaneously, and restart after a while.
     Blackout(Crash),
     /// A node's disk is full for a while.
     DiskFull(usize),
@@ -125,7 +125,7 @@ pub enum Kind {
     Transfer(usize),
     /// A node writes a snapshot, and removes the log before it.
     Snapshot(usize),
-    /// A node is removed for good, and a new one joins.
+    /// A node is removed permanently, and a new one joins.
     Replace(usize),
     /// A node's disk is damaged. The node is restarted, and has to repair itself.
     Damage(usize, Damage, Rest),
@@ -133,9 +133,9 @@ pub enum Kind {
     WrongOptions(usize, Crash),
     /// A node crashes, and restarts after a while with another address.
     Move(usize, Crash),
-    /// All nodes crash at once, and restart after a while with other addresses.
+    /// All nodes crash simultaneously, and restart after a while with other addresses.
     MoveAll(Crash),
-    /// All nodes crash at once, and restart after a while with each other's addresses.
+    /// All nodes crash simultaneously, and restart after a while with each other's addresses.
     Swap(Crash),
     /// The current leader crashes.
     CrashLeader(Crash),

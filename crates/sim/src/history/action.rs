@@ -44,7 +44,7 @@ pub enum Action {
         session: Option<String>,
         /// Length of the session's lease.
         ttl_ms: u64,
-        /// How long to wait in line.
+        /// How long to wait for the locks.
         wait_ms: u64,
         /// A label that others can see. It is unique for each acquire, so that readers can tell who waits.
         owner: String,
@@ -65,13 +65,13 @@ pub enum Action {
         /// The token of the grant.
         token: Option<u64>,
     },
-    /// Takes a lock away from all its holders.
+    /// Force-releases a lock from all its holders.
     ForceRelease {
         lock: String,
     },
     ReadLock {
         lock: String,
-        /// Whether the answer may be stale.
+        /// Whether the response may be stale.
         stale: bool,
     },
     /// Adds to a counter.
@@ -80,7 +80,7 @@ pub enum Action {
         amount: u64,
         /// If given, the amount belongs to a hold with a lease of this length.
         hold_ttl_ms: Option<u64>,
-        /// How long to wait for room.
+        /// How long to wait for capacity.
         wait_ms: u64,
     },
     /// Subtracts from a counter.
@@ -97,10 +97,10 @@ pub enum Action {
     },
     ReadCounter {
         counter: String,
-        /// Whether the answer may be stale.
+        /// Whether the response may be stale.
         stale: bool,
     },
-    /// Adds an item, or updates a waiting one.
+    /// Enqueues an item, or updates a waiting one.
     Enqueue {
         queue: String,
         channel: String,
@@ -109,10 +109,10 @@ pub enum Action {
         /// Whether the item can be updated while it waits.
         updatable: bool,
     },
-    /// Takes items.
+    /// Dequeues items.
     Dequeue {
         queue: String,
-        /// Most items to take.
+        /// The maximum number of items.
         max_items: u32,
         /// Length of each lease.
         lease_ms: u64,
@@ -168,7 +168,7 @@ pub enum Action {
         queue: String,
         /// The id of the item.
         item: String,
-        /// Whether the answer may be stale.
+        /// Whether the response may be stale.
         stale: bool,
     },
     /// Reads a page of items.
@@ -215,7 +215,7 @@ impl Action {
         matches!(self, Self::ReadLock { .. } | Self::ReadCounter { .. } | Self::ReadItem { .. } | Self::Page { .. })
     }
 
-    /// Whether the operation is a read whose answer may be stale.
+    /// Whether the operation is a read whose response may be stale.
     #[must_use]
     pub fn is_stale_read(&self) -> bool {
         matches!(

@@ -1,8 +1,8 @@
-//! The answers to clients.
+//! The responses to clients.
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to a successful operation.
+/// The response to a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
@@ -19,7 +19,7 @@ pub enum Answer {
     Renewed {
         /// Remaining lease.
         expires_in_ms: u64,
-        /// Whether others need the room that it has borrowed.
+        /// Whether the capacity that it has borrowed is being reclaimed.
         #[serde(default)]
         is_wanted_back: bool,
     },
@@ -37,7 +37,7 @@ pub enum Answer {
         /// The number of times.
         depth: u32,
     },
-    /// A lock was taken away.
+    /// A lock was force-released.
     Forced,
     /// The state of a lock. `None` if it does not exist.
     Lock(Option<LockView>),
@@ -80,7 +80,7 @@ pub enum Answer {
     Nacked(Nacked),
     /// An item was returned.
     Returned,
-    /// An item was cancelled. If a consumer has it, it will hear so.
+    /// An item was cancelled. If a worker has it, it will be notified.
     Cancelled,
     /// A lease was not renewed, because the item was cancelled. The delivery has ended.
     Stopped,
@@ -162,11 +162,11 @@ pub struct Delivery {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Nacked {
-    /// It is tried again.
+    /// It is retried.
     Retry,
     /// It had its last attempt.
     DeadLetter,
-    /// A newer item waits in its place.
+    /// A newer item replaces it.
     Superseded,
     /// Its work was cancelled.
     Cancelled,
@@ -182,11 +182,11 @@ pub struct ItemView {
     pub data: String,
 }
 
-/// Why an operation was refused.
+/// Why an operation was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Refusal {
-    /// Others hold the lock, or are in line.
+    /// Others hold the lock, or are waiting for it.
     Held,
     /// The session has ended.
     SessionExpired,
@@ -210,7 +210,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Whether the refusal means that the lease of a session, a hold or a delivery has ended.
+    /// Whether the rejection means that the lease of a session, a hold or a delivery has ended.
     #[must_use]
     pub fn says_gone(&self) -> bool {
         matches!(self, Self::SessionExpired | Self::NotHeld | Self::NoSuchHold | Self::NoSuchItem | Self::StaleLease)

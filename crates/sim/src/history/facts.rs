@@ -1,4 +1,4 @@
-//! What nodes report about their own state, in addition to the answers to clients.
+//! What nodes report about their own state, in addition to the responses to clients.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,20 +20,20 @@ pub struct Facts {
     /// When nodes died. What they knew about their callers was then lost.
     #[serde(default)]
     pub deaths_us: Vec<Micros>,
-    /// Whether the history has every answer that a node has written, also if its caller had hung up. Of real processes, nobody
-    /// knows these.
+    /// Whether the history has every response that a node has written, also if its caller had disconnected. For real processes,
+    /// these are unknown.
     #[serde(default)]
     pub knows_all_answers: bool,
-    /// When a new leader may have started. It ignores waiting callers until they are known to be there.
+    /// When a new leader may have started. It ignores waiting callers until they are known to be connected.
     #[serde(default)]
     pub leaders_us: Vec<Micros>,
     /// Spaces with the same name that were created one after the other.
     #[serde(default)]
     pub short_lived: Vec<ShortLived>,
-    /// How often a recurring item was due, and how often it was added.
+    /// How often a scheduled item was due, and how often it was added.
     #[serde(default)]
     pub recurring: Option<Recurring>,
-    /// What identities got after they had lost their rights.
+    /// What identities got after they had lost their permissions.
     pub granted_to_guests: Vec<String>,
     /// Problems that the test itself noticed after healing.
     pub stuck: Vec<String>,
@@ -48,7 +48,7 @@ pub struct ShortLived {
     pub taken_again: Option<u64>,
 }
 
-/// A recurring item whose items nobody takes.
+/// A schedule whose items no worker takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recurring {
     /// How often it was added.

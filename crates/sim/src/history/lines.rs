@@ -20,14 +20,14 @@ pub enum Line {
         client: u32,
         /// When.
         at_us: Micros,
-        /// Makes repeats of the call safe.
+        /// Makes retries of the call safe.
         request_id: Option<String>,
         /// See [`Operation::repeat_of`].
         repeat_of: Option<OpId>,
         /// The requested operation.
         action: Action,
     },
-    /// A client got an answer or gave up.
+    /// A client got a response or gave up.
     Completed {
         /// The id of the operation.
         id: OpId,
@@ -115,7 +115,7 @@ impl History {
         Self::from_lines(lines)
     }
 
-    /// The events of the history. Calls and answers are in the order of time.
+    /// The events of the history. Calls and responses are in the order of time.
     #[must_use]
     pub fn to_lines(&self) -> Vec<Line> {
         let mut timed = Vec::new();

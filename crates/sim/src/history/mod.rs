@@ -1,4 +1,4 @@
-//! Histories: the requests of clients, their times, and the answers. Checkers use nothing else.
+//! Histories: the requests of clients, their times, and the responses. Checkers use nothing else.
 //!
 //! As JSON, a history has one [`Line`] per line, in the order of time. So it can be written during a test, cut at any
 //! point, and read by people.
@@ -18,13 +18,13 @@ pub use lines::{BadLine, Line};
 /// Microseconds of true time since the start of the test. The clocks of the tested nodes do not show it.
 pub type Micros = u64;
 
-/// The reason for an unknown outcome if the client hung up on purpose.
+/// The reason for an unknown outcome if the client disconnected on purpose.
 pub const HUNG_UP: &str = "the client hung up";
 
 /// The reason for an unknown outcome if the client cancelled the call, and was told that it is undone.
 pub const CANCELLED: &str = "the client cancelled it";
 
-/// The start of the reason if the last try was refused but an earlier one may have succeeded.
+/// The start of the reason if the last attempt was rejected but an earlier one may have succeeded.
 pub const REFUSED_AT_LAST: &str = "refused at last";
 
 /// The id of an operation in a history.
@@ -37,13 +37,13 @@ pub struct Setup {
     pub limits: std::collections::BTreeMap<String, u64>,
     /// The buckets in which each counter (or channel, for its deliveries) is counted.
     pub buckets: std::collections::BTreeMap<String, Vec<String>>,
-    /// The limits on how much may begin.
+    /// The rate limits.
     #[serde(default)]
     pub windows: Vec<Window>,
-    /// The channels of queues whose consumers let the values of a key take turns, each with its value.
+    /// The channels of queues with fair queuing, each with its value of the fairness key.
     #[serde(default)]
     pub turns: std::collections::BTreeMap<String, String>,
-    /// Channels whose items are done in order, each with the channel for whose items its own wait.
+    /// Strict FIFO channels, each with the channel that its items depend on.
     #[serde(default)]
     pub in_order: std::collections::BTreeMap<String, Option<String>>,
     /// Collections whose pages are checked. Their items are never changed or removed.
@@ -55,14 +55,14 @@ pub struct Setup {
     pub clock_ahead_ms: u64,
 }
 
-/// A limit on how much may begin within any span of time of this length.
+/// A rate limit with a sliding window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
     /// The counters and channels that it counts.
     pub counters: std::collections::BTreeSet<String>,
-    /// The most that may begin.
+    /// The maximum number of starts.
     pub limit: u64,
-    /// The length.
+    /// The length of the window.
     pub per_ms: u64,
 }
 
@@ -77,25 +77,25 @@ pub struct History {
     pub facts: Facts,
 }
 
-/// A call of a client. It includes the repeats that the client made to get an answer.
+/// A call of a client. It includes the retries that the client made to get a response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Operation {
     /// The id of the operation.
     pub id: OpId,
     /// The number of the client.
     pub client: u32,
-    /// Makes repeats of the call safe.
+    /// Makes retries of the call safe.
     pub request_id: Option<String>,
-    /// If given, this call deliberately repeats that finished operation with the same request id.
+    /// If given, this call deliberately retries that finished operation with the same request id.
     pub repeat_of: Option<OpId>,
     /// When it was called.
     pub invoked_us: Micros,
-    /// When the answer came, if one did.
+    /// When the response came, if one did.
     pub completed_us: Option<Micros>,
-    /// Whether an earlier try was not answered. Its grant was taken back before the last try.
+    /// Whether an earlier attempt got no response. Its grant was revoked before the last attempt.
     #[serde(default)]
     pub was_retried: bool,
-    /// The node that answered, and how often it had been restarted. For stale reads.
+    /// The node that responded, and how often it had been restarted. For stale reads.
     pub served_by: Option<(u32, u32)>,
     /// The requested operation.
     pub action: Action,
@@ -108,7 +108,7 @@ pub struct Operation {
 pub enum Outcome {
     /// It was done.
     Ok(Answer),
-    /// The machine refused it. This is also an answer, at some point of the log.
+    /// The machine rejected it. This is also a response, at some point of the log.
     Refused(Refusal),
     /// It was certainly not executed, because no node accepted it.
     NotDone(String),
@@ -117,7 +117,7 @@ pub enum Outcome {
 }
 
 impl Operation {
-    /// The answer, if the operation succeeded.
+    /// The response, if the operation succeeded.
     #[must_use]
     pub fn answer(&self) -> Option<&Answer> {
         match &self.outcome {
@@ -138,7 +138,7 @@ impl Operation {
         matches!(self.outcome, Outcome::Unknown(_))
     }
 
-    /// Whether the caller did not wait for an answer, or got none, and did not cancel the call either.
+    /// Whether the caller did not wait for a response, or got none, and did not cancel the call either.
     #[must_use]
     pub fn is_unread(&self) -> bool {
         self.is_unknown() && !self.is_cancelled()
@@ -156,7 +156,7 @@ impl Operation {
         self.is_ok() || self.is_unknown()
     }
 
-    /// Whether an earlier try may have been granted something that the answer does not show. Nodes try again by themselves when
+    /// Whether an earlier attempt may have been granted something that the response does not show. Nodes retry by themselves when
     /// the leader changes. Then whatever was granted first can have ended if the whole call took as long as its lease.
     #[must_use]
     pub fn may_have_lost(&self, lease_ms: u64) -> bool {
@@ -172,13 +172,13 @@ impl Operation {
 }
 
 impl History {
-    /// All operations except deliberate repeats.
+    /// All operations except deliberate retries.
     pub fn first_calls(&self) -> impl Iterator<Item = &Operation> {
         self.operations.iter().filter(|operation| operation.repeat_of.is_none())
     }
 
-    /// The items that were, or may have been, cancelled. Their deliveries end when their consumers hear it. This may be a
-    /// renewal whose answer was lost, so nobody knows when.
+    /// The items that were, or may have been, cancelled. Their deliveries end when their workers are notified. This may be a
+    /// renewal whose response was lost, so the time is unknown.
     #[must_use]
     pub fn cancelled_items(&self) -> std::collections::BTreeSet<&str> {
         let calls = self.operations.iter().filter(|operation| operation.may_have_happened());

@@ -10,28 +10,28 @@ use crate::history::{Action, Answer, Micros, Outcome, Refusal};
 /// How a client makes a call.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Call {
-    /// Whether to send a request id, which makes repeats safe. Ignored for calls without one.
+    /// Whether to send a request id, which makes retries safe. Ignored for calls without one.
     pub safe: bool,
-    /// If given, the client hangs up after this time.
+    /// If given, the client disconnects after this time.
     pub abandon_us: Option<Micros>,
-    /// What the client does after hanging up.
+    /// What the client does after disconnecting.
     pub then: Then,
 }
 
-/// What a client does after hanging up.
+/// What a client does after disconnecting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Then {
     /// It never comes back.
     #[default]
     Gone,
-    /// After this time, it repeats the request, if that has an id.
+    /// After this time, it retries the request, if that has an id.
     Back(Micros),
     /// It cancels the request, if that has an id.
     Cancel,
 }
 
 impl Call {
-    /// With a request id, and without hanging up.
+    /// With a request id, and without disconnecting.
     pub const SAFE: Self = Self { safe: true, abandon_us: None, then: Then::Gone };
 }
 
@@ -58,7 +58,7 @@ pub trait Actor: Send + Sized {
     fn stage(&self) -> Stage;
     /// The queue with all these channels.
     fn work(&self) -> String;
-    /// A queue from which nobody takes items, if there is one.
+    /// A queue from which no worker takes items, if there is one.
     fn shelf(&self) -> Option<String>;
     /// Mean pause between two actions.
     fn think_us(&self) -> Micros;
@@ -105,7 +105,7 @@ pub trait Actor: Send + Sized {
     }
 }
 
-/// The answer, if the operation succeeded.
+/// The response, if the operation succeeded.
 #[must_use]
 pub fn ok(outcome: Outcome) -> Option<Answer> {
     match outcome {
@@ -114,7 +114,7 @@ pub fn ok(outcome: Outcome) -> Option<Answer> {
     }
 }
 
-/// Whether the call was refused because its target no longer exists.
+/// Whether the call was rejected because its target no longer exists.
 pub(super) fn is_gone(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Refused(refusal) => refusal.says_gone() || *refusal == Refusal::NoSuchItem,

@@ -117,7 +117,7 @@ async fn force(caller: &mut impl Actor) {
     caller.call(action, call).await;
 }
 
-/// Hangs up while it waits, usually without a request id. The wait is then cancelled, or the grant taken back.
+/// Hangs up while it waits, usually without a request id. The wait is then cancelled, or the grant revoked.
 async fn abandoned(caller: &mut impl Actor) {
     let locks = vec![(lock(caller), Mode::Exclusive)];
     let (ttl_ms, owner) = (ttl(caller), caller.label());

@@ -1,4 +1,4 @@
-//! Producers and consumers.
+//! Producers and workers.
 
 use rand::RngExt;
 
@@ -29,7 +29,7 @@ pub async fn produce(mut caller: impl Actor) {
     }
 }
 
-/// Cancels an item. A consumer may be working on it.
+/// Cancels an item. A worker may be working on it.
 async fn cancel(caller: &mut impl Actor, work: &str) {
     let dice = caller.rng().random_range(0..1000);
     let Some((queue, item)) = caller.recent(dice).filter(|(queue, _)| queue == work) else { return };
@@ -37,7 +37,7 @@ async fn cancel(caller: &mut impl Actor, work: &str) {
     caller.call(Action::Cancel { queue, item }, call).await;
 }
 
-/// Dequeues until the time is up, and handles each delivery like a real consumer.
+/// Dequeues until the time is up, and handles each delivery like a real worker.
 pub async fn consume(mut caller: impl Actor) {
     let queue = caller.work();
     let mut deliveries = Vec::new();
@@ -85,7 +85,7 @@ async fn work(caller: &mut impl Actor, queue: &str, delivery: Delivery, lease_ms
         60..76 => Action::Nack { queue, item, token },
         76..84 => Action::Return { queue, item, token },
         84..92 => {
-            // The consumer is paused for longer than its lease.
+            // The worker is paused for longer than its lease.
             caller.pause_us(lease_ms * 1100).await;
             Action::Ack { queue, item, token }
         }

@@ -18,7 +18,7 @@ use crate::time;
 const PATIENCE_US: Micros = 2_000_000;
 /// How long a client continues to try, in addition to the requested wait.
 const STAMINA_US: Micros = 9_000_000;
-/// One in this many finished calls is repeated on purpose.
+/// One in this many finished calls is retried on purpose.
 const REPEATS: u32 = 12;
 
 /// A client.
@@ -31,7 +31,7 @@ pub struct Caller {
     node: usize,
     calls: u64,
     load: LoadOptions,
-    /// What the nodes have answered to the last call.
+    /// The nodes' responses to the last call.
     written: Written,
 }
 
@@ -59,7 +59,7 @@ impl Caller {
         Self { client, rng, recorder, endpoint, node, calls: 0, load, written: Written::default() }
     }
 
-    /// Reads, once or until a node answers.
+    /// Reads, once or until a node responds.
     pub async fn look(&mut self, action: Action, page: Option<String>) -> (Outcome, Option<String>) {
         let recorder = self.recorder.of(&action).clone();
         let id = recorder.invoked(self.client, None, None, action.clone());
@@ -68,7 +68,7 @@ impl Caller {
         (answered.outcome, answered.next_page)
     }
 
-    /// Repeats a request, like a client that did not get the answer.
+    /// Retries a request, like a client that did not get the response.
     async fn repeat(&mut self, action: &Action, request_id: Option<String>, repeat_of: OpId) {
         let us = self.rng.random_range(0..1_500_000);
         time::sleep_us(us).await;
@@ -78,12 +78,12 @@ impl Caller {
         recorder.completed(id, answered.outcome, answered.was_retried, answered.served_by);
     }
 
-    /// The answer to the last call, if a node has written it, although this client has hung up.
+    /// The response to the last call, if a node has written it, although this client has disconnected.
     pub(super) fn unread(&self, action: &Action) -> Option<Answer> {
         translate::answer(action, self.written.get()?.1).ok()
     }
 
-    /// Continues after the client has hung up.
+    /// Continues after the client has disconnected.
     async fn after_hanging_up(&mut self, action: &Action, request_id: Option<String>, then: Then) -> Answered {
         match (then, request_id) {
             (Then::Back(us), Some(request_id)) => {
@@ -110,8 +110,8 @@ impl Caller {
         false
     }
 
-    /// Tries until there is an answer, or until more tries are useless. `was_tried` says whether it may have been
-    /// executed before.
+    /// Tries until there is a response, or until more attempts are useless. `was_tried` says whether it may have been executed
+    /// before.
     async fn attempts(
         &mut self,
         action: &Action,
@@ -132,7 +132,7 @@ impl Caller {
                 Err(error) => error,
             };
             let outcome = match error {
-                // An earlier try may still be running, and get another answer.
+                // An earlier attempt may still be running, and get another response.
                 CallError::Refused(refusal) if maybe_done => Outcome::Unknown(format!("{REFUSED_AT_LAST}: {refusal}")),
                 CallError::Refused(refusal) => Outcome::Refused(translate::refusal(&refusal)),
                 CallError::StillWaiting => continue,
@@ -175,7 +175,7 @@ impl Caller {
             return Err(CallError::NotDone("no such command".to_owned()));
         };
         let request_id = request_id.and_then(|id| RequestId::new(&id));
-        // Clients that wait for long repeat their request again and again, because of proxies.
+        // Clients resend a long wait periodically, because of proxies.
         let is_patient = wait_us == 0 || request_id.is_none() || self.rng.random_ratio(1, 2);
         let patience = (!is_patient).then(|| Duration::from_micros(self.rng.random_range(50_000..600_000)));
         let proposal = Proposal { patience, written: self.written.clone(), ..Proposal::new(command, request_id) };
@@ -256,7 +256,7 @@ impl Actor for Caller {
             },
         };
         recorder.completed(id, answered.outcome.clone(), answered.was_retried, answered.served_by);
-        // A call that took nothing changed nothing. So a repeat would be a new call.
+        // A call that took nothing changed nothing, so a retry would be a new call.
         let changed = matches!(&answered.outcome, Outcome::Ok(answer) if *answer != Answer::Delivered(vec![]));
         if request_id.is_some() && changed && self.rng.random_ratio(1, REPEATS) {
             self.repeat(&action, request_id, id).await;

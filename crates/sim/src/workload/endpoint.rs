@@ -15,13 +15,13 @@ use crate::time;
 #[derive(Clone, Debug)]
 pub struct Proposal {
     pub command: Command,
-    /// Makes repeats safe.
+    /// Makes retries safe.
     pub request_id: Option<RequestId>,
-    /// After this time, a caller that waits wants to hear that it still does. Then it repeats the request.
+    /// After this time, a waiting caller expects a "still waiting" response. It then resends the request.
     pub patience: Option<Duration>,
-    /// Whether a proxy resets the connection when its client has the answer.
+    /// Whether a proxy resets the connection when its client has the response.
     pub is_reset: bool,
-    /// What the node has answered.
+    /// The node's response.
     pub written: Written,
 }
 
@@ -34,8 +34,8 @@ impl Proposal {
     }
 }
 
-/// The last outcome that a node has written to the connection of a caller, and when. The caller may have hung up before it came.
-/// Clones share it.
+/// The last outcome that a node has written to the connection of a caller, and when. The caller may have disconnected before it
+/// came. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Written(Arc<Mutex<Option<(Micros, Outcome)>>>);
 
@@ -55,13 +55,13 @@ impl Written {
 /// Why a call did not succeed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CallError {
-    /// The machine refused it.
+    /// The machine rejected it.
     Refused(Refusal),
     /// It was not executed, and never will be.
     NotDone(String),
     /// It may have been executed, or may still be.
     Unknown(String),
-    /// It waits, and has its place in line. The caller must repeat the request.
+    /// It is waiting, and has its position in the wait queue. The caller must resend the request.
     StillWaiting,
 }
 
@@ -92,7 +92,7 @@ pub trait Endpoint: Debug + Send + Sync + 'static {
     /// Number of nodes.
     fn nodes(&self) -> usize;
 
-    /// Sends a command to a node. Dropping the future means hanging up.
+    /// Sends a command to a node. Dropping the future means disconnecting.
     fn propose(&self, node: usize, proposal: Proposal) -> BoxFuture<'static, Result<Outcome, CallError>>;
 
     /// Reads from a node. Also returns how often the node had been restarted.

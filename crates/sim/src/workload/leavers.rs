@@ -1,5 +1,5 @@
-//! Clients that go away. Nobody else uses their resources, and the leases are longer than the run. So if one of them
-//! got something without an answer, it is still there at the end.
+//! Clients that disconnect. No other client uses their resources, and the leases are longer than the run. So if one of them got
+//! something without a response, it is still there at the end.
 
 use rand::RngExt;
 
@@ -65,8 +65,8 @@ async fn take(caller: &mut Caller) {
     }
 }
 
-/// Returns what it got. If it hung up after the answer was written, the grant is still there. Mostly, somebody ends it later.
-/// Otherwise, there would soon be nothing left to ask for.
+/// Returns what it got. If it disconnected after the response was written, the grant is still there. Usually, it is released
+/// later. Otherwise, there would soon be nothing left to ask for.
 async fn ask(caller: &mut Caller, action: Action) -> Option<Answer> {
     let call = leaves(caller);
     let outcome = caller.call(action.clone(), call).await;
@@ -80,7 +80,7 @@ fn wait(caller: &mut Caller) -> u64 {
     if caller.chance(40) { 0 } else { caller.rng().random_range(300..2000) }
 }
 
-/// Most clients leave: many of them when the answer is due, others while they wait.
+/// Most clients disconnect: many of them when the response is due, others while they wait.
 fn leaves(caller: &mut Caller) -> Call {
     let most_us = if caller.chance(50) { 6_000 } else { 1_200_000 };
     let abandon_us = caller.chance(75).then(|| caller.rng().random_range(300..most_us));

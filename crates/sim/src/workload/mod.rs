@@ -3,7 +3,7 @@
 //! ```text
 //!   script (locks, limits, queue, reads, walks, leavers, turns) ──► Actor::call(action), here of a Caller
 //!                                              │ attempt: command ──► Endpoint (some node)
-//!                                              │ no answer: the same request id at another node
+//!                                              │ no response: the same request id at another node
 //!                                              ▼
 //!                                           Recorder ──► History
 //! ```
@@ -39,10 +39,11 @@ pub struct LoadOptions {
     pub lockers: u32,
     /// Clients that use counters.
     pub counters: u32,
-    /// Producers, and the same number of consumers. Other queues have as many: one whose namespaces take turns, and one that is done in order.
+    /// Producers, and the same number of workers. Other queues have as many: one with fair queuing by namespace, and one with
+    /// strict FIFO order.
     pub producers: u32,
     pub readers: u32,
-    /// Clients that go away.
+    /// Clients that disconnect.
     pub leavers: u32,
     /// After this time, clients start nothing new.
     pub until_us: Micros,

@@ -24,7 +24,7 @@ pub(super) const STAGE: Stage = Stage {
     channels: &CHANNELS,
     updated: &UPDATED,
 };
-/// A counter and a channel that share a limit with a window.
+/// A counter and a channel that share a rate limit.
 const MAILS: [&str; 2] = ["t3.m0", "t4.m0"];
 /// Counters, by team.
 pub const COUNTERS: [&str; 5] = ["t0.j0", "t0.j1", "t1.j0", "t1.j1", MAILS[0]];
@@ -34,18 +34,18 @@ pub const CHANNELS: [&str; 7] = ["t0.c0", "t0.c1", "t0.c2", "t1.c0", "t1.c1", "t
 pub const UPDATED: [&str; 2] = ["u0", "u1"];
 /// The queue of all these channels.
 pub const WORK: &str = "work";
-/// A queue from which nobody takes items.
+/// A queue from which no worker takes items.
 pub const SHELF: &str = "shelf";
-/// The resources of clients that go away: locks, a counter with a limit, and a queue with a channel of the same name.
+/// The resources of clients that disconnect: locks, a counter with a limit, and a queue with a channel of the same name.
 pub(super) const LEFT_LOCKS: [&str; 2] = ["left0", "left1"];
 pub(super) const LEFT_COUNTER: &str = "t2.j0";
-/// Counters of a team that nobody else uses. The second one has a share of the limit, and lends it to the first.
+/// Counters of a team that no other client uses. The second one has a share of the limit, and lends it to the first.
 pub const LENT: [&str; 2] = ["t5.j0", "t5.j9"];
-/// The queue of clients that go away.
+/// The queue of clients that disconnect.
 pub const LEFT: &str = "left";
-/// A queue whose namespaces take turns.
+/// A queue with fair queuing by namespace.
 pub const TURNS: &str = "turns";
-/// A queue that is done in order. Its second channel waits for the first.
+/// A strict FIFO queue. Its second channel depends on the first.
 pub const ORDERED: &str = "ordered";
 pub(super) const STEPS: [&str; 2] = ["first", "second"];
 /// All queues of the clients.
@@ -55,7 +55,7 @@ pub(super) const NAMESPACES: u32 = 4;
 pub(super) const PARTS: u32 = 3;
 /// The limit of each team.
 pub const LIMIT: u64 = 6;
-/// At most so much may begin within this time for [`MAILS`], in ms.
+/// The rate limit of [`MAILS`], and its window in ms.
 const WINDOW_LIMIT: u64 = 6;
 const WINDOW_MS: u64 = 4000;
 /// How much faster than true time the log time may run: half a percent, in thousandths.
@@ -63,7 +63,7 @@ const FAST_MILLI: u64 = 5;
 /// How far ahead a leader may jump at once while it catches up with its wall clock, in ms.
 const AHEAD_MS: u64 = 1;
 
-/// The setup, which is the same for every run.
+/// The setup, which is the same forevery run.
 #[must_use]
 pub fn setup() -> Setup {
     let mut setup = Setup { clock_fast_milli: FAST_MILLI, clock_ahead_ms: AHEAD_MS, ..Setup::default() };

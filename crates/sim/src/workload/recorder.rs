@@ -96,7 +96,7 @@ impl Recorder {
         operation.outcome = outcome;
     }
 
-    /// Notes where to find what the nodes have answered to a call.
+    /// Records where to find the nodes' responses to a call.
     pub fn listen(&self, id: OpId, action: Action, written: Written) {
         self.inner.lock().written.push((id, action, written));
     }
@@ -135,7 +135,7 @@ impl Recorder {
     #[must_use]
     pub fn take(&self) -> History {
         let Inner { mut history, written, .. } = std::mem::take(&mut *self.inner.lock());
-        // What a node has written is an answer, even if the client had hung up.
+        // What a node has written is a response, even if the client had disconnected.
         for (id, action, written) in written {
             let place = usize::try_from(id).unwrap_or(usize::MAX);
             let Some(operation) = history.operations.get_mut(place) else { continue };

@@ -165,12 +165,12 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
     })
 }
 
-/// The order in which namespaces take turns.
+/// The dequeue order for fair queuing by namespace.
 fn fair() -> Order {
     Order::fair(Key::new("namespace").expect("a short word is a key"), vec![])
 }
 
-/// Converts an outcome of the space to an answer.
+/// Converts an outcome of the space to a response.
 pub(super) fn answer(action: &Action, outcome: Outcome) -> Result<Answer, Refused> {
     Ok(match outcome {
         Outcome::Lock(outcome) => lock_answer(action, outcome),
@@ -293,7 +293,7 @@ fn delivery(delivery: &queue::Delivery) -> Delivery {
     }
 }
 
-/// Converts a refusal of the space.
+/// Converts a rejection of the space.
 pub(super) fn refusal(refused: &Refused) -> Refusal {
     match refused {
         Refused::RequestIdReused => Refusal::RequestIdReused,
@@ -360,7 +360,7 @@ fn shelf_page(space: &Space, shelf: &str, page: Option<String>) -> Looked {
             let last = listing.next_page_token.is_none();
             Looked { answer: Answer::Page { ids, last }, next_page: listing.next_page_token }
         }
-        // If the page token is refused, the walk ends early.
+        // If the page token is rejected, the walk ends early.
         Err(_) => Looked { answer: Answer::Ended, next_page: None },
     }
 }

@@ -1,4 +1,4 @@
-//! Producers and consumers of queues with an order of their own: namespaces take turns, or all is done in order.
+//! Producers and workers of queues with a special order: fair queuing by namespace, or strict FIFO.
 
 use rand::RngExt;
 
@@ -7,7 +7,7 @@ use super::names::{NAMESPACES, ORDERED, PARTS, STEPS, channel_of};
 use crate::history::{Action, Answer};
 use crate::scripts::{Actor, ok};
 
-/// Enqueues until the time is up, faster than consumers take the items. One namespace has most of the items.
+/// Enqueues until the time is up, faster than workers take the items. One namespace has most of the items.
 pub(super) async fn produce(mut caller: Caller, queue: &str) {
     while caller.goes_on() {
         caller.think().await;

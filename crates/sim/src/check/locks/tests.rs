@@ -69,10 +69,10 @@ fn an_unanswered_grant_may_hold_or_not() {
     held.refused(20, 30, acquire(), Refusal::Held);
     held.ok(40, 50, read_lock(), view(&[4]));
     assert_eq!(check(&held.history), vec![]);
-    // A reader saw the grant, which was then taken back because nobody got its answer.
+    // A reader saw the grant, which was then revoked because its response was not delivered.
     held.granted(60, 70, 5);
     assert_eq!(check(&held.history), vec![]);
-    // Another session that got its answer still holds the lock.
+    // Another session that got its response still holds the lock.
     held.granted(80, 90, 6);
     assert!(held.fails(check));
 
