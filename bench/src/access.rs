@@ -1,4 +1,4 @@
-//! What TLS and tokens cost, and what others notice of an identity that has used up its quota.
+//! The cost of TLS and tokens, and how an identity that exceeds its quota affects others.
 
 use std::{
     path::Path,
@@ -29,7 +29,7 @@ use crate::{
     willow,
 };
 
-/// The pause between two calls of the identity that should notice nothing.
+/// The pause between two requests of the identity that should be unaffected.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Longest wait for the first administrator of a new server.
 const START: Duration = Duration::from_secs(60);
@@ -111,7 +111,7 @@ impl willow_load::Client for Count {
     }
 }
 
-/// The time of a light client's calls, alone and beside an identity that ignores that it has used up its quota.
+/// The latency of a light client, alone and beside an identity that keeps sending although it is over its quota.
 async fn quota(program: &str, arguments: &Arguments) -> anyhow::Result<()> {
     let secured = Secured::start(program).await?;
     let light = secured.identity("light", Quotas::default()).await?;
@@ -155,7 +155,7 @@ async fn times(client: &Client, duration: Duration) -> anyhow::Result<Vec<Durati
     Ok(caller.end().await?.into_iter().map(|(_, took)| took).collect())
 }
 
-/// Calls again and again, without a pause, whatever the answer is.
+/// Sends requests without a pause, regardless of the response.
 async fn insist(
     client: Client,
     counter: KeyValues,
@@ -189,7 +189,7 @@ impl Secured {
         ensure!(made?.status.success(), "{program} makes no certificate");
         let server = Server::start(program, |dir, address| {
             let file = |dir: &Path, name: &str| dir.join(name).display().to_string();
-            // Others can reach it, so it has access control from the beginning.
+            // It is reachable from other machines, so access control is on from the start.
             let (data, listen) = (file(dir, "data"), format!("0.0.0.0:{}", address.port()));
             let (cert, key) = (file(certs.path(), "server/server.pem"), file(certs.path(), "server/server.key"));
             let arguments =
@@ -207,7 +207,7 @@ impl Secured {
         }
     }
 
-    /// A client that sees each refusal.
+    /// A client that sees every rejection.
     fn client(&self, token: &str) -> anyhow::Result<Client> {
         let options = Options {
             request_ids: false,
@@ -219,7 +219,7 @@ impl Secured {
         Ok(Client::with_options(&format!("https://{}", self.server.address()), options)?)
     }
 
-    /// A client with an identity of its own, which may count.
+    /// A client with its own identity, which may use counters.
     async fn identity(&self, name: &str, quotas: Quotas) -> anyhow::Result<Client> {
         let grant = Grant { allow: vec!["worker".into()], ..Grant::default() };
         let mut request = CreateIdentityRequest { name: name.into(), grants: vec![grant], ..Default::default() };

@@ -1,4 +1,4 @@
-//! Clients that count something again and again, and note how long each call takes.
+//! Clients that increment a counter in a loop, and record the latency of each request.
 
 use std::{
     sync::{
@@ -15,13 +15,13 @@ use willow_model::KeyValues;
 
 use crate::willow;
 
-/// Counts one more.
+/// Increments the counter.
 pub(crate) fn increment(key_values: &KeyValues) -> IncrementRequest {
     let key_values = key_values.clone().into();
     IncrementRequest { key_values, amount: None, hold: None, wait_ms: None, request_id: None, owner: None }
 }
 
-/// A call: when it began, and how long it took.
+/// A request: its start time and its latency.
 pub(crate) type Call = (Instant, Duration);
 
 /// A client that increments a counter, with a pause between two calls.
@@ -54,7 +54,7 @@ impl Caller {
     }
 }
 
-/// The duration that this share of the calls does not exceed. Zero if there are none.
+/// The latency at this quantile. Zero if there are no requests.
 pub(crate) fn percentile(times: &mut [Duration], share: f64) -> Duration {
     times.sort_unstable();
     let last = times.len().saturating_sub(1);

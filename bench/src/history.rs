@@ -1,4 +1,4 @@
-//! What a queue's history costs: the rate of workers with and without it, and the time of its answers meanwhile.
+//! The cost of a queue's history: the throughput of workers with and without it, and the latency of history queries meanwhile.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use willow_harness::Server;
 
 use crate::{calls::percentile, willow};
 
-/// Items that are added, and ended, with one call.
+/// Items that are enqueued, and completed, in one request.
 const AT_ONCE: usize = 50;
 /// The time between two such calls: 1,000 items a second.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
     bytes: u64,
 }
 
-/// 1,000 items a second come and end, with a history and without one. Their calls take as long as the log needs for them.
+/// 1,000 items per second are enqueued and completed, with and without a history. The log determines the latency.
 pub(crate) async fn run(program: &str, arguments: &Arguments) -> anyhow::Result<()> {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::ASCII_MARKDOWN);
@@ -66,7 +66,7 @@ pub(crate) async fn run(program: &str, arguments: &Arguments) -> anyhow::Result<
     Ok(())
 }
 
-/// Adds items, takes and ends them. Returns how long it took to end them.
+/// Enqueues, dequeues and completes items. Returns how long it took to complete them.
 async fn work(client: &Client, end: Instant) -> anyhow::Result<Vec<Duration>> {
     let items = client.queue(willow::QUEUE).items();
     let take = DequeueRequest { max_items: Some(AT_ONCE as u32), ..DequeueRequest::default() };
@@ -87,7 +87,7 @@ async fn work(client: &Client, end: Instant) -> anyhow::Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// Asks again and again, with a pause between two calls.
+/// Queries in a loop, with a pause between two requests.
 async fn ask(client: &Client, query: &str, end: Instant) -> anyhow::Result<Vec<Duration>> {
     let (query, mut times) = (query.parse::<willow_query::Query>()?, Vec::new());
     while Instant::now() < end {

@@ -124,7 +124,7 @@ fn print(table: &comfy_table::Table) {
     println!("{table}");
 }
 
-/// The round in the middle, by this figure. There is always at least one.
+/// The median round by this figure. There is always at least one round.
 fn median<T>(rounds: impl IntoIterator<Item = T>, figure: impl Fn(&T) -> f64) -> T {
     let mut rounds: Vec<T> = rounds.into_iter().collect();
     rounds.sort_by(|one, other| figure(one).total_cmp(&figure(other)));

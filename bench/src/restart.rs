@@ -19,7 +19,7 @@ use crate::willow;
 /// Number of concurrent calls while the server is filled.
 const FILLERS: u64 = 128;
 
-/// Fills a server with counters, kills it, and measures the time until the first answer after a restart.
+/// Fills a server with counters, kills it, and measures the time until the first response after a restart.
 pub(crate) async fn run(program: &str, counters: u64) -> anyhow::Result<()> {
     let mut server = Server::willow(program)?;
     fill(&server, counters, "counters", |client, index| async move {
@@ -32,7 +32,7 @@ pub(crate) async fn run(program: &str, counters: u64) -> anyhow::Result<()> {
     let began = Instant::now();
     server.restart()?;
     let client = willow::client(&server)?;
-    // The port may open before or after the log was replayed, so only the first correct answer counts.
+    // The port may open before or after the log was replayed, so only the first correct response counts.
     let query = "count limit 1".parse::<willow_query::Query>()?;
     let total = loop {
         match client.counters().query(&query).await {

@@ -1,5 +1,5 @@
-//! What spaces with nodes of their own cost and gain: the pause of a space that moves, many groups with little to do, and
-//! the rate of many busy spaces on more and more nodes.
+//! The costs and benefits of isolated spaces: the pause while a space moves, many idle groups, and the throughput of many busy
+//! spaces on a growing number of nodes.
 
 mod bad_neighbour;
 mod cpu;

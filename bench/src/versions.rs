@@ -1,4 +1,4 @@
-//! Runs each job on two versions of Willow by turns, so that both meet the same moods of the machine.
+//! Runs each workload on two versions of Willow alternately, so that noise on the machine affects both equally.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ pub(crate) async fn run(new: &str, arguments: &Arguments) -> anyhow::Result<()> 
 #[derive(Clone, Copy)]
 struct Cost {
     per_second: f64,
-    /// Of the server, for one cycle. It depends less on what else the machine does.
+    /// The server's CPU time per cycle. It depends less on other load on the machine.
     processor_seconds: f64,
 }
 

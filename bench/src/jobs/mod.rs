@@ -1,4 +1,4 @@
-//! The jobs that versions of Willow, and other servers, are compared by.
+//! The workloads for comparing versions of Willow, and other servers.
 
 pub(crate) mod socket;
 pub(crate) mod willow;
@@ -9,7 +9,7 @@ use willow_load::{Client, Report, Span};
 pub(crate) const PAYLOAD: &str =
     "0123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789";
 
-/// How many items a worker adds at once when it has none left.
+/// How many items a worker enqueues in one batch when it has none left.
 pub(crate) const REFILL: usize = 1000;
 
 pub(crate) const LOCK: &str = "lock + unlock";
@@ -23,7 +23,7 @@ pub(crate) const WORKER_LIMIT: &str = "the same with items of 13 keys";
 pub(crate) const LIMIT: &str = "the same with 13 keys";
 pub(crate) const BATCHES: &str = "enqueue in batches of 1000";
 
-/// So many clients do a job on a server again and again.
+/// This many clients run a workload against a server in a loop.
 pub(crate) async fn measure<C: Client>(
     job: &str,
     server: &str,
@@ -34,7 +34,7 @@ pub(crate) async fn measure<C: Client>(
     willow_load::run(&format!("{job}, {server}"), connect_all(count, connect).await?, span).await
 }
 
-/// Makes so many clients, one after the other.
+/// Creates this many clients, one after the other.
 pub(crate) async fn connect_all<C>(
     count: usize,
     connect: impl AsyncFn(usize) -> anyhow::Result<C>,

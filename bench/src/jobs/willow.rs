@@ -71,7 +71,7 @@ pub(crate) struct Queue {
     dequeue: Vec<u8>,
     /// The body of `dequeue`.
     take: Vec<u8>,
-    /// The request that ends the work on the last item. Only its id and its lease token are new each time.
+    /// The request that completes the last item. Only its id and its lease token change.
     end: Vec<u8>,
 }
 
@@ -104,7 +104,7 @@ impl Queue {
         })
     }
 
-    /// Takes an item, and prepares its ack. False if there is none.
+    /// Dequeues an item, and prepares its ack. False if there is none.
     async fn take_for_ack(&mut self) -> anyhow::Result<bool> {
         let Some((item, token)) = delivered(self.connection.http(&self.dequeue).await?) else { return Ok(false) };
         let path = [b"/v1/queues/", QUEUE.as_bytes(), b"/items/", item, b"/ack"];
@@ -112,7 +112,7 @@ impl Queue {
         Ok(true)
     }
 
-    /// Takes an item, and prepares the call that settles it. With `settles`, it sends this call for the last item.
+    /// Dequeues an item, and prepares the call that settles it. With `settles`, it sends this call for the last item.
     async fn take_for_settle(&mut self, settles: bool) -> anyhow::Result<bool> {
         let reply = self.connection.http(if settles { &self.end } else { &self.dequeue }).await?;
         let taken = if settles { after(reply, br#""status":"done""#).context("the item was done")? } else { reply };
@@ -150,7 +150,7 @@ impl Client for Queue {
     }
 }
 
-/// Ends the work on an item and takes the next one: in one call, or in two.
+/// Completes an item and dequeues the next one, in one request or in two.
 pub(crate) struct Worker {
     of: Queue,
     has_item: bool,
@@ -172,7 +172,8 @@ impl Client for Worker {
     async fn cycle(&mut self) -> anyhow::Result<()> {
         let (queue, had_item) = (&mut self.of, self.has_item);
         if !had_item {
-            // A producer has a connection of its own. After so large a request, the worker's would leave the server's fast path.
+            // A producer has its own connection. Such a large request would take the worker's connection off the server's fast
+            // path.
             Connection::open(queue.connection.stream.peer_addr()?).await?.http(&queue.refill).await?;
         } else if !self.is_one_call {
             queue.connection.http(&queue.end).await?;

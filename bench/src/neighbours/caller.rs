@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 use willow_harness::Connection;
 
-/// Longest wait for an answer. Longer pauses are not measured exactly.
+/// Longest wait for a response. Longer pauses are not measured exactly.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// Longest wait until a new server is ready. It must read a million resources.
 const START: Duration = Duration::from_secs(120);
@@ -26,7 +26,7 @@ pub(super) struct Caller {
     pub(super) number: u64,
     /// Number of rounds so far.
     pub(super) round: u64,
-    /// Number of answered calls.
+    /// Number of requests that got a response.
     pub(super) calls: u64,
 }
 
@@ -50,12 +50,12 @@ impl Caller {
         self.call("POST", path, &serde_json::to_vec(body)?)
     }
 
-    /// Sends a POST request, and returns the answer as JSON.
+    /// Sends a POST request, and returns the response as JSON.
     pub(super) fn ask(&mut self, path: &str, body: &Value) -> anyhow::Result<Value> {
         Ok(serde_json::from_slice(&self.post(path, body)?)?)
     }
 
-    /// Returns the body of the answer. Conflicts are not errors, but other refusals are.
+    /// Returns the body of the response. Conflicts are not errors, but other rejections are.
     pub(super) fn call(&mut self, method: &str, path: &str, body: &[u8]) -> anyhow::Result<Vec<u8>> {
         let mut answer = Vec::new();
         let status = self.exchange(method, path, body, &mut answer)?;
@@ -65,7 +65,7 @@ impl Caller {
         Ok(answer)
     }
 
-    /// Returns the status of the answer, and writes its body to `answer`.
+    /// Returns the status of the response, and writes its body to `answer`.
     pub(super) fn exchange(
         &mut self,
         method: &str,

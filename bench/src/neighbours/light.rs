@@ -13,9 +13,9 @@ use serde_json::json;
 
 use super::caller::{Caller, PATIENCE};
 
-/// Time between the starts of two calls. If a call takes longer, the calls that should have started in the meantime
-/// also count, each with the remaining time. Otherwise a second without answers would be one slow call among hundreds,
-/// and the 99th percentile would not show it.
+/// Time between the starts of two calls. If a call takes longer, the calls that should have started in the meantime also count,
+/// each with the remaining time. Otherwise a second without responses would be one slow call among hundreds, and the 99th
+/// percentile would not show it.
 const EVERY: Duration = Duration::from_millis(5);
 /// Number of calls before the measurement.
 const WARM_UP: usize = 20;
@@ -45,8 +45,8 @@ impl Light {
         Ok(light)
     }
 
-    /// Locks and unlocks for this time, and until the neighbours have completed a round. Stops early if a call is never
-    /// answered.
+    /// Locks and unlocks for this time, and until the neighbours have completed a round. Stops early if a call never gets a
+    /// response.
     pub(super) fn run(&mut self, duration: Duration, has_round: &AtomicBool) -> anyhow::Result<Times> {
         let mut times = Histogram::<u64>::new_with_bounds(1, 600_000_000, 3)?;
         let began = Instant::now();
@@ -63,7 +63,7 @@ impl Light {
         Ok(Times { lock_calls, p50: at(0.5), p99: at(0.99), longest: at(1.0) })
     }
 
-    /// Repeats a call that fails, like a real client. The time continues to count. `None` if this takes too long.
+    /// Retries a failed request, like a real client. The retries count towards its latency. `None` if this takes too long.
     fn timed<T>(
         &mut self,
         times: &mut Histogram<u64>,

@@ -79,7 +79,7 @@ pub(super) const NEIGHBOURS: &[Neighbour] = &[
     }),
 ];
 
-/// Makes 4,000 calls wait for more room than the limit has.
+/// Makes 4,000 requests wait for more capacity than the limit has.
 fn crowd(stage: &mut Stage, limit: u64) -> anyhow::Result<()> {
     stage.each(1, |caller, _| {
         let rule = json!({"name": "crowded", "key_values": {"crowd": any()}, "limit": limit});

@@ -1,5 +1,4 @@
-//! How callers affect each other: one client locks and unlocks, while others make legal calls that cost the server
-//! much.
+//! Noisy neighbours: one client locks and unlocks, while others send valid requests that are expensive for the server.
 //!
 //! ```text
 //!  fill a server ─► backup ─► for each kind of neighbour, a new server from the backup
@@ -60,14 +59,14 @@ pub struct Options {
     pub one_server: bool,
 }
 
-/// A kind of legal call that costs the server much.
+/// A kind of valid request that is expensive for the server.
 struct Neighbour {
     name: &'static str,
     /// Stores additional data that the call needs.
     prepare: fn(&mut Stage) -> anyhow::Result<()>,
     /// One round of calls. Each neighbour repeats it.
     call: fn(&mut Caller, &Stage) -> anyhow::Result<()>,
-    /// Most rounds of each neighbour, for calls that would fill the disk.
+    /// The maximum number of rounds per neighbour, for requests that would fill the disk.
     most_rounds: u64,
 }
 
@@ -90,13 +89,13 @@ impl Neighbour {
 pub struct Row {
     /// The neighbours' call.
     pub neighbour: &'static str,
-    /// Number of answered calls of the neighbours.
+    /// Number of the neighbours' requests that got a response.
     pub calls: u64,
-    /// Number of refused calls. A conflict (409) counts as an answer.
+    /// Number of rejected requests. A conflict (409) counts as a normal response.
     pub refused: u64,
-    /// The reason for the first refusal.
+    /// The reason for the first rejection.
     pub refusal: Option<String>,
-    /// Number of answered lock calls.
+    /// Number of lock requests that got a response.
     pub lock_calls: u64,
     /// The median duration of a lock call.
     pub p50: Duration,
@@ -151,7 +150,7 @@ impl fmt::Display for Row {
 /// Runs the light client with each kind of neighbour. Each kind gets its own server.
 ///
 /// # Errors
-/// If a server does not start, or refuses the first calls.
+/// If a server does not start, or rejects the first calls.
 pub fn run(program: &Path, options: &Options) -> anyhow::Result<Vec<Row>> {
     allow_many_files()?;
     let backup = stage::fill(program, options.resources)?;

@@ -137,8 +137,7 @@ pub(super) const NEIGHBOURS: &[Neighbour] = &[
     }),
 ];
 
-/// A condition that no index can answer. All channels of `jobs` have a `commit` below the given one, so nothing
-/// matches.
+/// A condition that no index can evaluate. All channels of `jobs` have a `commit` below the given one, so nothing matches.
 pub(super) fn none_below(commit: u64) -> Value {
     json!({"not": {"where": {"commit": {"lt": commit}}}})
 }

@@ -96,7 +96,7 @@ pub(crate) struct Worker {
 impl Worker {
     pub(crate) async fn connect(server: &Server, index: usize, payload: &str) -> anyhow::Result<Self> {
         let mut worker = Self { tube: Tube::connect(server, index, payload).await?, taken: None, left: 0 };
-        // Each item is synced. So this takes too long while the time is measured.
+        // Each item is synced, so this is too slow to run during the measurement.
         worker.fill().await?;
         Ok(worker)
     }

@@ -77,7 +77,7 @@ pub(crate) async fn leader(members: &[Server]) -> anyhow::Result<usize> {
     None.context("no member of etcd leads")
 }
 
-/// One lock per client, so that nobody waits.
+/// One lock per client, so that no client waits.
 pub(crate) struct Locks {
     connection: Connection,
     /// The id of the next stream of HTTP/2.

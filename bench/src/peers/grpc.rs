@@ -6,7 +6,7 @@ use tokio::io::AsyncWriteExt;
 use crate::jobs::socket::Connection;
 
 impl Connection {
-    /// Starts HTTP/2, with room for all replies of a measurement.
+    /// Starts HTTP/2, with a flow-control window large enough for all responses of a measurement.
     pub(crate) async fn start_http2(&mut self) -> anyhow::Result<()> {
         let mut start = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         start.extend(frame(SETTINGS, 0, 0, &[]));
@@ -37,7 +37,7 @@ impl Connection {
                     GO_AWAY | RESET if is_reply || kind == GO_AWAY => bail!("the server has ended the call"),
                     DATA if is_reply => has_message = true,
                     HEADERS if is_reply && flags & END_STREAM != 0 => {
-                        // A refused call has no message.
+                        // A rejected call has no message.
                         ensure!(has_message, "the server has refused the call");
                         return Ok(());
                     }
@@ -65,7 +65,7 @@ const END_HEADERS: u8 = 4;
 /// The two frames of a call of gRPC.
 pub(crate) struct GrpcCall {
     frames: Vec<u8>,
-    /// Where the second frame begins.
+    /// The offset of the second frame.
     data: usize,
 }
 

@@ -107,7 +107,7 @@ async fn queues(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<R
     Ok(vec![redis, beanstalkd, measure(QUEUE, (WILLOW, &server), count, span, connect).await?])
 }
 
-/// Workers with enough to do: one round trip ends the work on an item, and brings the next one.
+/// Busy workers: one round trip completes an item and fetches the next one.
 async fn workers(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<Row>> {
     let server = redis::start()?;
     let connect = async |index| redis::Stream::connect(&server, index, PAYLOAD).await.map(redis::Worker::new);

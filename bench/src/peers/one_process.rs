@@ -1,4 +1,4 @@
-//! One process with many workers empties one queue. The work takes no time. Each server gets the same items before the clock
+//! One process with many workers drains one queue. The work takes no time. Each server gets the same items before the clock
 //! starts.
 
 use std::{
@@ -145,7 +145,7 @@ impl Client for Place {
     }
 }
 
-/// Each cycle of a worker ends an item, and brings the next one. Returns the items per second.
+/// Each cycle of a worker completes an item and fetches the next one. Returns the items per second.
 async fn drain(size: Size, workers: Vec<impl Client>) -> anyhow::Result<f64> {
     let (progress, mut tasks) = (Progress::new(size), JoinSet::new());
     for mut worker in workers {

@@ -1,5 +1,5 @@
-//! Redis with `appendfsync always`. Locks use `SET NX` and a script that compares and deletes. Queues use streams with
-//! a consumer group.
+//! Redis with `appendfsync always`. Locks use `SET NX` and a script that compares and deletes. Queues use streams with a worker
+//! group.
 
 use std::sync::Arc;
 

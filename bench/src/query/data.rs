@@ -15,7 +15,7 @@ pub(super) const TEAMS: u64 = 98;
 pub(super) const STEP_MS: u64 = 17;
 /// The time of the first resource.
 pub(super) const BEGIN_MS: u64 = 1_790_000_000_000;
-/// Most processors of a machine.
+/// The maximum number of processors of a machine.
 const PROCESSORS: u64 = 64;
 
 /// SplitMix64 (Steele, Lea, Flood 2014).

@@ -133,7 +133,7 @@ fn color(number: usize) -> RGBColor {
     RGBColor(red, green, blue)
 }
 
-/// Moves places apart until they have the given distance. Keeps their order, and stays close to the wanted places.
+/// Moves positions apart until they have the given distance. Keeps their order, and stays close to the wanted positions.
 fn spread(wanted: &[i32], apart: i32, (top, bottom): (i32, i32)) -> Vec<i32> {
     let mut order: Vec<usize> = (0..wanted.len()).collect();
     order.sort_by_key(|&at| wanted[at]);
@@ -143,7 +143,7 @@ fn spread(wanted: &[i32], apart: i32, (top, bottom): (i32, i32)) -> Vec<i32> {
         places[at] = wanted[at].max(next);
         next = places[at] + apart;
     }
-    // Places beyond the lower edge move up again, and push others.
+    // Positions beyond the lower edge move up again, and push others.
     let mut lowest = bottom;
     for &at in order.iter().rev() {
         places[at] = places[at].min(lowest);

@@ -12,9 +12,9 @@ pub(super) struct Times {
     pub(super) mean: f64,
 }
 
-/// Most calls in a measurement.
+/// The maximum number of calls in a measurement.
 const CALLS_MAX: usize = 20_000;
-/// Fewest calls in a measurement, however long they take.
+/// The minimum number of calls in a measurement, however long they take.
 const CALLS_MIN: usize = 10;
 
 /// Calls `call` with 0, 1, … for this time, after a tenth of it as a warm-up.

@@ -1,5 +1,5 @@
-//! The query engine in this process, compared with PostgreSQL on the same data. Before the measurements, all answers
-//! are compared.
+//! The query engine in this process, compared with PostgreSQL on the same data. Before the measurements, all results are
+//! compared.
 //!
 //! Each size is measured in a process of its own, so that memory is measured separately.
 
@@ -180,7 +180,7 @@ fn resources(count: u64, arguments: &Arguments) -> anyhow::Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// A task with parsed queries. Its answers were compared.
+/// A task with parsed queries. Its results were compared.
 struct Prepared {
     work: Work,
     queries: Vec<Query>,

@@ -1,4 +1,4 @@
-//! PostgreSQL in the comparison, and the check that its answers are the same.
+//! PostgreSQL in the comparison, and the check that its results are the same.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -71,7 +71,7 @@ impl Peer {
         self.0.as_mut().map(Postgres::size).transpose()
     }
 
-    /// Compares the answers for every case. Returns their number.
+    /// Compares the results forevery case. Returns their number.
     pub(super) fn compare(
         &mut self,
         work: &Work,

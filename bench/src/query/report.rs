@@ -27,7 +27,7 @@ pub(super) struct Row {
     pub(super) goal: Option<f64>,
     /// How many times better than PostgreSQL Willow should be.
     pub(super) goal_ratio: Option<f64>,
-    /// Number of compared answers, which were all equal.
+    /// Number of compared results, which were all equal.
     pub(super) compared: Option<u64>,
 }
 

@@ -7,7 +7,7 @@ use super::data::{BEGIN_MS, STEP_MS, TEAMS};
 /// Number of different instances of each task, which are used in turn.
 const CASES: u64 = 49;
 
-/// How the answers are compared.
+/// How the results are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answer {
     /// They have the same ids in the same order.
@@ -29,9 +29,9 @@ pub(super) struct Case {
     pub(super) sql: String,
     /// Number of pages before the measured one.
     pub(super) skip: usize,
-    /// If the answer is random: the SQL query for all matches.
+    /// If the result is random: the SQL query for all matches.
     pub(super) all: Option<String>,
-    /// The place of the round-robin cursor.
+    /// The position of the round-robin cursor.
     pub(super) cursor: u128,
 }
 

@@ -1,5 +1,4 @@
-//! A queue takes as much of its nodes as it can get. What do others in `default` notice, before, during and after
-//! `willow queue isolate`?
+//! One queue saturates its nodes. How does this affect clients in `default` before, during and after `willow queue isolate`?
 
 use std::{
     ops::Range,
@@ -26,9 +25,9 @@ use crate::{
     willow,
 };
 
-/// Three nodes for everybody, and three for the queue.
+/// Three shared nodes, and three for the queue.
 const NODES: usize = 6;
-/// Clients that count something in `default`, with a pause between two calls.
+/// Clients that increment a counter in `default`, with a pause between two requests.
 const OTHERS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -112,12 +111,12 @@ pub(crate) async fn run(program: &str, Arguments { workers, percent, seconds }: 
     Ok(())
 }
 
-/// Adds an item, takes one, and acknowledges it, without a pause.
+/// Enqueues, dequeues and acknowledges an item, without a pause.
 async fn work(client: Client, worker: usize, done: Arc<AtomicU64>) -> anyhow::Result<()> {
     let items = client.queue(willow::QUEUE).items();
     let new = NewItem::new(willow::key_values(&format!("worker={worker}"))?).into_request(None);
     loop {
-        // A call may fail while the leadership moves. The next one goes on.
+        // A request may fail during a leader change. The loop continues with the next one.
         let turn = async {
             items.enqueue(&new).await?;
             for item in items.dequeue(&DequeueRequest::default()).await?.items {

@@ -1,4 +1,4 @@
-//! Gives each node the same small share of the processor, as if it was a small computer of its own.
+//! Gives each node the same small CPU quota, as if it ran on its own small machine.
 
 use std::{fs, path::PathBuf};
 

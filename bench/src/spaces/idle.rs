@@ -1,4 +1,4 @@
-//! What a node needs for many groups with little to do.
+//! The resources that a node needs for many mostly idle groups.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use crate::{calls::increment, willow, willow::processor_seconds};
 
 /// Length of each measurement.
 const MEASURED: Duration = Duration::from_secs(20);
-/// Time for new groups to fall asleep.
+/// Time for new groups to become quiescent.
 const SETTLE: Duration = Duration::from_secs(8);
 
-/// Three nodes. Measures the first one without further groups, then with `groups` that nobody uses, then with one call in
-/// each of them every ten seconds.
+/// Three nodes. Measures the first one without additional groups, then with `groups` idle ones, then with one request per group
+/// every ten seconds.
 pub(crate) async fn run(program: &str, groups: usize) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(program)?;
     let urls = cluster.urls();

@@ -1,4 +1,4 @@
-//! The pause of a space that gets a group of its own, and what its neighbours notice.
+//! The pause while a space moves to its own group, and the effect on its neighbours.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The rate while nodes are added.
+//! Plots the throughput while nodes are added.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use plotters::prelude::*;
 
 const SIZE: (u32, u32) = (1100, 380);
 
-/// The rate over one period, and the number of nodes then.
+/// The throughput over one period, and the number of nodes at that time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) nodes: usize,

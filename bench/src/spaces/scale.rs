@@ -1,4 +1,4 @@
-//! Many busy spaces on more and more nodes.
+//! Many busy spaces on a growing number of nodes.
 
 use std::{
     path::PathBuf,
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{calls::increment, willow};
 
-/// The rate is measured over this time, again and again.
+/// The length of one throughput sample.
 const SAMPLE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
@@ -88,7 +88,7 @@ async fn rates(cluster: &Cluster, spaces: usize, calls: usize, seconds: u64) -> 
     let done = Arc::new(AtomicU64::new(0));
     let mut callers = tokio::task::JoinSet::new();
     for number in 0..spaces * calls {
-        // Each client begins with another node.
+        // Each client starts with a different node.
         let urls: Vec<String> = (0..cluster.len()).map(|index| cluster.url((index + number) % cluster.len())).collect();
         let client = client(&urls.join(","), &format!("space-{}", number % spaces))?;
         callers.spawn(call(client, Arc::clone(&done)));
@@ -109,7 +109,7 @@ async fn rates(cluster: &Cluster, spaces: usize, calls: usize, seconds: u64) -> 
 async fn call(client: Client, done: Arc<AtomicU64>) -> anyhow::Result<()> {
     let key_values = willow::key_values("bench=1")?;
     loop {
-        // While the leadership moves, a call may have to be tried again.
+        // During a leader change, a request may have to be retried.
         match client.counters().increment(&increment(&key_values)).await {
             Ok(_) => drop(done.fetch_add(1, Ordering::Relaxed)),
             Err(error) if error.retryable() => tokio::time::sleep(Duration::from_millis(50)).await,
