@@ -1,4 +1,4 @@
-//! Builds the console anew, compares it with the built files in the repository, and tests it in a browser.
+//! Rebuilds the console, compares it with the built files in the repository, and tests it in a browser.
 
 use anyhow::Context as _;
 use xshell::{Shell, cmd};

@@ -65,12 +65,12 @@ pub(crate) fn go(sh: &Shell) -> anyhow::Result<()> {
     let (place, version) = (Place::new(sh)?, release::version(sh)?);
     let setting = |name: &str| cmd!(sh, "go env {name}").quiet().read();
     let address = site::REPOSITORY.trim_start_matches("https://");
-    // What others have made comes from the usual folder, if it is there.
+    // Third-party modules come from the usual cache, if they are there.
     let proxy = format!("file://{}/cache/download,{}", setting("GOMODCACHE")?, setting("GOPROXY")?);
     place.sh.set_var("GOPROXY", proxy);
     place.sh.set_var("GOPRIVATE", address);
     place.sh.set_var("GOMODCACHE", place.path("modules"));
-    // Otherwise, nobody could delete them.
+    // Otherwise, they could not be deleted.
     place.sh.set_var("GOFLAGS", format!("{} -modcacherw", setting("GOFLAGS")?));
     place.sh.write_file("main.go", GO_PROGRAM)?;
     place.sh.write_file("go.mod", "module program\n")?;
@@ -86,7 +86,7 @@ pub(crate) fn go(sh: &Shell) -> anyhow::Result<()> {
     cmd!(place.sh, "go list -mod=mod -m all").ignore_stdout().run().context("the modules of a release")
 }
 
-/// A folder for everything that a test makes, which is deleted in the end.
+/// A folder foreverything that a test makes, which is deleted in the end.
 struct Place {
     /// In the folder of the program that needs the client.
     sh: Shell,
@@ -121,7 +121,7 @@ impl Place {
         self.folder.path().join(name)
     }
 
-    /// Does what the page says first.
+    /// Runs the first commands of the page.
     fn install(&self, page: &str) -> anyhow::Result<()> {
         let text = self.sh.read_file(self.root.join(page))?;
         let commands = site::first_commands(&text).with_context(|| format!("{page}: no commands"))?;

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::Value;
 
-/// Where a type is used. Callers send the fields of a request, and get those of a reply.
+/// Where a type is used. Clients send the fields of a request, and get those of a reply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     Request,
@@ -69,7 +69,7 @@ fn parts_of_call(document: &Value, call: &Value, types: &mut BTreeSet<(String, U
     for (status, answer) in call["responses"].as_object().into_iter().flatten() {
         let shared = answer["$ref"].as_str().and_then(|reference| document.pointer(reference.strip_prefix('#')?));
         let answer = shared.unwrap_or(answer);
-        // All other answers are a `Problem`.
+        // All other responses are a `Problem`.
         for (content, body) in answer["content"].as_object().into_iter().flatten() {
             if status.starts_with('2') {
                 reply.add(&format!("{status} {content}"), &body["schema"], true);

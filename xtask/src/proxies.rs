@@ -1,4 +1,5 @@
-//! Runs real proxies in front of Willow, with the configurations of `docs/operating/proxies.md`, and looks whether callers notice them.
+//! Runs real proxies in front of Willow, with the configurations of `docs/operating/proxies.md`, and checks that they are
+//! transparent to clients.
 //!
 //! ```text
 //!  curl, willow ─► HAProxy · nginx · Apache · Caddy ─► one node, which ends and comes back
@@ -51,13 +52,13 @@ pub(crate) struct Arguments {
     long: bool,
 }
 
-/// A time-out that is longer than the silence of a stream of events, which is 5 s, also on a busy machine.
+/// A timeout that is longer than the 5 s keep-alive interval of an event stream, even on a busy machine.
 const SHORT_TIMEOUT_S: u64 = 15;
-/// After this time, clients of Willow want to hear that they have to wait on.
+/// After this time, Willow's clients expect a "still waiting" response.
 const WAIT_S: u64 = 25;
-/// How long a node is away.
+/// How long a node is down.
 const AWAY: Duration = Duration::from_secs(5);
-/// How long a node is frozen. Short time-outs end before.
+/// How long a node is frozen. Short timeouts expire earlier.
 const FROZEN: Duration = Duration::from_secs(20);
 /// With each fault come the last lines of the proxy's log.
 const LOG_LINES: usize = 5;
@@ -120,7 +121,7 @@ impl Test {
         let proxies = self.start(&settings, &[node.address()], Some(token.trim()))?;
         eprintln!("one node behind {} proxies", proxies.len());
         let mut outcomes = run_all(&proxies, SHORT, LONG)?;
-        // What takes long does not depend on the path.
+        // The slow scenarios do not depend on the path.
         outcomes.extend(run_all(
             &self.start(&[Settings::UnderPath], &[node.address()], Some(token.trim()))?,
             SHORT,
@@ -152,7 +153,7 @@ impl Test {
                 cluster.node(index).restart()?;
                 cluster.wait_until_complete()?;
             }
-            // Its connections stay open, but nobody answers.
+            // Its connections stay open, but it does not respond.
             cluster.node(next).pause()?;
             sleep(FROZEN);
             cluster.node(next).resume()?;
@@ -191,7 +192,7 @@ impl Test {
     }
 }
 
-/// A proxy that runs.
+/// A running proxy.
 struct Proxy {
     kind: ProxyKind,
     settings: Settings,
@@ -238,7 +239,7 @@ fn run_all(
     })
 }
 
-/// Lets callers of all proxies go on while nodes fail.
+/// Keeps the callers of all proxies running while nodes fail.
 fn go_on(
     proxies: &[Proxy],
     row: &'static Row,

@@ -103,7 +103,7 @@ fn build(sh: &Shell, processor: &str) -> anyhow::Result<PathBuf> {
     Ok(sh.current_dir().join(demo::target(sh)).join(target).join("release/willow"))
 }
 
-/// Man pages, completion, and what has changed. All of it is the same for every processor.
+/// Man pages, completion, and what has changed. All of it is the same forevery processor.
 fn documents(sh: &Shell, dist: &Path, version: &str, willow: &Path) -> anyhow::Result<()> {
     let man = dist.join("man");
     cmd!(sh, "{willow} man {man}").run()?;

@@ -5,7 +5,7 @@
 //!  docs/SUMMARY.md ─► its pages, also from other folders ─► target/site/source ─► mdBook ─► target/site/html
 //!  willow server ─► its API reference ───────────────────────────────────────────────────► target/site/html/api.html
 //! ```
-//! On the site, a link to a file that is no page leads to the repository.
+//! On the site, a link to a file that is not a page leads to the repository.
 
 mod markdown;
 mod programs;
@@ -30,7 +30,7 @@ use markdown::Page;
 const MDBOOK: &str = "0.5.4";
 /// The folder of the Python environment with this package.
 const VENV: &str = "target/venv-site";
-/// Where links lead if their target is no page of the site.
+/// Where links lead if their target is not a page of the site.
 pub(crate) const REPOSITORY: &str = "https://github.com/willow-project/willow";
 /// Everything that mdBook reads and writes.
 const FOLDER: &str = "target/site";
@@ -41,14 +41,14 @@ const API_PAGE: &str = "api.html";
 /// How long the server may take for this page.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Builds the site, and does what its pages say.
+/// Builds the site, and runs the examples of its pages.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
     browse(sh, &build(sh)?)?;
     let files: Vec<_> = read_pages(sh)?.into_keys().collect();
     read(sh, &files)
 }
 
-/// Does what these pages say.
+/// Runs the examples of these pages.
 pub(crate) fn read(sh: &Shell, files: &[PathBuf]) -> anyhow::Result<()> {
     let debug = sh.current_dir().join(demo::target(sh)).join("debug");
     let pages: Vec<_> =
@@ -56,7 +56,7 @@ pub(crate) fn read(sh: &Shell, files: &[PathBuf]) -> anyhow::Result<()> {
     readers::read(&programs::Programs::new(sh, &debug, &pages)?, &demo::willow(sh)?, &pages)
 }
 
-/// The commands that a page begins with.
+/// The commands that a page starts with.
 pub(crate) fn first_commands(page: &str) -> Option<String> {
     steps::steps(page).into_iter().find_map(|step| match step {
         steps::Step::Commands { text, .. } | steps::Step::Read(text) => Some(text),

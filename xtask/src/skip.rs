@@ -1,4 +1,4 @@
-//! Checks that cannot run, because a tool is missing. A task goes on without them, but does not end like one that has passed.
+//! Checks that cannot run, because a tool is missing. A task continues without them, but does not exit as if it had passed.
 
 use std::{
     process::ExitCode,

@@ -42,7 +42,7 @@ impl Uses<'_> {
         self.check(&format!("node {} runs {}", node + 1, program.display()))
     }
 
-    /// Adds an item with each program at each node, and looks whether all items are there.
+    /// Adds an item with each program at each node, and checks that all items are there.
     fn check(&mut self, now: &str) -> anyhow::Result<()> {
         eprintln!("{now}");
         for program in self.programs {

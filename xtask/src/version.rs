@@ -25,7 +25,7 @@ const COPIES: [(&str, &[&str]); 8] = [
     ("api/openapi.json", &["\"title\": \"Willow\",\n    \"version\": \""]),
 ];
 
-/// The Go modules of this repository begin with this. They need each other in the same version.
+/// The Go modules of this repository start with this. They need each other in the same version.
 const GO_MODULES: &str = "github.com/willow-project/willow/";
 
 /// Sets the version everywhere.

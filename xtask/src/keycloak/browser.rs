@@ -20,7 +20,7 @@ pub(super) fn log_in(sh: &Shell, cookies: &str, url: &str, user: &str) -> anyhow
         let restart = link(&page, "/login-actions/restart").context("the page cannot restart the login")?;
         page = open(&format!("{}{}", origin.join("/"), restart.trim_start_matches(&origin.join("/"))), &[])?.0;
     }
-    // There is no form if Keycloak has refused the request.
+    // There is no form if Keycloak has rejected the request.
     let Some(form) = link(&page, "/login-actions/authenticate") else { return Ok(address) };
     Ok(open(&form, &["--data", &format!("username={user}&password={PASSWORD}")])?.1)
 }

@@ -16,7 +16,7 @@ const KUBERNETES: &str = "k8s.io/kubernetes";
 const OWN: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kubectl"];
 /// Only the standard library is optimized. The programs are fast enough for the situations, and compile much sooner.
 const QUICKLY: [&str; 2] = ["-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false"];
-/// After so many packages, a line says how far the compiler is.
+/// Progress is reported after this many packages.
 const PROGRESS_EVERY: usize = 100;
 
 /// A version of Kubernetes, such as 1.37.3 or 1.38.0-rc.0.
@@ -88,7 +88,7 @@ fn install(sh: &Shell, root: &Path, environment: &Path, version: &Version) -> an
     Ok(create().run()?)
 }
 
-/// Builds the programs in a Go module of their own, and returns their folder. After an interruption, Go goes on where it was.
+/// Builds the programs in a Go module of their own, and returns their folder. After an interruption, Go resumes where it stopped.
 fn build(sh: &Shell, module: &Path, version: &Version) -> anyhow::Result<PathBuf> {
     eprintln!("building Kubernetes {version} from its Go modules; this takes long, but only once");
     sh.remove_path(module)?;
@@ -113,8 +113,8 @@ fn build(sh: &Shell, module: &Path, version: &Version) -> anyhow::Result<PathBuf
     Ok(built)
 }
 
-/// The go.mod of Kubernetes, for a module that uses it. Kubernetes finds its libraries in folders that are not in its download, so these
-/// are replaced by their releases, whose versions begin with 0.
+/// The go.mod of Kubernetes, for a module that uses it. Kubernetes finds its libraries in folders that are not in its download,
+/// so these are replaced by their releases, whose versions start with 0.
 fn module_file(original: &str, version: &Version) -> String {
     let lines = original.lines().map(|line| match line.split_once(" => ./staging/src/") {
         Some((start, library)) => format!("{start} => {library} v0.{}.{}\n", version.minor, version.patch),
@@ -132,7 +132,7 @@ fn linker_flags(version: &Version) -> String {
     format!("-s -w {}", stamps.join(" "))
 }
 
-/// Runs `go build -v`, which names each package that it compiles, and says how far it is.
+/// Runs `go build -v`, which names each package that it compiles, and reports progress.
 fn compile(mut command: Command, count: usize) -> anyhow::Result<()> {
     let mut go = command.stderr(Stdio::piped()).spawn().context("start go")?;
     let (began, mut done) = (Instant::now(), 0);

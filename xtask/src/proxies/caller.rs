@@ -14,13 +14,13 @@ use serde_json::Value;
 
 /// The name of the server in the configurations.
 pub(super) const HOST: &str = "willow.example";
-/// No call takes longer. With `--long`, a stream of events is followed for more than two minutes.
+/// No call takes longer. With `--long`, an event stream is followed for more than two minutes.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// How long callers repeat a call that gets no answer. The machine may be busy while a node starts.
+/// How long callers retry a call that gets no response. The machine may be busy while a node starts.
 const REPEATING: Duration = Duration::from_secs(120);
 /// A call that takes so long has reached Willow.
 const LONG: Duration = Duration::from_secs(5);
-/// The pause before a call is repeated. Each call is a process, and there are many callers.
+/// The pause before a call is retried. Each call is a process, and there are many callers.
 const PAUSE: Duration = Duration::from_secs(3);
 
 /// How callers reach Willow.
@@ -56,7 +56,7 @@ impl Answer {
     }
 }
 
-/// A call that others can repeat.
+/// A call that can be retried.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     path: String,
@@ -84,7 +84,7 @@ impl Call {
         self
     }
 
-    /// Gives the call a key, so that it can be repeated.
+    /// Gives the call an idempotency key, so that it can be retried.
     pub(super) fn with_key(self) -> Self {
         static CALLS: AtomicU32 = AtomicU32::new(0);
         let number = CALLS.fetch_add(1, Relaxed);
@@ -98,25 +98,25 @@ impl Entrance {
         if self.has_http2 { "2" } else { "1.1" }
     }
 
-    /// Makes one call, and closes the connection. `None` if there is no answer.
+    /// Makes one call, and closes the connection. `None` if there is no response.
     pub(super) fn call(&self, call: &Call) -> anyhow::Result<Option<Answer>> {
         answer(self.begin(call)?)
     }
 
-    /// As [`Entrance::call`], for calls that must succeed at once.
+    /// As [`Entrance::call`], for calls that must succeed immediately.
     pub(super) fn ask(&self, call: &Call) -> anyhow::Result<Value> {
         let answer = self.call(call)?.with_context(|| format!("{}: the connection broke", call.path))?;
         answer.ok().with_context(|| format!("with HTTP/{}", self.http()))
     }
 
-    /// Begins a call, and returns its `curl`. Whoever kills it goes away.
+    /// Starts a call, and returns its `curl`. Killing that process disconnects the caller.
     pub(super) fn begin(&self, call: &Call) -> anyhow::Result<Child> {
         let mut curl = self.curl(call);
         curl.arg(format!("https://{HOST}:{}{}{}", self.port, self.path, call.path));
         start(curl, call)
     }
 
-    /// Begins the same call so many times at once, each on a connection of its own.
+    /// Starts this many copies of the call concurrently, each on its own connection.
     pub(super) fn begin_many(&self, call: &Call, times: u64) -> anyhow::Result<Child> {
         let mut curl = self.curl(call);
         // If the machine is busy, some connections come too late.
@@ -147,8 +147,8 @@ impl Entrance {
         curl
     }
 
-    /// Makes a call as the clients of Willow do. They send the same call again if it has to wait on, and if a proxy answers in the
-    /// place of Willow. `wait_s` is how long the server may keep each call.
+    /// Makes a call as Willow's clients do. They resend it if it is still waiting, and if a proxy responds instead of Willow.
+    /// `wait_s` is how long the server may keep each call.
     pub(super) fn insist(&self, call: &Call, wait_s: Option<u64>) -> anyhow::Result<Value> {
         let mut call = call.clone().with_key();
         if let Some(wait_s) = wait_s {
@@ -182,7 +182,7 @@ fn start(mut curl: Command, call: &Call) -> anyhow::Result<Child> {
     Ok(curl)
 }
 
-/// Waits for the answer of a call that has begun. `None` if there is none.
+/// Waits for the response to a call that has started. `None` if there is none.
 pub(super) fn answer(curl: Child) -> anyhow::Result<Option<Answer>> {
     let output = curl.wait_with_output()?;
     let text = String::from_utf8_lossy(&output.stdout);

@@ -1,4 +1,4 @@
-//! Callers who go on while nodes fail. Nothing that they do may be lost, or happen twice.
+//! Callers that keep working while nodes fail. No operation may be lost or applied twice.
 
 use std::{
     sync::{OnceLock, mpsc},
@@ -37,7 +37,7 @@ pub(super) fn go_on(
         };
         let all: Vec<_> = stages.iter().map(begin).collect();
         drop(preparing);
-        // This ends when nobody is preparing any more.
+        // This ends when all callers have finished preparing.
         let _all = prepared.recv();
         let failed = fail();
         over.get_or_init(Instant::now);
@@ -49,7 +49,7 @@ pub(super) fn go_on(
 fn at_stage(stage: &Stage, preparing: mpsc::Sender<()>, over: &OnceLock<Instant>) -> anyhow::Result<()> {
     let name = format!("{}-failures", stage.name);
     stage.entrance.ask(&Call::post("/v1/queues", json!({"name": name})))?;
-    // One lock for a caller who asks again and again, and one for a caller who only waits.
+    // One lock for a caller who polls, and one for a caller who only waits.
     let mut locks = Vec::new();
     for (kind, wait_s) in [("asks", Some(stage.wait_s)), ("waits", None)] {
         let lock = Thing::new(&stage.entrance, ThingKind::Lock, &format!("{name}-{kind}"))?;
@@ -82,7 +82,7 @@ fn at_stage(stage: &Stage, preparing: mpsc::Sender<()>, over: &OnceLock<Instant>
     })
 }
 
-/// Counts, and adds items, until the nodes are back. Returns how many.
+/// Increments a counter and enqueues items until the nodes are back. Returns how many.
 fn work(stage: &Stage, number: u64, over: &OnceLock<Instant>) -> anyhow::Result<u64> {
     let name = format!("{}-failures", stage.name);
     let caller = stage.caller(number);

@@ -15,7 +15,7 @@ use super::{caller::HOST, programs::Programs, settings::replace};
 const NODE: &str = "127.0.0.1:7070";
 /// The folder with the certificate on the page.
 const CERTIFICATE: &str = "/etc/ssl/willow";
-/// The time-out of silent calls on the page.
+/// The idle timeout on the page.
 pub(super) const TIMEOUT_S: u64 = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -71,7 +71,7 @@ pub(super) struct Place<'a> {
     /// A folder with the files that `CERTIFICATE` has on the page.
     pub(super) certificate: &'a Path,
     pub(super) nodes: &'a [SocketAddr],
-    /// When a silent call is cut off.
+    /// The idle timeout.
     pub(super) timeout_s: u64,
 }
 
@@ -95,7 +95,7 @@ impl Place<'_> {
         .with_context(|| format!("{} with this configuration:\n{text}", kind.name()))
     }
 
-    /// Replaces the addresses, files and time-outs of the page by those of the test. The proxy listens at `address`.
+    /// Replaces the addresses, files and timeouts of the page by those of the test. The proxy listens at `address`.
     fn adapt(&self, kind: ProxyKind, text: &str, address: SocketAddr) -> anyhow::Result<String> {
         let mut lines = String::new();
         for line in text.lines() {

@@ -1,4 +1,4 @@
-//! What a proxy is told: the configurations on the page, and others beside them.
+//! The proxy configurations: those on the page, and variants of them.
 
 use anyhow::{Context, bail, ensure};
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag, TagEnd};
@@ -14,11 +14,11 @@ pub(super) enum Settings {
     Page,
     /// As on the page, but with HTTP/2 between the proxy and Willow.
     Http2,
-    /// As on the page, but the proxy repeats calls that fail, also those that change something.
+    /// As on the page, but the proxy retries failed calls, even those that change state.
     Repeats,
     /// As on the page for a path of a site.
     UnderPath,
-    /// As little as possible. Everything else is as the proxy has it by default.
+    /// A minimal configuration. Everything else has the proxy's default.
     Bare,
 }
 
@@ -55,7 +55,7 @@ impl Settings {
                 &[("proxy_pass", "proxy_next_upstream error timeout http_502 http_503 non_idempotent;\nproxy_pass")]
             }
             (Self::Repeats, ProxyKind::Caddy) => &[("health_uri", "lb_retry_match method POST\nhealth_uri")],
-            // Apache's module for HTTP/2 to servers is an experiment.
+            // Apache's module for HTTP/2 to servers is experimental.
             (Self::Http2, ProxyKind::Nginx | ProxyKind::Apache) | (Self::Repeats, ProxyKind::Apache) => {
                 return Ok(None);
             }
@@ -84,7 +84,7 @@ fn on_page(page: &str, kind: ProxyKind) -> Vec<String> {
     blocks
 }
 
-/// Replaces parts of a configuration, which is the first block. Each part begins and ends with lines of the whole.
+/// Replaces parts of a configuration, which is the first block. Each part starts and ends with lines of the whole.
 fn with_parts(blocks: &[String]) -> anyhow::Result<String> {
     let [whole, parts @ ..] = blocks else { bail!("{PAGE} has no configuration") };
     ensure!(!parts.is_empty(), "{PAGE} has nothing for a path of a site beside:\n{whole}");
@@ -99,7 +99,7 @@ fn with_parts(blocks: &[String]) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// A configuration without any setting that the proxy can do without. The time-outs are there so that the test can make them
+/// A configuration without any setting that the proxy can do without. The timeouts are there so that the test can make them
 /// shorter. nginx and Apache have the same by default, and Debian's HAProxy has similar ones.
 fn bare(kind: ProxyKind) -> &'static str {
     match kind {

@@ -28,18 +28,18 @@ const CALLERS: u64 = 40;
 const CROWD: u64 = 200;
 /// Callers who wait behind three nodes, so that several come to each.
 const WAITING: usize = 12;
-/// After this time, Willow has noticed everything that proxies do to their connections after an answer.
+/// After this time, Willow has noticed everything that proxies do to their connections after a response.
 const LATER: Duration = Duration::from_secs(3);
-/// How long something may take that should happen at once. The machine may be busy.
+/// The timeout for something that should happen immediately. The machine may be busy.
 const AT_ONCE: Duration = Duration::from_secs(4);
-/// How long something may take that only has to happen.
+/// The timeout for something that only has to happen eventually.
 const SOON: Duration = Duration::from_secs(30);
 /// How long it may take until the next one of many callers comes through.
 const NEXT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(100);
 /// What Willow accepts for a batch of items.
 const LARGEST_BODY: usize = 16 * 1024 * 1024;
-/// Taken by what would slow down all others, if it happened behind all proxies at once.
+/// Held during steps that would slow down everything else if they ran behind all proxies simultaneously.
 static HARD_WORK: Mutex<()> = Mutex::new(());
 
 /// A proxy in front of Willow.
@@ -52,9 +52,9 @@ pub(super) struct Stage {
     pub(super) willow: PathBuf,
     /// Whether the proxy has HTTP/2 for callers.
     pub(super) has_http2: bool,
-    /// When the proxy cuts a silent call.
+    /// The idle timeout of the proxy.
     pub(super) timeout: Duration,
-    /// After this time, callers want to hear that they have to wait on.
+    /// After this time, callers expect a "still waiting" response.
     pub(super) wait_s: u64,
 }
 
@@ -107,13 +107,13 @@ pub(super) const LONG: &[(Row, Situation)] = &[
     (row("events come at once, and after a silence", &[]), events),
 ];
 
-/// With three nodes, a proxy can take a healthy one for a dead one.
+/// With three nodes, a proxy can mistake a healthy node for a dead one.
 pub(super) const THREE_NODES: &[(Row, Situation)] =
     &[(row("calls that are cut off do not disturb others", &[]), cut_off_beside_others)];
 
-/// Callers go on when the only node was away.
+/// Callers continue after the only node was down.
 pub(super) const NODE_AWAY: Row = row("callers go on when the node was away", &[(ProxyKind::Apache, Bare)]);
-/// Callers go on when one of three nodes fails.
+/// Callers continue when one of three nodes fails.
 pub(super) const ONE_OF_THREE: Row = row("callers go on when one of three nodes fails", &[]);
 
 fn locks_stay(stage: &Stage) -> anyhow::Result<()> {
@@ -199,7 +199,7 @@ fn large_calls(stage: &Stage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Two callers wait for longer than the proxy lets a call be silent.
+/// Two callers wait for longer than the idle timeout of the proxy.
 fn in_line(stage: &Stage, kind: ThingKind) -> anyhow::Result<()> {
     let thing = &Thing::new(&stage.entrance, kind, &format!("{}-line", stage.name))?;
     let entrance = &stage.entrance;
@@ -248,7 +248,7 @@ fn command(stage: &Stage) -> anyhow::Result<()> {
     waited
 }
 
-/// A caller who knows nothing of long waits only repeats its call.
+/// A caller without support for long polling simply retries its call.
 fn cut_off(stage: &Stage) -> anyhow::Result<()> {
     let thing = &Thing::new(&stage.entrance, ThingKind::Lock, &format!("{}-cut", stage.name))?;
     let held = stage.entrance.insist(&thing.take(0), None)?;
@@ -262,7 +262,7 @@ fn cut_off(stage: &Stage) -> anyhow::Result<()> {
     })
 }
 
-/// Some proxies believe that a node is down when a call has no answer before the time-out.
+/// Some proxies believe that a node is down when a call has no response before the timeout.
 fn cut_off_beside_others(stage: &Stage) -> anyhow::Result<()> {
     let caller = &stage.entrance;
     let thing = Thing::new(caller, ThingKind::Lock, &format!("{}-cut-beside", stage.name))?;
@@ -292,7 +292,7 @@ fn gone(stage: &Stage) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// If a proxy does not say that a caller has gone, Willow notices that it does not ask again.
+/// If a proxy does not report that a caller has disconnected, Willow notices that the call is not resent.
 fn silently_gone(stage: &Stage) -> anyhow::Result<()> {
     let caller = &stage.entrance;
     let thing = Thing::new(caller, ThingKind::Lock, &format!("{}-silently-gone", stage.name))?;
@@ -311,7 +311,7 @@ fn silently_gone(stage: &Stage) -> anyhow::Result<()> {
     thing.give_back(caller, &taken)
 }
 
-/// Each call that waits needs a connection. Streams do, too, and no time-out ends them.
+/// Each call that waits needs a connection. Streams do, too, and no timeout ends them.
 fn crowd(stage: &Stage) -> anyhow::Result<()> {
     let _alone = HARD_WORK.lock();
     let stream = Call::get(&format!("/v1/locks/events?query=test%3D%22{}-crowd%22", stage.name));

@@ -1,4 +1,4 @@
-//! What callers can have, and wait for: a lock, a hold of a limit, an item of a queue.
+//! What callers can hold and wait for: a lock, a hold under a limit, or an item of a queue.
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ impl Thing {
         format!("test={}", self.name)
     }
 
-    /// The call that takes it, and waits for it so long.
+    /// The call that acquires it, waiting for up to this long.
     pub(super) fn take(&self, wait_ms: u64) -> Call {
         let key_values = json!({"test": self.name});
         match self.kind {
@@ -63,7 +63,7 @@ impl Thing {
         }
     }
 
-    /// Gives back what a caller got with this answer.
+    /// Releases what a caller got with this response.
     pub(super) fn give_back(&self, entrance: &Entrance, answer: &Value) -> anyhow::Result<()> {
         let call = match self.kind {
             ThingKind::Lock => {
@@ -82,7 +82,7 @@ impl Thing {
         entrance.insist(&call, None).map(drop)
     }
 
-    /// Fails if somebody gets it now without waiting.
+    /// Fails if a caller can acquire it now without waiting.
     pub(super) fn is_taken(&self, entrance: &Entrance) -> anyhow::Result<()> {
         let answer = entrance.call(&self.take(0))?.context("the connection broke")?;
         let is_refused = match self.kind {

@@ -13,11 +13,11 @@ pub(super) struct Page {
     links: Vec<Link>,
 }
 
-/// A link to another place, or a picture.
+/// A link or an image.
 pub(super) struct Link {
     pub(super) url: String,
     pub(super) is_picture: bool,
-    /// Where the URL begins in the text of the page.
+    /// Where the URL starts in the text of the page.
     start: usize,
 }
 
@@ -58,7 +58,7 @@ impl Page {
         page
     }
 
-    /// Adds a link. `range` is its place in the text. The URL is the last part of it.
+    /// Adds a link. `range` is its position in the text. The URL is the last part of it.
     fn add_link(&mut self, text: &str, range: Range<usize>, url: &str, is_picture: bool) {
         if let Some(at) = text[range.clone()].rfind(url) {
             self.links.push(Link { url: url.to_owned(), is_picture, start: range.start + at });

@@ -1,4 +1,4 @@
-//! Does what the pages say, as a reader would: from top to bottom, on a new server, once for each language.
+//! Runs the examples of the pages as a reader would: from top to bottom, on a new server, once for each language.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -30,7 +30,7 @@ const PORT: &str = "7070";
 const MORE_PORTS: [&str; 6] = ["7080", "7090", "7171", "7181", "7191", "7999"];
 /// Where servers listen if others can reach them.
 const ALL_ADDRESSES: &str = "0.0.0.0";
-/// Only this machine can reach it. But a server takes it for one that others can reach, so it needs an administrator.
+/// Only this machine can reach it. But a server treats it as a public address, so it needs an administrator.
 const LOCAL_ADDRESS: &str = "[::ffff:127.0.0.1]";
 
 /// Reads all pages. `pages` has the path and the text of each.
@@ -88,7 +88,7 @@ struct Reader {
     shell: Shell,
     settings: Vec<(&'static str, String)>,
     program: Option<Program>,
-    /// What stands on the page, and what the reader has instead: ports, and names that an earlier command has printed.
+    /// Substitutions for the text of the page: ports, and names that an earlier command has printed.
     replaced: BTreeMap<&'static str, String>,
     _server: Option<Server>,
     /// The last field, because it is removed when everything that uses it has ended.
@@ -122,7 +122,7 @@ impl Reader {
         Ok(Self { shell, settings, program: None, replaced, _server: server, folder })
     }
 
-    /// Runs commands, again and again until their output is as on the page.
+    /// Retries commands until their output matches the page.
     fn run(&mut self, text: &str, wanted: Option<&str>) -> anyhow::Result<()> {
         let began = Instant::now();
         let wanted = wanted.map(|wanted| self.replace(wanted));
@@ -176,7 +176,7 @@ impl Reader {
         }
     }
 
-    /// Starts commands that go on.
+    /// Starts long-running commands.
     fn start_commands(&mut self, text: &str) -> anyhow::Result<()> {
         let text = self.replace(text);
         self.run(&format!("(\n{text}) >.beside-output 2>.beside-errors &\n"), None)

@@ -15,7 +15,7 @@ use anyhow::{Context, ensure};
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// A command that fails does not end the shell, so that its background jobs go on. `willow_dev` stands for `willow dev`,
+/// A command that fails does not end the shell, so that its background jobs keep running. `willow_dev` stands for `willow dev`,
 /// which readers start in another shell.
 const BEGIN: &str = r#"
 set -o pipefail

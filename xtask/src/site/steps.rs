@@ -27,11 +27,11 @@ impl Language {
     }
 }
 
-/// Begins a comment with commands for the test, one on each line, which readers do not need. The first line can
-/// say why. A text right below it is the output of the last command.
+/// Starts a comment with commands for the test, one on each line, which readers do not need. The first line can say why. A text
+/// right below it is the output of the last command.
 const HIDDEN: &str = "<!-- test:";
-/// The commands below this comment go on until the page ends, such as those that start a server. A text right below them
-/// is what they print first.
+/// The commands below this comment run until the page ends, such as those that start a server. A text right below them is what
+/// they print first.
 const BESIDE: &str = "<!-- test in another shell -->";
 /// The commands below this comment cannot run in the test. The rest of the comment says why.
 const READ_ONLY: &str = "<!-- test only reads this:";
