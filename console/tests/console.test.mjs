@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { faultsOf, launch, openPage, PATIENCE } from './browser.mjs'
-import { call, start } from './servers.mjs'
+import { call, ownHost, start } from './servers.mjs'
 
 let server, browser
 
@@ -10,7 +10,8 @@ const open = (hash, options) => openPage(browser, server.url, hash, options)
 
 before(async () => {
   browser = await launch()
-  server = await start('dev', '--listen', '127.0.0.1:0')
+  // One test restarts it on the same port.
+  server = await start('dev', '--listen', `${ownHost()}:0`)
 })
 
 after(async () => {

@@ -15,7 +15,7 @@ export async function start(...args) {
   let said = ''
   const url = await new Promise((resolve, reject) => {
     server.stderr.setEncoding('utf8').on('data', (text) => {
-      const address = /http:\/\/\S+/.exec((said += text))
+      const address = /http:\/\/\S+(?=\s)/.exec((said += text))
       if (address) resolve(address[0])
     })
     server.once('exit', () => reject(new Error(`the server ended: ${said}`)))
@@ -47,7 +47,7 @@ export async function call(url, path, body, method = 'POST') {
   return answer
 }
 
-/** Repeats `done` until it returns something, for up to a minute. */
+/** Polls `done` until it returns something, for up to a minute. */
 export async function until(what, done) {
   for (let tries = 0; tries < 600; tries++) {
     const found = await done().catch(() => undefined)
@@ -57,21 +57,24 @@ export async function until(what, done) {
   throw new Error(`not in time: ${what}`)
 }
 
-/** Systems choose the ports of clients from 32768 on, so none takes this one. */
-function freePort() {
-  const port = randomInt(10_000, 32_768)
+/** A loopback address that nothing else uses, so that a port on it stays free. Only Linux routes all of 127.0.0.0/8. */
+export const ownHost = () => (process.platform === 'linux' ? `127.${randomInt(1, 255)}.${randomInt(1, 255)}.${randomInt(1, 255)}` : '127.0.0.1')
+
+/** An address for a node that others must know before it starts. Ephemeral ports are higher, so no client takes this one. */
+function freeAddress() {
+  const [host, port] = [ownHost(), randomInt(10_000, 32_768)]
   return new Promise((resolve) => {
-    const listener = createServer().once('error', () => resolve(freePort()))
-    listener.listen(port, '127.0.0.1', () => listener.close(() => resolve(port)))
+    const listener = createServer().once('error', () => resolve(freeAddress()))
+    listener.listen(port, host, () => listener.close(() => resolve(`${host}:${port}`)))
   })
 }
 
 /** Three nodes. Their data are deleted when they stop. */
 export async function startCluster() {
   const folder = mkdtempSync(join(tmpdir(), 'willow-console-'))
-  const peers = await Promise.all([1, 2, 3].map(async () => `127.0.0.1:${await freePort()}`))
+  const peers = await Promise.all([1, 2, 3].map(freeAddress))
   const node = async (peer, index) => {
-    const listen = ['--listen', `127.0.0.1:${await freePort()}`, '--peer-listen', peer, '--peer-insecure']
+    const listen = ['--listen', await freeAddress(), '--peer-listen', peer, '--peer-insecure']
     const first = index ? [] : ['--bootstrap']
     return start('server', '--data-dir', join(folder, String(index)), ...listen, '--join', peers.join(), ...first)
   }

@@ -30,7 +30,9 @@ func StartCluster(t testing.TB, nodes int) *Cluster {
 	}
 	cluster := new(Cluster)
 	for i, peer := range peers {
-		arguments := []string{"--peer-listen", peer, "--peer-insecure", "--join", strings.Join(without(peers, i), ",")}
+		address, err := freeAddress()
+		check(t, err)
+		arguments := []string{"--listen", address, "--peer-listen", peer, "--peer-insecure", "--join", strings.Join(without(peers, i), ",")}
 		if i == 0 {
 			arguments = append(arguments, "--bootstrap")
 		}

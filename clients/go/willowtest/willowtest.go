@@ -22,6 +22,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,9 +41,12 @@ const (
 	stopTimeout = 15 * time.Second
 	// pollInterval is the pause between two checks.
 	pollInterval = 10 * time.Millisecond
-	// Systems choose the ports of clients from 32768 on. So none takes the port of a server that comes back to it.
+	// The ports that can be reserved. Ephemeral ports are higher, so no client takes the port of a restarting server.
 	firstPort, lastPort = 10_000, 32_767
 )
+
+// listens matches the line in which a server prints its address, at any log level.
+var listens = regexp.MustCompile(`(?m)^willow listens on \w+://(\S+)\n`)
 
 // ErrNoProgram means that there is no program to start.
 var ErrNoProgram = errors.New("the willow binary was not found; install it, or set WILLOW_BIN to its path")
@@ -178,7 +183,7 @@ func launch(dir string, arguments []string) (*Server, error) {
 	}
 	at := slices.Index(arguments, "--listen")
 	if at < 0 || at == len(arguments)-1 {
-		address, err := freeAddress()
+		address, err := listenAddress()
 		if err != nil {
 			return nil, err
 		}
@@ -189,6 +194,34 @@ func launch(dir string, arguments []string) (*Server, error) {
 	return server, server.start()
 }
 
+// listenAddress returns an address with port 0 if the server can have a host of its own. Nothing else uses that host,
+// so the port stays free while the server restarts. Otherwise, it reserves a port.
+func listenAddress() (string, error) {
+	if host := ownHost(); host != "" {
+		return host + ":0", nil
+	}
+	return freeAddress()
+}
+
+// ownHost returns a random loopback address, if the system routes all of 127.0.0.0/8 and no HTTP proxy is in use.
+// NO_PROXY usually lists only 127.0.0.1, so many programs would send requests for another address to the proxy.
+func ownHost() string {
+	proxy := cmp.Or(os.Getenv("HTTP_PROXY"), os.Getenv("http_proxy"), os.Getenv("ALL_PROXY"), os.Getenv("all_proxy"))
+	if runtime.GOOS != "linux" || proxy != "" {
+		return ""
+	}
+	return fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), 1+rand.IntN(254), 1+rand.IntN(254))
+}
+
+// readAddress takes the address from the log, also for restarts. It reports whether the server has printed it yet.
+func (s *Server) readAddress() bool {
+	found := listens.FindStringSubmatch(s.Log())
+	if found != nil {
+		s.arguments[slices.Index(s.arguments, "--listen")+1], s.URL = found[1], "http://"+found[1]
+	}
+	return found != nil
+}
+
 // reservations has the newest reservations of this process.
 var reservations = make(chan net.PacketConn, 256)
 
@@ -196,8 +229,9 @@ var reservations = make(chan net.PacketConn, 256)
 // restarts. The reservation is a UDP socket on the same port.
 func freeAddress() (string, error) {
 	var refused error
+	host := cmp.Or(ownHost(), "127.0.0.1")
 	for range 100 {
-		address := fmt.Sprintf("127.0.0.1:%d", firstPort+rand.IntN(lastPort-firstPort+1))
+		address := fmt.Sprintf("%s:%d", host, firstPort+rand.IntN(lastPort-firstPort+1))
 		reservation, err := net.ListenPacket("udp4", address)
 		if err != nil {
 			refused = err
@@ -245,6 +279,9 @@ func (s *Server) waitUntilReady() error {
 	for began := time.Now(); time.Since(began) < startTimeout; time.Sleep(pollInterval) {
 		if s.process.HasEnded() {
 			return fmt.Errorf("%s %s has ended:\n%s", s.program, strings.Join(s.arguments, " "), s.Log())
+		}
+		if strings.HasSuffix(s.URL, ":0") && !s.readAddress() {
+			continue
 		}
 		ready, err := get(s.URL + "/readyz")
 		if err == nil {

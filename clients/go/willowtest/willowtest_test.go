@@ -2,6 +2,7 @@ package willowtest
 
 import (
 	"errors"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -32,6 +33,19 @@ func TestAServerCanHaveAChosenAddress(t *testing.T) {
 	server := Start(t, "--log-format", "json", "--listen", address)
 	if server.URL != "http://"+address || !strings.HasPrefix(server.Log(), "{") {
 		t.Error(server.URL, server.Log())
+	}
+}
+
+func TestAServerHasItsOwnHostUnlessAProxyIsInUse(t *testing.T) {
+	for _, name := range []string{"HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"} {
+		t.Setenv(name, "")
+	}
+	if address, err := listenAddress(); err != nil || strings.HasSuffix(address, ":0") != (runtime.GOOS == "linux") {
+		t.Error(address, err)
+	}
+	t.Setenv("ALL_PROXY", "set")
+	if address, err := listenAddress(); err != nil || !strings.HasPrefix(address, "127.0.0.1:") || strings.HasSuffix(address, ":0") {
+		t.Error(address, err)
 	}
 }
 

@@ -23,7 +23,7 @@ const pollInterval = 10;
 /** The Raft group that has the data of a new cluster. */
 const dataGroup = 1;
 
-/** Systems choose the ports of clients from 32768 on. So none takes the port of a server that comes back to it. */
+/** The ports that can be reserved. Ephemeral ports are higher, so no client takes the port of a restarting server. */
 const [firstPort, lastPort] = [10_000, 32_767];
 
 /** A running server with data of its own. */
@@ -31,14 +31,18 @@ export class Server {
   private readonly folder = mkdtempSync(join(tmpdir(), "willow-"));
   private process!: ChildProcess;
 
-  private constructor(
-    /** Its address for clients. */
-    readonly url: string,
-    private readonly options: string[],
-  ) {}
+  /** Its address for clients. With port 0, it is complete when `wait` has returned. */
+  readonly url: string;
+
+  private constructor(private readonly options: string[]) {
+    this.url = `http://${options[options.indexOf("--listen") + 1]}`;
+  }
 
   /** Starts a server with more options of `willow server`, if you like. Stop it at the end. */
   static async start(...options: string[]): Promise<Server> {
+    const host = ownHost();
+    // Nothing else uses this host, so the port stays free while the server restarts.
+    if (host && !hasAddress(options)) options.push("--listen", `${host}:0`);
     const server = await Server.launch(...options);
     await server.wait();
     return server;
@@ -46,8 +50,8 @@ export class Server {
 
   /** Starts a server without waiting for it. */
   static async launch(...options: string[]): Promise<Server> {
-    if (!options.slice(0, -1).includes("--listen")) options.push("--listen", await freeAddress());
-    const server = new Server(`http://${options[options.indexOf("--listen") + 1]}`, options);
+    if (!hasAddress(options)) options.push("--listen", await freeAddress());
+    const server = new Server(options);
     server.run();
     process.once("exit", () => server.process.kill("SIGKILL"));
     return server;
@@ -80,8 +84,18 @@ export class Server {
     if (!this.process.pid) throw new Error("the willow binary was not found; install it, or set WILLOW_BIN to its path");
     await waitUntil(async () => {
       if (!this.isRunning) throw new Error(`the server has ended:\n${this.log}`);
+      if (this.url.endsWith(":0") && !this.readAddress()) return false;
       return (await fetch(`${this.url}/readyz`).catch(() => undefined))?.ok ?? false;
     }, `${this.url} to be ready`);
+  }
+
+  /** Takes the address from the log, also for restarts. Returns false if the server has not printed it yet. */
+  private readAddress(): boolean {
+    const address = /^willow listens on \w+:\/\/(\S+)\n/m.exec(this.log)?.[1];
+    if (!address) return false;
+    this.options[this.options.indexOf("--listen") + 1] = address;
+    Object.assign(this, { url: `http://${address}` });
+    return true;
   }
 
   /** Kills the server at once, whatever it is doing. */
@@ -114,7 +128,7 @@ export class Cluster {
 
   /** Starts a cluster, and waits until all of its nodes vote. Stop it at the end. */
   static async start(size = 3): Promise<Cluster> {
-    const peers = await Promise.all(Array.from({ length: size }, freeAddress));
+    const peers = await Promise.all(Array.from({ length: size }, () => freeAddress()));
     const nodes = peers.map((peer, index) => {
       const others = peers.filter((other) => other !== peer).join(",");
       const bootstrap = index === 0 ? ["--bootstrap"] : [];
@@ -166,7 +180,7 @@ export class Cluster {
   }
 }
 
-/** Repeats a check until it is true. */
+/** Polls a condition until it is true. */
 export async function waitUntil(isTrue: () => boolean | Promise<boolean>, what: string): Promise<void> {
   // A test may have replaced `performance.now`.
   for (const end = process.uptime() + startTimeout / 1000; process.uptime() < end;) {
@@ -174,6 +188,20 @@ export async function waitUntil(isTrue: () => boolean | Promise<boolean>, what: 
     await new Promise((resolve) => setTimeout(resolve, pollInterval));
   }
   throw new Error(`timed out waiting for ${what}`);
+}
+
+function hasAddress(options: string[]): boolean {
+  return options.slice(0, -1).includes("--listen");
+}
+
+/**
+ * Returns a random loopback address, if the system routes all of 127.0.0.0/8 and no HTTP proxy is in use. `NO_PROXY`
+ * usually lists only 127.0.0.1, so requests to another address would go to the proxy.
+ */
+function ownHost(): string | undefined {
+  const hasProxy = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"].some((name) => process.env[name]);
+  if (process.platform !== "linux" || hasProxy) return undefined;
+  return `127.${randomInt(1, 255)}.${randomInt(1, 255)}.${randomInt(1, 255)}`;
 }
 
 /** The newest reservations of this process. */
@@ -184,22 +212,22 @@ const mostReservations = 256;
  * Reserves an address on loopback, so that no other test takes it before its server listens, or while it restarts. The
  * reservation is a UDP socket on the same port.
  */
-function freeAddress(tries = 100): Promise<string> {
+function freeAddress(host = ownHost() ?? "127.0.0.1", tries = 100): Promise<string> {
   const port = randomInt(firstPort, lastPort + 1);
   return new Promise((resolve, reject) => {
     const reservation = createSocket("udp4").unref();
     const tryAnother = (error: Error) => {
       reservation.close();
-      if (tries) resolve(freeAddress(tries - 1));
+      if (tries) resolve(freeAddress(host, tries - 1));
       else reject(error);
     };
     const reserve = () => {
       if (reservations.push(reservation) > mostReservations) reservations.shift()?.close();
-      resolve(`127.0.0.1:${port}`);
+      resolve(`${host}:${port}`);
     };
-    reservation.once("error", tryAnother).bind({ port, address: "127.0.0.1", exclusive: true }, () => {
+    reservation.once("error", tryAnother).bind({ port, address: host, exclusive: true }, () => {
       const listener = createServer().once("error", tryAnother);
-      listener.listen(port, "127.0.0.1", () => listener.close(reserve));
+      listener.listen(port, host, () => listener.close(reserve));
     });
   });
 }

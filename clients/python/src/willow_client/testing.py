@@ -13,6 +13,7 @@ import contextlib
 import ctypes
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -20,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -38,7 +40,10 @@ DATA_GROUP = 1
 """The Raft group that has the data of a new cluster."""
 
 PORTS = range(10_000, 32_768)
-"""Where servers listen. Systems choose higher ports for clients, so none takes that of a server that comes back."""
+"""The ports that can be reserved. Ephemeral ports are higher, so no client takes the port of a restarting server."""
+
+_LISTENS = re.compile(r"^willow listens on \w+://(\S+)\n", re.MULTILINE)
+"""The line in which a server prints its address, at any log level."""
 
 _LOG_END = 4000
 """How many characters of a log an error shows."""
@@ -49,10 +54,11 @@ class Server:
 
     def __init__(self, folder: Path, *arguments: str) -> None:
         if "--listen" not in arguments[:-1]:
-            arguments += ("--listen", free_address())
-        self.url = f"http://{arguments[arguments.index('--listen') + 1]}"
-        """Its address for clients."""
+            arguments += ("--listen", _reserve(_own_host() or _LOCALHOST))
         self._command = [program(), "server", "--data-dir", str(folder / "data"), *arguments]
+        self._address_at = self._command.index("--listen") + 1
+        self.url = f"http://{self._command[self._address_at]}"
+        """Its address for clients. With port 0, it is complete when `wait` has returned."""
         self._log = folder / "log"
         self._process = self._start()
 
@@ -82,6 +88,11 @@ class Server:
         def is_ready() -> bool:
             if self._process.poll() is not None:
                 raise RuntimeError(f"{' '.join(self._command)} has ended:\n{self.log}")
+            if self.url.endswith(":0"):
+                if not (listens := _LISTENS.search(self.log)):
+                    return False
+                # A restart uses the same port.
+                self._command[self._address_at], self.url = listens[1], f"http://{listens[1]}"
             return httpx.get(f"{self.url}/readyz", timeout=10, trust_env=False).status_code == 200
 
         wait_until(is_ready, f"{self.url} to be ready")
@@ -108,9 +119,14 @@ class Cluster:
     @property
     def leader(self) -> Server:
         """The node that leads. This waits until there is one."""
-        wait_until(lambda: "leader" in self._roles().values(), "a leader")
-        leader = next(url for url, role in self._roles().items() if role == "leader")
-        return next(node for node in self.nodes if node.url == leader)
+        leaders: list[str] = []
+
+        def has_leader() -> bool:
+            leaders.extend(url for url, role in self._roles().items() if role == "leader")
+            return bool(leaders)
+
+        wait_until(has_leader, "a leader")
+        return next(node for node in self.nodes if node.url == leaders[0])
 
     def repair(self) -> None:
         """Starts the nodes that were killed, and waits until all nodes vote."""
@@ -143,6 +159,9 @@ class Cluster:
 @contextlib.contextmanager
 def server(*arguments: str) -> Iterator[Server]:
     """Starts a server, with more arguments of `willow server` if you like, and stops it at the end."""
+    if "--listen" not in arguments[:-1] and (host := _own_host()):
+        # Nothing else uses this host, so the port stays free while the server restarts.
+        arguments += ("--listen", f"{host}:0")
     with contextlib.ExitStack() as stack:
         started = start(stack, *arguments)
         started.wait()
@@ -152,7 +171,7 @@ def server(*arguments: str) -> Iterator[Server]:
 @contextlib.contextmanager
 def cluster(nodes: int = 3) -> Iterator[Cluster]:
     """Starts a cluster, waits until all of its nodes vote, and stops it at the end."""
-    peers = [free_address() for _ in range(nodes)]
+    peers = [_reserve(_own_host() or _LOCALHOST) for _ in range(nodes)]
     with contextlib.ExitStack() as stack:
         servers = []
         for index, peer in enumerate(peers):
@@ -180,7 +199,7 @@ def start(stack: contextlib.ExitStack, *arguments: str) -> Server:
 
 
 def wait_until(is_true: Callable[[], bool], what: str) -> None:
-    """Repeats a check until it is true. Servers that do not answer yet are no error."""
+    """Polls a condition until it is true. A server that does not respond yet is not an error."""
     end = time.monotonic() + START_TIMEOUT
     while time.monotonic() < end:
         with contextlib.suppress(httpx.HTTPError, KeyError):
@@ -198,6 +217,7 @@ def program() -> str:
     return found
 
 
+_LOCALHOST = "127.0.0.1"
 _RESERVATIONS = 256
 _reservations: collections.deque[int] = collections.deque()
 
@@ -207,14 +227,29 @@ def free_address() -> str:
 
     The reservation is a UDP socket on the same port. A process keeps its newest 256.
     """
+    return _reserve(_LOCALHOST)
+
+
+def _own_host() -> str | None:
+    """Returns a random loopback address, if the system routes all of 127.0.0.0/8 and no HTTP proxy is in use.
+
+    `NO_PROXY` usually lists only 127.0.0.1, so requests to another address would go to the proxy.
+    """
+    if sys.platform != "linux" or urllib.request.getproxies().keys() & {"http", "all"}:
+        return None
+    # Tests may seed the generator of the module.
+    return ".".join(["127", *(str(random.SystemRandom().randrange(1, 255)) for _ in range(3))])
+
+
+def _reserve(host: str) -> str:
     for port in random.sample(PORTS, 100):
         with contextlib.suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as reservation:
-            reservation.bind(("127.0.0.1", port))
-            socket.create_server(("127.0.0.1", port)).close()
+            reservation.bind((host, port))
+            socket.create_server((host, port)).close()
             _reservations.append(reservation.detach())
             if len(_reservations) > _RESERVATIONS:
                 socket.close(_reservations.popleft())
-            return f"127.0.0.1:{port}"
+            return f"{host}:{port}"
     raise OSError("no port on loopback is free")
 
 
