@@ -1,7 +1,7 @@
 // The questions that people ask: who waits for whom, when does it begin, what would a change do, and who had the lock.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { faultsOf, fillIn, launch, openPage } from './browser.mjs'
+import { countRequests, faultsOf, fillIn, launch, openPage } from './browser.mjs'
 import { addCircle, addQueue, lock } from './scenes.mjs'
 import { call, runShown, startEmpty, until } from './servers.mjs'
 
@@ -70,12 +70,8 @@ test('a large queue is asked seldom when its items begin, and a hidden tab asks 
   const page = await open('#/cluster')
   await page.clock.install()
   // The calls are counted in the page, so that none is still on its way to this test.
-  await page.evaluate(() => {
-    const real = window.fetch
-    Object.assign(window, { asked: [], pending: 0 })
-    window.fetch = (address, ...rest) => (window.asked.push(String(address)), window.pending++, real(address, ...rest).finally(() => window.pending--))
-    location.hash = '#/queues/large/items'
-  })
+  await countRequests(page)
+  await page.evaluate(() => (location.hash = '#/queues/large/items'))
   const calls = (part) => page.evaluate((part) => window.asked.filter((address) => address.includes(part)).length, part)
   const pass = async (seconds) => {
     await until('all calls are answered', () => page.evaluate(() => !window.pending))

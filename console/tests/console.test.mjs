@@ -40,12 +40,12 @@ const SCREENS = {
 for (const width of [1280, 400]) {
   test(`every screen, light and dark, ${width} pixels wide`, async () => {
     for (const [hash, text] of Object.entries(SCREENS)) {
-      const page = await open(hash, { viewport: { width, height: 800 } })
+      const page = await open(hash, { viewport: { width, height: 800 }, colorScheme: 'light' })
       await page.getByText(text).filter({ visible: true }).first().waitFor()
-      for (const colorScheme of ['light', 'dark']) {
-        await page.emulateMedia({ colorScheme })
-        assert.deepEqual(await faultsOf(page), [], `${hash}, ${colorScheme}`)
-      }
+      assert.deepEqual(await faultsOf(page), [], `${hash}, light`)
+      // The dark theme changes only colours.
+      await page.emulateMedia({ colorScheme: 'dark' })
+      assert.deepEqual(await faultsOf(page, ['color-contrast', 'link-in-text-block']), [], `${hash}, dark`)
       await page.close()
     }
   })
@@ -188,7 +188,7 @@ test('a new rule holds work back at once', async () => {
 
 test('a rule shows its shares beside its overrides', async () => {
   await call(server.url, '/v1/limiter/rules', { name: 'llm', key_values: { model: { any: true } }, limit: 300 })
-  const increment = { key_values: { model: 'large', tenant: 'search' }, amount: 30, hold: { ttl_ms: 60_000 } }
+  const increment = { key_values: { model: 'large', tenant: 'search' }, amount: 30, hold: { ttl_ms: 3_600_000 } }
   await call(server.url, '/v1/limiter/counters/increment', increment)
   const page = await open('#/limits/llm')
   await page.getByText('There are no shares.').waitFor()

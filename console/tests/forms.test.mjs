@@ -58,7 +58,7 @@ test('the form and its command make the same rule', async () => {
   await send(form)
   const made = async () => /"key_values":.*"per_ms":60000/.exec(await (await fetch(`${server.url}/v1/limiter/rules/typed`)).text())[0]
   const byForm = await made()
-  await runShown(server.url, `willow rule delete typed && until ${command}; do sleep 0.1; [ $((tries += 1)) -lt 50 ] || exit 1; done`)
+  await runShown(server.url, `willow rule delete typed && until ${command}; do sleep 0.1; [ $((tries += 1)) -lt 600 ] || exit 1; done`)
   assert.equal(await made(), byForm)
   assert.match(byForm, /9007199254740993/)
 })

@@ -1,7 +1,7 @@
 // Follows work through the console: the timeline of a queue, the life of an item, and the search.
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { launch, openPage } from './browser.mjs'
+import { countRequests, launch, openPage } from './browser.mjs'
 import { call, start, until } from './servers.mjs'
 
 let server, browser
@@ -159,11 +159,16 @@ test('all times are in the chosen zone, also after a reload', async () => {
 })
 
 test('a list that is held still does not change', async () => {
-  const page = await open('#/queues/builds/items')
+  const page = await open('#/cluster')
+  await page.clock.install()
+  await countRequests(page)
+  await page.evaluate(() => (location.hash = '#/queues/builds/items'))
   await page.getByText('waits for').first().waitFor()
   await page.getByRole('button', { name: 'Freeze' }).click()
+  await until('all requests have ended', () => page.evaluate(() => !window.pending && (window.asked = [])))
   await call(server.url, '/v1/queues/builds/items', { key_values: { os: 'plan9' } })
-  await page.waitForTimeout(4000)
+  await page.clock.fastForward(60_000)
+  assert.deepEqual(await page.evaluate(() => window.asked.filter((address) => address.includes('/items/query'))), [])
   assert.equal(await page.getByText('plan9').count(), 0)
   await page.getByRole('button', { name: 'Frozen at' }).click()
   await page.getByText('plan9').first().waitFor()
