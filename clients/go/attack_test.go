@@ -23,6 +23,16 @@ import (
 // patience is how long a test waits for something that must happen. Only a failing test takes so long.
 const patience = time.Minute
 
+// eventually polls a condition until it is true.
+func eventually(t *testing.T, what string, isTrue func() bool) {
+	t.Helper()
+	for start := time.Now(); !isTrue(); time.Sleep(10 * time.Millisecond) {
+		if time.Since(start) > patience {
+			t.Fatal("timed out waiting for", what)
+		}
+	}
+}
+
 // connect returns a client of the server that all tests share, in a space of its own.
 func connect(t *testing.T, options ...willow.Option) *willow.Client {
 	t.Helper()
@@ -59,7 +69,7 @@ func TestCancelledDequeuesLoseNoItem(t *testing.T) {
 	var running sync.WaitGroup
 	for range consumers {
 		running.Go(func() {
-			for done.Load() < items && ctx.Err() == nil {
+			for (done.Load() < items || !isPatient.Load()) && ctx.Err() == nil {
 				limit := time.Duration(rand.IntN(100)) * time.Millisecond
 				if isPatient.Load() {
 					limit = patience
@@ -85,6 +95,7 @@ func TestCancelledDequeuesLoseNoItem(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	eventually(t, "a cancelled call", func() bool { return cancelled.Load() > 0 })
 	isPatient.Store(true)
 	running.Wait()
 	if done.Load() != items || cancelled.Load() == 0 {
@@ -134,7 +145,9 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
 	var running sync.WaitGroup
+	var readyStreams atomic.Int32
 	for range 10 {
 		running.Go(func() {
 			if err := client.Worker("q", func(context.Context, *willow.Item) error { return nil }, willow.Concurrency(3)).Run(ctx); err != nil {
@@ -142,7 +155,10 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 			}
 		})
 		running.Go(func() {
-			for _, err := range queue.Follow(ctx, "") {
+			for event, err := range queue.Follow(ctx, "") {
+				if event.Event == willow.EventReady {
+					readyStreams.Add(1)
+				}
 				if err != nil && ctx.Err() == nil {
 					t.Error(err)
 				}
@@ -151,6 +167,7 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 		running.Go(func() {
 			for event := range client.Locks().Follow(ctx, "") {
 				if event.Event == willow.EventReady {
+					readyStreams.Add(1)
 					break
 				}
 			}
@@ -162,11 +179,16 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 			}, willow.Wait(patience))
 		})
 	}
-	time.Sleep(100 * time.Millisecond)
+	eventually(t, "all streams, workers and waiters", func() bool {
+		info, ofQueue := queue.Get(ctx)
+		locks, ofLocks := client.Locks().Query(ctx, nil)
+		return ofQueue == nil && ofLocks == nil && readyStreams.Load() >= 20 && info.ConsumersWaiting == 30 &&
+			len(locks.Items) == 1 && locks.Items[0].Waiting == 9
+	})
 	cancel()
 	running.Wait()
 	_ = client.Close()
-	for began := time.Now(); runtime.NumGoroutine() > before; runtime.Gosched() {
+	for began := time.Now(); runtime.NumGoroutine() > before; time.Sleep(10 * time.Millisecond) {
 		if time.Since(began) > patience {
 			_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 1)
 			t.Fatalf("there were %d goroutines, and are %d", before, runtime.NumGoroutine())

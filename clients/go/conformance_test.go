@@ -117,7 +117,10 @@ func newDriver(t *testing.T, space string, scenario scenario) *driver {
 		driver.proxies = append(driver.proxies, proxy)
 		proxied = append(proxied, proxy.url)
 	}
-	var options []willow.Option
+	// Even on a busy machine, a cluster has a new leader after this time.
+	retry := willow.DefaultRetryPolicy
+	retry.Patience = 100 * time.Second
+	options := []willow.Option{willow.WithTimeout(2 * time.Minute), willow.WithRetryPolicy(retry)}
 	if scenario.AttemptTimeout > 0 {
 		options = append(options, willow.WithAttemptTimeout(scenario.AttemptTimeout.Duration()))
 	}

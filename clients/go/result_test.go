@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net/http"
+	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,7 +18,8 @@ import (
 // work does all items of a queue.
 func work(t *testing.T, queue *willow.Queue, client *willow.Client, work func(context.Context, *willow.Item) error) {
 	t.Helper()
-	if err := client.Worker(queue.Name(), work).RunUntilEmpty(t.Context()); err != nil {
+	// No heartbeat is due during a test.
+	if err := client.Worker(queue.Name(), work, willow.Lease(veryLong)).RunUntilEmpty(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -27,6 +31,38 @@ func addOne(t *testing.T, queue *willow.Queue, data any) willow.ID {
 		t.Fatal(err)
 	}
 	return added.Item
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (send roundTripper) RoundTrip(request *http.Request) (*http.Response, error) { return send(request) }
+
+// observed returns a client that waits in short parts, and calls notify with the number of each request for a result.
+func observed(t *testing.T, server string, notify func(request int32)) *willow.Client {
+	t.Helper()
+	var requests atomic.Int32
+	transport := &http.Transport{}
+	t.Cleanup(transport.CloseIdleConnections)
+	send := roundTripper(func(request *http.Request) (*http.Response, error) {
+		if strings.HasSuffix(request.URL.Path, "/result") {
+			notify(requests.Add(1))
+		}
+		return transport.RoundTrip(request)
+	})
+	client, err := willow.New(server, willow.WithHTTPClient(&http.Client{Transport: send}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = client.Close() })
+	willow.SetWaitPart(client, 100*time.Millisecond)
+	return client
+}
+
+// outlastRetries returns when the client has sent more requests than an ordinary call has attempts.
+func outlastRetries(t *testing.T, requests *atomic.Int32) {
+	t.Helper()
+	enough := requests.Load() + int32(willow.DefaultRetryPolicy.Attempts) + 1
+	eventually(t, "retries", func() bool { return requests.Load() >= enough })
 }
 
 type report struct {
@@ -136,7 +172,7 @@ func TestAReportLearnsThatTheItemWasCancelled(t *testing.T) {
 		item.Report("40%")
 		select {
 		case <-ctx.Done():
-		case <-time.After(5 * time.Second): // Earlier than the next heartbeat.
+		case <-time.After(patience):
 		}
 		if cause := context.Cause(ctx); !errors.Is(cause, willow.ErrItemCancelled) || !errors.Is(cause, willow.ErrLeaseLost) {
 			t.Error(cause)
@@ -151,13 +187,17 @@ func TestAReportLearnsThatTheItemWasCancelled(t *testing.T) {
 
 func TestAnEndedContextSaysHowFarTheWorkIs(t *testing.T) {
 	client, queue := newQueue(t)
-	// So the first answer comes long before the deadline, even on a busy machine.
-	willow.SetWaitPart(client, 100*time.Millisecond)
 	expect := func(item willow.ID, want string) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
-		err := queue.Result(ctx, item, nil)
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		// The deadline passes after the first response.
+		producer := observed(t, os.Getenv("WILLOW_SERVER"), func(request int32) {
+			if request == 2 {
+				cancel(context.DeadlineExceeded)
+			}
+		})
+		err := producer.Space(t.Name()).Queue(queue.Name()).Result(ctx, item, nil)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), " is not done: "+want+": ") {
 			t.Error(err)
 		}
@@ -182,8 +222,8 @@ func TestAnEndedContextSaysHowFarTheWorkIs(t *testing.T) {
 
 func TestAWaitForAResultGoesOnWhileTheServerRestarts(t *testing.T) {
 	server := willowtest.Start(t)
-	client := server.Client(t)
-	willow.SetWaitPart(client, 300*time.Millisecond)
+	var requests atomic.Int32
+	client := observed(t, server.URL, requests.Store)
 	queue := client.Queue("q")
 	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
 		t.Fatal(err)
@@ -192,10 +232,9 @@ func TestAWaitForAResultGoesOnWhileTheServerRestarts(t *testing.T) {
 	ended := make(chan error)
 	var output int
 	go func() { ended <- queue.Result(t.Context(), item, &output) }()
-	time.Sleep(time.Second)
+	eventually(t, "the second part of the wait", func() bool { return requests.Load() > 1 })
 	server.Kill()
-	// An ordinary call would fail after a second.
-	time.Sleep(3 * time.Second)
+	outlastRetries(t, &requests)
 	server.Restart(t)
 	work(t, queue, client, func(_ context.Context, item *willow.Item) error {
 		item.Output = 7
@@ -208,7 +247,8 @@ func TestAWaitForAResultGoesOnWhileTheServerRestarts(t *testing.T) {
 
 func TestAWaitForAResultCanBeginWhileTheServerIsAway(t *testing.T) {
 	server := willowtest.Start(t)
-	client := server.Client(t)
+	var requests atomic.Int32
+	client := observed(t, server.URL, requests.Store)
 	queue := client.Queue("q")
 	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {
 		t.Fatal(err)
@@ -217,7 +257,7 @@ func TestAWaitForAResultCanBeginWhileTheServerIsAway(t *testing.T) {
 	server.Kill()
 	ended := make(chan error)
 	go func() { ended <- queue.Result(t.Context(), item, nil) }()
-	time.Sleep(3 * time.Second)
+	outlastRetries(t, &requests)
 	server.Restart(t)
 	work(t, queue, client, func(context.Context, *willow.Item) error { return nil })
 	if err := <-ended; err != nil {

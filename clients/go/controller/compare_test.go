@@ -168,6 +168,10 @@ func (c *comparison) step() {
 	case operation < 2:
 		c.added = key
 	case operation == 5:
+		if c.isStrict && c.again[key] {
+			// Otherwise, the queues could agree only because none of them has started it again yet.
+			c.added = key
+		}
 		delete(c.again, key)
 	}
 }
@@ -278,13 +282,13 @@ func TestQueueAgreesOnARealServer(t *testing.T) {
 	for seed := range uint64(200) {
 		running.Go(func() {
 			// On a busy machine, a short lease could end.
-			queue := NewTypedQueue[string](client, Lease(time.Minute))(fmt.Sprint("test-", seed), newLimiter())
+			queue := NewTypedQueue[string](client, Lease(time.Hour))(fmt.Sprint("test-", seed), newLimiter())
 			// Delays never overlap in even sequences. So nothing depends on how fast the server is.
 			c := newComparison(2*seed, queue)
 			defer c.close()
 			for range operations / 2 {
 				c.step()
-				if err := c.check(1000); err != nil {
+				if err := c.check(int(2 * patience / grid)); err != nil {
 					t.Errorf("seed %d: %v", seed, err)
 					return
 				}

@@ -120,6 +120,12 @@ func TestTheFailureOfAnEarlierVersionDoesNotCount(t *testing.T) {
 	object.Object["status"] = status
 	r := newRollouts(t, object)
 	ended := r.start(t)
+	for start := time.Now(); isHeld(Deployment, r.get(t)); time.Sleep(time.Millisecond) {
+		if time.Since(start) > patience {
+			t.Fatal("the object does not get its turn")
+		}
+	}
+	// A controller that counted the old failure would end the turn during this time.
 	time.Sleep(2 * lookEvery)
 	object = r.get(t)
 	object.Object["status"] = map[string]any{

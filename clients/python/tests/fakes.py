@@ -1,6 +1,7 @@
 """Servers that are not Willow."""
 
 import json
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -11,6 +12,7 @@ import httpx
 import pytest
 
 from willow_client import Client, RetryPolicy
+from willow_client._clock import now
 
 Answer = Callable[[httpx.Request], httpx.Response]
 QUICK = RetryPolicy(first_delay=0.001, max_delay=0.01)
@@ -72,9 +74,13 @@ class Clock:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.slept = 0.0
-        real = time.clock_gettime
-        monkeypatch.setattr(time, "clock_gettime", lambda clock: real(clock) + self.slept)
+        self._real, self._stopped_at = time.clock_gettime, 0
+        monkeypatch.setattr(time, "clock_gettime", lambda clock: (self._stopped_at or self._real(clock)) + self.slept)
         monkeypatch.setattr("willow_client._leases.LOOK_PAUSE", 0.01)
+
+    def stop(self) -> None:
+        """From now on, only `slept` moves the clock."""
+        self._stopped_at = math.ceil(now() - self.slept)
 
 
 class ConnectionServer(ThreadingHTTPServer):

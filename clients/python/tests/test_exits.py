@@ -30,11 +30,18 @@ async def main():
 asyncio.run(main())""",
 }
 START = "import asyncio, os, sys; from willow_client import AsyncClient, Client; server = os.environ['WILLOW_SERVER']\n"
+PATIENT = """
+from willow_client import _leases, _tasks, _threads
+_leases.GIVE_BACK_TIMEOUT = _tasks.GIVE_BACK_TIMEOUT = _threads.GIVE_BACK_TIMEOUT = 60
+_tasks.CLOSE_TIMEOUT = _threads.CLOSE_TIMEOUT = 90
+"""
+"""Makes a program wait for its releases at exit, even if the server stalls."""
 
 
 def run(server: testing.Server, program: str) -> None:
     environment = os.environ | {"WILLOW_SERVER": server.url}
-    subprocess.run([sys.executable, "-c", START + program], env=environment, stderr=subprocess.DEVNULL, timeout=120)
+    command = [sys.executable, "-c", START + PATIENT + program]
+    subprocess.run(command, env=environment, stderr=subprocess.DEVNULL, timeout=120)
 
 
 @pytest.mark.parametrize("name", PROGRAMS)
@@ -53,7 +60,9 @@ def test_a_forked_process_gives_back_nothing_of_its_parent(server: testing.Serve
 
 def test_a_program_ends_soon_although_its_server_hangs() -> None:
     with testing.server() as server:
-        program = START + f"{BLOCKING.format(name='hangs')}; print(flush=True); input()"
+        # No timeout of the client ends a request within the time that this test allows.
+        client = "client = Client(server, timeout=600, attempt_timeout=600)"
+        program = START + f"{client}; {TAKE.format(name='hangs')}; print(flush=True); input()"
         environment = os.environ | {"WILLOW_SERVER": server.url}
         with subprocess.Popen(
             [sys.executable, "-c", program], env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -61,7 +70,7 @@ def test_a_program_ends_soon_although_its_server_hangs() -> None:
             assert process.stdout and process.stdout.readline()
             os.kill(server._process.pid, signal.SIGSTOP)
             try:
-                process.communicate(b"\n", timeout=20)
+                process.communicate(b"\n", timeout=60)
             finally:
                 process.kill()
                 server.kill()

@@ -189,7 +189,7 @@ def test_processes_of_gunicorn_get_the_answers_to_their_own_calls(server: testin
     command = [sys.executable, "-m", "gunicorn", "--preload", "--workers=2", f"--bind={address}", "preloaded:app"]
     with (
         subprocess.Popen(command, cwd=tmp_path, env=os.environ | {"WILLOW_SERVER": server.url}) as gunicorn,
-        httpx.Client(base_url=f"http://{address}") as http,
+        httpx.Client(base_url=f"http://{address}", timeout=60) as http,
         ThreadPoolExecutor(8) as threads,
     ):
         try:

@@ -3,14 +3,13 @@
 import asyncio
 import json
 import threading
-import time
 from typing import Any
 
 import httpx
 import pytest
 from fakes import Answer, Clock, Fake, LockServer, fails, refuses
 
-from willow_client import AsyncClient, Item, LeaseLostError
+from willow_client import AsyncClient, Item, LeaseLostError, testing
 
 
 @pytest.mark.parametrize(
@@ -20,23 +19,22 @@ def test_a_lock_without_heartbeats_is_lost(heartbeat: Answer) -> None:
     server = LockServer(60)
     with pytest.raises(LeaseLostError), Fake(server).client().lock({"deploy": "web"}) as lock:
         server.heartbeat = heartbeat
-        assert lock.wait_until_lost(10)
+        assert lock.wait_until_lost(60)
         with pytest.raises(LeaseLostError):
             lock.check()
 
 
-def test_a_hold_says_that_others_need_its_room() -> None:
+def test_a_hold_says_that_others_need_its_capacity(clock: Clock) -> None:
     def server(request: httpx.Request) -> httpx.Response:
-        lease = {"expires_in_ms": 3000}
+        lease = {"expires_in_ms": 600_000}
         if request.url.path.endswith("/increment"):
             return httpx.Response(200, json={"hold": lease | {"id": "h"}})
         return httpx.Response(200, json=lease | {"wanted_back": True})
 
     with Fake(server).client().hold({"team": "ads"}) as hold:
-        end = time.monotonic() + 60
-        while not hold.is_wanted_back and time.monotonic() < end:
-            time.sleep(0.01)
-        assert hold.is_wanted_back and not hold.is_lost
+        clock.slept += 60
+        testing.wait_until(lambda: hold.is_wanted_back, "the heartbeat")
+        assert not hold.is_lost
 
 
 def test_no_thread_outlives_its_lock() -> None:

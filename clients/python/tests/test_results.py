@@ -5,7 +5,6 @@ import copy
 import json
 import pickle
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, get_args
@@ -58,16 +57,27 @@ def test_the_producer_gets_what_the_function_returns(client: Client, output: obj
 
 def test_the_producer_waits(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_core, "WAIT_PART", 0.2)
+    parts, call = [], _core.Core.call
+
+    async def observed(core: _core.Core, sent: _core.Call) -> Any:
+        reply = await call(core, sent)
+        if sent.operation.endswith("/result"):
+            parts.append(reply)
+        return reply
+
+    monkeypatch.setattr(_core.Core, "call", observed)
 
     @client.worker("pages")
     def add_one(item: Item) -> int:
-        time.sleep(1)
+        testing.wait_until(lambda: len(parts) >= 2, "two parts of the wait")
         return int(item.data) + 1
 
     with ThreadPoolExecutor() as pool:
         pool.submit(add_one.run, signals=False)
-        assert client.queue("pages").enqueue(key_values=SITE, data=1).result(60) == 2
-        add_one.stop()
+        try:
+            assert client.queue("pages").enqueue(key_values=SITE, data=1).result(60) == 2
+        finally:
+            add_one.stop()
 
 
 @pytest.mark.parametrize("output", [object(), float("nan"), {1, 2}, "x" * 16_383, json.loads("[" * 300 + "]" * 300)])
@@ -208,7 +218,7 @@ def test_an_async_wait_can_be_cancelled(client: Client, server: testing.Server) 
                 return [item.id]
 
             await build.run(until_empty=True)
-            assert await added.result(10) == await here.queue("pages").result(added["item"]) == [added["item"]]
+            assert await added.result(60) == await here.queue("pages").result(added["item"]) == [added["item"]]
 
     asyncio.run(main())
 

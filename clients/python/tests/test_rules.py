@@ -122,18 +122,21 @@ def test_a_grant_without_an_answer_is_given_back() -> None:
 
 def test_a_cancelled_dequeue_is_given_back() -> None:
     seen: list[httpx.Request] = []
+    arrived = asyncio.Event()
 
     async def answer(request: httpx.Request) -> httpx.Response:
         seen.append(request)
         if request.url.path.endswith("/dequeue"):
+            arrived.set()
             await asyncio.Event().wait()
         return httpx.Response(200, json={"undone": True})
 
     async def main() -> None:
         async with AsyncClient("http://a", http=httpx.AsyncClient(transport=httpx.MockTransport(answer))) as client:
+            dequeue = asyncio.create_task(client.queue("builds").dequeue(wait_ms=60_000))
+            await arrived.wait()
             with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.01):
-                    await client.queue("builds").dequeue(wait_ms=60_000)
+                await asyncio.wait_for(dequeue, 0)
 
     asyncio.run(main())
     taken, cancelled = seen

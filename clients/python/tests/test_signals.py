@@ -103,6 +103,8 @@ def test_a_handler_that_ends_the_program_does_so_after_the_work(client: Client) 
 
     def work(_: object) -> None:
         os.kill(os.getpid(), signal.SIGTERM)
+        testing.wait_until(lambda: WORKERS._are_stopping, "the signal to be heard")
+        # A handler that ran too early would end the program during this time.
         time.sleep(0.1)
         done.append(True)
 

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from fakes import QUICK, Answer, Clock, Fake, answers, fails, refuses
 
-from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RetryPolicy, ServerError
+from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RetryPolicy, ServerError, testing
 from willow_client._retries import Attempts, Failure
 
 DAY = 24 * 60 * 60
@@ -111,6 +111,7 @@ def test_nobody_loses_the_place_in_line_by_a_pause() -> None:
 @pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
 @pytest.mark.parametrize("what", ["lock", "hold"])
 def test_failure_41_whoever_stood_still_gets_in_line_again(clock: Clock, what: str, is_async: bool) -> None:
+    clock.stop()
     waits: list[int] = []
 
     def answer(request: httpx.Request) -> httpx.Response:
@@ -132,7 +133,7 @@ def test_failure_41_whoever_stood_still_gets_in_line_again(clock: Clock, what: s
     else:
         with Fake(answer).client() as client, getattr(client, what)({"deploy": "web"}, wait=60):
             pass
-    assert len(waits) == 2 and waits[0] == 60_000 and 23_000 < waits[1] <= 24_000
+    assert waits == [60_000, 24_000]
 
 
 def test_a_server_may_restart_when_it_is_your_turn(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -151,13 +152,19 @@ def test_a_worker_stops_although_its_server_is_away() -> None:
     fake = Fake(still_waits, fails(httpx.ConnectError))
     with Client("http://a", http=httpx.Client(transport=httpx.MockTransport(fake))) as client:
         worker = client.worker("builds")(lambda _: None)
-        threading.Timer(0.1, worker.stop).start()
+
+        def stop() -> None:
+            testing.wait_until(lambda: len(fake.seen) > 2, "a retry")
+            worker.stop()
+
+        threading.Thread(target=stop).start()
         worker.run()
 
 
 @pytest.mark.parametrize("retry", [QUICK, RetryPolicy(attempts=1)], ids=["retries", "no retries"])
 @pytest.mark.parametrize("servers", ["http://a", "http://a,http://b"])
 def test_an_older_server_says_nothing_until_the_end(clock: Clock, retry: RetryPolicy, servers: str) -> None:
+    clock.stop()
     limits: list[float] = []
 
     def be_silent(request: httpx.Request) -> httpx.Response:
@@ -179,6 +186,7 @@ def test_a_wait_ends_in_time_even_if_the_server_says_nothing(clock: Clock) -> No
             raise httpx.ReadTimeout("no answer", request=request)
         return httpx.Response(200, json={"undone": True})
 
+    clock.stop()
     with pytest.raises(NoAnswerError):
         Fake(be_silent).client().lock({"deploy": "web"}, wait=300)
     assert 329 < clock.slept < 331

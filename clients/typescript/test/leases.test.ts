@@ -8,6 +8,7 @@ import { mock, test } from "node:test";
 import { type Held, type Item, LeaseLostError, type Willow } from "../src/index.js";
 import { waitUntil } from "../src/testing.js";
 import { after } from "../src/time.js";
+import { stopClock } from "./clock.js";
 import { Fake, hangs, hangsUp, refuses } from "./fake.js";
 
 const day = 86_400_000;
@@ -111,8 +112,8 @@ test("a block says at its end that the lock was lost", async () => {
   assert.equal(fake.seen.length, 2);
 });
 
-test("work that has to stop keeps its item until it has done so", async () => {
-  const fake = granting(6000);
+test("work that has to stop keeps its item until it has done so", async (t) => {
+  const [fake, advance] = [granting(day), stopClock(t)];
   const [enough, beats] = [new AbortController(), () => fake.seen.filter(({ url }) => url.endsWith("extend")).length];
   const worker = fake.client().worker(
     "q",
@@ -120,6 +121,7 @@ test("work that has to stop keeps its item until it has done so", async () => {
       enough.abort();
       await once(signal, "abort");
       const before = beats();
+      advance(day / 2);
       await waitUntil(() => beats() > before, "a heartbeat");
     },
     { grace: 1 },

@@ -91,7 +91,7 @@ test("advice names methods and options", async () => {
   const long = new Fake(refuses("OUT_OF_BOUNDS", 400, { field: "ttl_ms", bounds: "100 to 200" })).client();
   assert.equal(await said(long.lock({ a: 1 })), "OUT_OF_BOUNDS: lease is out of bounds: 100 to 200 ms");
   const unknown = { detail: "nobody knows", advice: "retry with the same `request_id`", reason: "nobody knows" };
-  const client = new Fake(refuses("OUTCOME_UNKNOWN", 500, unknown)).client();
+  const client = new Fake(refuses("OUTCOME_UNKNOWN", 500, unknown)).client("http://a", { retry: { patience: 10 } });
   assert.equal(
     await said(client.queues.create({ name: "a" })),
     "OUTCOME_UNKNOWN: nobody knows; check whether the change was applied before you retry",

@@ -46,15 +46,19 @@ after(async () => {
   rmSync(installed, { recursive: true });
 });
 
-/** Compiles a program with these settings, and runs it. */
-function run(name: string, module: string, moduleResolution: string): string {
+/** Compiles programs with these settings. */
+function compile(names: string[], module: string, moduleResolution: string): void {
   const tsc = join(packageFolder, "node_modules/typescript/bin/tsc");
-  writeFileSync(join(installed, name), program);
+  for (const name of names) writeFileSync(join(installed, name), program);
   const settings = ["--module", module, "--moduleResolution", moduleResolution, "--target", "es2022"];
-  execFileSync(process.execPath, [tsc, "--strict", "--types", "node", ...settings, name], {
+  execFileSync(process.execPath, [tsc, "--strict", "--skipDefaultLibCheck", "--types", "node", ...settings, ...names], {
     cwd: installed,
     stdio: "inherit",
   });
+}
+
+/** Runs a compiled program. */
+function run(name: string): string {
   return execFileSync(process.execPath, [name.replace("ts", "js")], {
     cwd: installed,
     encoding: "utf8",
@@ -63,9 +67,9 @@ function run(name: string, module: string, moduleResolution: string): string {
 }
 
 test("programs with CommonJS and with ES modules can use it", () => {
-  assert.equal(run("old.ts", "commonjs", "node10"), "true function\n");
-  assert.equal(run("required.cts", "node16", "node16"), "true function\n");
-  assert.equal(run("imported.mts", "node16", "node16"), "true function\n");
+  compile(["old.ts"], "commonjs", "node10");
+  compile(["required.cts", "imported.mts"], "node16", "node16");
+  for (const name of ["old.ts", "required.cts", "imported.mts"]) assert.equal(run(name), "true function\n", name);
   const code = 'const { Willow } = require("willow-client"); console.log(typeof Willow)';
   assert.equal(execFileSync(process.execPath, ["-e", code], { cwd: installed, encoding: "utf8" }), "function\n");
 });

@@ -52,16 +52,35 @@ test("the producer gets what the function returns", async () => {
   }
 });
 
+/** Returns a client, and counts the responses and the failures of its requests for a result. */
+function observed(url: string) {
+  const counts = { responses: 0, failures: 0 };
+  const count: typeof fetch = async (url, init) => {
+    const step = Number(String(url).includes("/result"));
+    try {
+      const response = await fetch(url, init);
+      counts.responses += step;
+      return response;
+    } catch (error) {
+      counts.failures += step;
+      throw error;
+    }
+  };
+  // An ordinary call fails after 5 attempts.
+  const outlastsRetries = () => waitUntil(() => counts.failures > 5, "more attempts than an ordinary call has");
+  return { client: new Willow(url, { warn: () => {}, fetch: count }), counts, outlastsRetries };
+}
+
 test("the producer waits, also while the server restarts", async () => {
   const other = await Server.start();
-  const client = new Willow(other.url, { warn: () => {} });
+  const { client, counts, outlastsRetries } = observed(other.url);
   client["core"].waitPart = 0.5;
   await client.queues.create({ name: "pages" });
   const added = await client.queue("pages").enqueue({ key_values, data: 1 });
   const result = added.result<number>({ timeout: "1m" });
-  await new Promise((resolve) => setTimeout(resolve, 1000));
+  await waitUntil(() => counts.responses > 1, "two parts of the wait");
   await other.kill();
-  await new Promise((resolve) => setTimeout(resolve, 3000));
+  await outlastsRetries();
   await other.restart();
   await client.worker<number>("pages", ({ data }) => data + 1).runUntilEmpty();
   assert.equal(await result, 2);
@@ -73,13 +92,14 @@ test("a wait can begin while the server is away", async () => {
   await first.stop();
   const other = await Server.start("--listen", new URL(first.url).host);
   assert.equal(other.url, first.url);
-  const client = new Willow(other.url, { warn: () => {} });
+  const { client, counts, outlastsRetries } = observed(other.url);
   await client.queues.create({ name: "pages" });
   const added = await client.queue("pages").enqueue({ key_values });
   await other.kill();
   await assert.rejects(added.result({ timeout: "1.5s" }), { name: "TimeoutError", message: /no server reported/ });
+  counts.failures = 0;
   const result = added.result({ timeout: "1m" });
-  await new Promise((resolve) => setTimeout(resolve, 2000));
+  await outlastsRetries();
   await other.restart();
   await client.worker("pages", () => "back").runUntilEmpty();
   assert.equal(await result, "back");

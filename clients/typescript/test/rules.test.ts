@@ -177,7 +177,7 @@ test("whoever stood still gets in line again", async () => {
   };
   for (const [path, take] of Object.entries(takes)) {
     const waits: number[] = [];
-    const uptime = os.uptime;
+    const [uptime, start] = [os.uptime, performance.now()];
     const fake = new Fake(async (request) => {
       const { pathname } = new URL(request.url);
       if (pathname.endsWith("heartbeat"))
@@ -194,7 +194,9 @@ test("whoever stood still gets in line again", async () => {
     }
     assert.equal(waits.length, 2);
     assert.equal(waits[0], 60_000);
-    assert(waits[1]! > 23_000 && waits[1]! <= 24_000, `${waits[1]}`);
+    // Real time counts, too.
+    const elapsed = performance.now() - start;
+    assert(waits[1]! > 23_000 - elapsed && waits[1]! <= 24_000, `${waits[1]}`);
   }
 });
 
