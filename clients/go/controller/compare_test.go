@@ -257,6 +257,7 @@ func (c *comparison) close() {
 }
 
 func TestQueueAgreesWithTheQueuesInMemory(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(sequences) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newComparison(seed, newQueue(newFakeServer(), newLimiter(), newOptions("test")))

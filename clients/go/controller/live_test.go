@@ -86,11 +86,16 @@ func (w *liveWorld) settled(after string) {
 }
 
 func TestPeopleMayDoAnythingWithTheQueue(t *testing.T) {
+	// It mostly waits.
+	t.Parallel()
+	// A replica cannot release its membership while the server is down, so its slots are idle until this lease expires.
+	// The lease must therefore be much shorter than the deadline, but longer than any stall of this process.
+	const lease = patience / 4
 	server := willowtest.Start(t)
 	client := server.Client(t)
 	w := &liveWorld{t: t, versions: map[string]int{}, reconciled: map[string]int{}, running: map[string]bool{}}
 	for range 3 {
-		queue := NewTypedQueue[string](server.Client(t), Lease(patience))("live", newLimiter())
+		queue := NewTypedQueue[string](server.Client(t), Lease(lease))("live", newLimiter())
 		w.queues = append(w.queues, queue)
 		for range 3 {
 			go w.work(queue)
