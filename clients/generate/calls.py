@@ -116,7 +116,7 @@ def read_call(name: str, operation: str, about: dict[str, Any], schemas: Any, sy
     elif media == "text/event-stream":
         kind = "follow"
     elif "x-willow-grants" in about:
-        # It may be granted something, which the client gives back if nobody gets the answer.
+        # It may be granted something, which the client gives back if the response is lost.
         kind = "grant"
     elif "Idempotency-Key" in parameters and "x-willow-repeatable" not in about:
         kind = "change"

@@ -7,7 +7,7 @@ import textwrap
 from dataclasses import dataclass
 from typing import Any
 
-# Names that nobody understands without the API, or that the clients use for something else.
+# Names that are unclear without the API, or that the clients use for something else.
 NAMES = {
     "Access": "PlanAccess",
     "Cluster": "ClusterInfo",

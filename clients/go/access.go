@@ -10,15 +10,15 @@ func (c *Client) Access() Access { return Access{c} }
 
 // List returns who may do what: all identities, and all issuers of signed tokens.
 func (a Access) List(ctx context.Context) (*AccessList, error) {
-	return repeat[AccessList](ctx, a.client, newCall("GET /v1/access"))
+	return sendIdempotent[AccessList](ctx, a.client, newCall("GET /v1/access"))
 }
 
-// Can says whether you, or somebody else, may do something, and why.
+// Can says whether you, or another identity, may do something, and why.
 func (a Access) Can(ctx context.Context, request CanRequest) (*CanReply, error) {
-	return repeat[CanReply](ctx, a.client, newCall("POST /v1/access/can").json(request))
+	return sendIdempotent[CanReply](ctx, a.client, newCall("POST /v1/access/can").json(request))
 }
 
-// CreateIdentity adds an identity. Only this answer has its token. The first identity must be an administrator. From
+// CreateIdentity adds an identity. Only this response has its token. The first identity must be an administrator. From
 // then on, every call needs a proof.
 func (a Access) CreateIdentity(ctx context.Context, request CreateIdentityRequest) (*IdentityWithToken, error) {
 	return change[IdentityWithToken](ctx, a.client, newCall("POST /v1/access/identities").json(request), "")
@@ -35,7 +35,7 @@ func (a Access) DeleteIdentity(ctx context.Context, identity string) (*DeletedId
 	return change[DeletedIdentity](ctx, a.client, newCall("DELETE /v1/access/identities/{identity}", identity), "")
 }
 
-// CreateToken gives an identity a new token. Only this answer has it. The old one stays valid for a while.
+// CreateToken gives an identity a new token. Only this response has it. The old one stays valid for a while.
 func (a Access) CreateToken(ctx context.Context, identity string, request CreateTokenRequest) (*IdentityWithToken, error) {
 	call := newCall("POST /v1/access/identities/{identity}/tokens", identity).json(request)
 	return change[IdentityWithToken](ctx, a.client, call, "")
@@ -66,15 +66,15 @@ func (a Access) DeleteProvider(ctx context.Context, provider string) error {
 
 // ListProviders returns the providers at which people can log in. It needs no token.
 func (a Access) ListProviders(ctx context.Context) (*ProviderList, error) {
-	return repeat[ProviderList](ctx, a.client, newCall("GET /v1/access/providers"))
+	return sendIdempotent[ProviderList](ctx, a.client, newCall("GET /v1/access/providers"))
 }
 
-// BeginLogin begins a login. Send the browser to the URL in the answer.
+// BeginLogin begins a login. Send the browser to the URL in the response.
 func (a Access) BeginLogin(ctx context.Context, request BeginLoginRequest) (*BeginLoginReply, error) {
-	return repeat[BeginLoginReply](ctx, a.client, newCall("POST /v1/access/login/begin").json(request))
+	return sendIdempotent[BeginLoginReply](ctx, a.client, newCall("POST /v1/access/login/begin").json(request))
 }
 
-// FinishLogin finishes a login with the answer of the provider, and returns a token for the person.
+// FinishLogin finishes a login with the response of the provider, and returns a token for the person.
 func (a Access) FinishLogin(ctx context.Context, request FinishLoginRequest) (*Login, error) {
 	return change[Login](ctx, a.client, newCall("POST /v1/access/login/finish").json(request), "")
 }

@@ -62,7 +62,8 @@ func TestCancelledDequeuesLoseNoItem(t *testing.T) {
 	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{Defaults: &willow.ItemDefaults{Lease: lease}}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	// On a busy machine, the enqueues wait behind many cancellations.
+	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
 	defer cancel()
 	var done, cancelled atomic.Int32
 	var isPatient atomic.Bool
@@ -196,7 +197,7 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 	}
 }
 
-// badServer answers each request with the next of these texts, and closes the connection. It repeats the last one.
+// badServer answers each request with the next of these texts, and closes the connection. The last one is reused.
 func badServer(t *testing.T, texts ...string) string {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

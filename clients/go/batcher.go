@@ -8,15 +8,15 @@ import (
 )
 
 const (
-	// fewCalls is how many calls may be on their way before later ones wait for each other.
-	fewCalls = 2
-	// longestTurn is how long a call can hold back later ones.
-	longestTurn = 2 * time.Millisecond
+	// maxInFlight is how many calls may be in flight before later ones wait for each other.
+	maxInFlight = 2
+	// maxBatchDelay is how long a call can hold back later ones.
+	maxBatchDelay = 2 * time.Millisecond
 )
 
-// A batcher collects what comes while a few calls are on their way, so that it can leave in one call.
+// A batcher collects what comes while a few calls are in flight, so that it can leave in one call.
 //
-// Each call needs a turn, which ends with its answer, or after a short time. So nothing waits while there is little to do, and
+// Each call needs a turn, which ends with its response, or after a short time. So nothing waits while there is little to do, and
 // nothing waits long for a slow call.
 type batcher[T sized] struct {
 	// How many turns there are, and how long one lasts at most.
@@ -25,7 +25,7 @@ type batcher[T sized] struct {
 	// The maximum number of members of a batch, and its maximum size.
 	most     int
 	maxBytes func() int
-	// Sends a batch, and calls done when it has the answer. It runs in a goroutine of its own.
+	// Sends a batch, and calls done when it has the response. It runs in a goroutine of its own.
 	send func(batch []T, done func())
 
 	mutex sync.Mutex

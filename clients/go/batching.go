@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Small calls that are ready at the same moment share one request: a bundle. This happens below the repeats, so a bundle holds
+// Small calls that are ready at the same moment share one request: a batch. This happens below the retries, so a batch holds
 // one try of each call. Each keeps its request id, its time limit and its error.
 //
 // Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
@@ -21,13 +21,13 @@ import (
 // maxLanes is how many lanes a client remembers.
 const maxLanes = 1024
 
-// A lack remembers for a while that a server lacks a call.
-type lack struct{ since atomic.Pointer[time.Time] }
+// A routeSupport remembers for a while that a server does not support a route.
+type routeSupport struct{ since atomic.Pointer[time.Time] }
 
-func (l *lack) note() { l.since.Store(new(time.Now())) }
+func (l *routeSupport) note() { l.since.Store(new(time.Now())) }
 
 // left returns how long to do without the call. It is not above 0 if the client may ask.
-func (l *lack) left() time.Duration {
+func (l *routeSupport) left() time.Duration {
 	if since := l.since.Load(); since != nil {
 		return batchPause - time.Since(*since)
 	}
@@ -36,7 +36,7 @@ func (l *lack) left() time.Duration {
 
 // batchSupport is what the client has learned about the batches that a server accepts.
 type batchSupport struct {
-	lack
+	routeSupport
 	// The size limit after a 413, or 0.
 	shrunk atomic.Int64
 }
@@ -55,16 +55,16 @@ func (s *batchSupport) noteRefusal(status int, code Code, size int) {
 	}
 }
 
-// A bundler has the lanes of a client.
-type bundler struct {
+// A callBatcher has the lanes of a client.
+type callBatcher struct {
 	// One for each server.
-	lacks []batchSupport
+	support []batchSupport
 
 	mutex sync.Mutex
 	lanes map[laneKey]*lane
 }
 
-// laneKey is what the calls of a bundle have in common.
+// laneKey is what the calls of a batch have in common.
 type laneKey struct {
 	server int64
 	space  string
@@ -74,21 +74,21 @@ type laneKey struct {
 	hasOwnID bool
 }
 
-// A lane makes bundles of calls that fit together.
+// A lane makes batches of calls that fit together.
 type lane struct {
 	laneKey
-	batcher[*bundled]
+	batcher[*batchedCall]
 	client *Client
 }
 
-// bundled is one try of a call that waits for its part of an answer.
-type bundled struct {
+// batchedCall is one try of a call that waits for its part of a response.
+type batchedCall struct {
 	// Ends when the caller no longer waits.
 	ctx   context.Context
 	lane  *lane
 	call  *call
 	trace string
-	// Has room for the one outcome.
+	// Buffers the one outcome.
 	outcome chan outcome
 }
 
@@ -101,35 +101,35 @@ type outcome struct {
 	done func()
 }
 
-func (b *bundled) size() int { return len(b.call.path) + len(b.call.body) + len(b.trace) + 128 }
+func (b *batchedCall) size() int { return len(b.call.path) + len(b.call.body) + len(b.trace) + 128 }
 
-// canBundle reports whether this server gets bundles now.
-func (c *core) canBundle(server int64) bool {
-	return c.bundler != nil && c.bundler.lacks[server].left() <= 0
+// canBatch reports whether this server gets batches now.
+func (c *core) canBatch(server int64) bool {
+	return c.callBatcher != nil && c.callBatcher.support[server].left() <= 0
 }
 
 func (c *Client) lane(key laneKey) *lane {
-	bundler := c.core.bundler
-	bundler.mutex.Lock()
-	defer bundler.mutex.Unlock()
-	found := bundler.lanes[key]
+	callBatcher := c.core.callBatcher
+	callBatcher.mutex.Lock()
+	defer callBatcher.mutex.Unlock()
+	found := callBatcher.lanes[key]
 	if found == nil {
-		if bundler.lanes == nil || len(bundler.lanes) >= maxLanes {
-			bundler.lanes = map[laneKey]*lane{}
+		if callBatcher.lanes == nil || len(callBatcher.lanes) >= maxLanes {
+			callBatcher.lanes = map[laneKey]*lane{}
 		}
 		found = &lane{laneKey: key, client: c}
-		found.batcher = batcher[*bundled]{
-			turns: fewCalls, longest: longestTurn, send: found.sendBundle,
-			most: batchMaxCalls, maxBytes: bundler.lacks[key.server].maxBytes,
+		found.batcher = batcher[*batchedCall]{
+			turns: maxInFlight, longest: maxBatchDelay, send: found.sendBatch,
+			most: batchMaxCalls, maxBytes: callBatcher.support[key.server].maxBytes,
 		}
-		bundler.lanes[key] = found
+		callBatcher.lanes[key] = found
 	}
 	return found
 }
 
-// bundle sends a call together with others, if it can and if there are some.
-func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
-	if !call.mayBundle || call.wait > 0 || len(call.body) > batchMaxCallBytes || !c.core.canBundle(server) {
+// sendBatched sends a call together with others, if it can and if there are some.
+func (c *Client) sendBatched(ctx context.Context, server int64, call *call) outcome {
+	if !call.mayBatch || call.wait > 0 || len(call.body) > batchMaxCallBytes || !c.core.canBatch(server) {
 		return outcome{}
 	}
 	round, _ := ctx.Value(roundKey{}).(*round)
@@ -142,7 +142,7 @@ func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
 			return outcome{done: done}
 		}
 	}
-	try := &bundled{ctx: ctx, lane: lane, call: call, outcome: make(chan outcome, 1)}
+	try := &batchedCall{ctx: ctx, lane: lane, call: call, outcome: make(chan outcome, 1)}
 	if c.core.trace != nil {
 		try.trace = c.core.trace(ctx)
 	}
@@ -153,8 +153,8 @@ func (c *Client) bundle(ctx context.Context, server int64, call *call) outcome {
 	case outcome := <-try.outcome:
 		return outcome
 	case <-ctx.Done():
-		// Another call of the bundle may be the slow one.
-		call.mayBundle = false
+		// Another call of the batch may be the slow one.
+		call.mayBatch = false
 		return outcome{err: ctx.Err()}
 	}
 }
@@ -169,9 +169,9 @@ func queueOf(path string) string {
 	return queue
 }
 
-// sendBundle sends the calls whose callers still wait, and gives each its outcome.
-func (l *lane) sendBundle(batch []*bundled, done func()) {
-	var tries []*bundled
+// sendBatch sends the calls whose callers still wait, and gives each its outcome.
+func (l *lane) sendBatch(batch []*batchedCall, done func()) {
+	var tries []*batchedCall
 	for _, try := range batch {
 		if try.ctx.Err() == nil {
 			tries = append(tries, try)
@@ -193,17 +193,17 @@ func (l *lane) sendBundle(batch []*bundled, done func()) {
 	runtime.Gosched()
 }
 
-// exchange sends a bundle, and returns how to get the outcome of each call.
-func (l *lane) exchange(tries []*bundled) func(at int) outcome {
+// exchange sends a batch, and returns how to get the outcome of each call.
+func (l *lane) exchange(tries []*batchedCall) func(at int) outcome {
 	alone := func(int) outcome { return outcome{} }
 	core := l.client.core
-	if !core.canBundle(l.server) {
+	if !core.canBatch(l.server) {
 		return alone
 	}
-	ctx, cancel := whileAnybodyWaits(tries)
+	ctx, cancel := whileAnyCallerWaits(tries)
 	defer cancel()
 	call := newCall("POST /v1/calls")
-	call.body, call.hasOwnID, call.isBundle = bundleBody(tries), l.hasOwnID, true
+	call.body, call.hasOwnID, call.isBatch = batchBody(tries), l.hasOwnID, true
 	whole := l.client.exchange(ctx, core.servers[l.server], call)
 	if whole.err != nil {
 		return func(int) outcome { return whole }
@@ -228,12 +228,12 @@ func (l *lane) exchange(tries []*bundled) func(at int) outcome {
 				return outcome{response: response, body: answer.Body}
 			}
 		}
-		// This is no Willow server, but perhaps the stand-in of a test.
-		core.bundler.lacks[l.server].note()
+		// This is not a Willow server, but perhaps the stand-in of a test.
+		core.callBatcher.support[l.server].note()
 		return alone
 	case http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
 		http.StatusRequestEntityTooLarge:
-		core.bundler.lacks[l.server].noteRefusal(whole.response.StatusCode, reply.Code, len(call.body))
+		core.callBatcher.support[l.server].noteRefusal(whole.response.StatusCode, reply.Code, len(call.body))
 		return alone
 	}
 	return func(int) outcome { return whole }
@@ -247,8 +247,8 @@ func isAboutBatching(body []byte) bool {
 	return json.Unmarshal(body, &problem) == nil && problem.Field == "calls"
 }
 
-// whileAnybodyWaits returns a context that ends when the last caller has given up.
-func whileAnybodyWaits(tries []*bundled) (context.Context, context.CancelFunc) {
+// whileAnyCallerWaits returns a context that ends when the last caller has given up.
+func whileAnyCallerWaits(tries []*batchedCall) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
@@ -263,8 +263,8 @@ func whileAnybodyWaits(tries []*bundled) (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// bundleBody joins bodies that are JSON already. Package json would read them all again.
-func bundleBody(tries []*bundled) []byte {
+// batchBody joins bodies that are JSON already. Package json would read them all again.
+func batchBody(tries []*batchedCall) []byte {
 	size := 0
 	for _, try := range tries {
 		size += try.size()

@@ -26,14 +26,14 @@ type innerCall struct {
 }
 
 func innerCalls(body string) []innerCall {
-	var bundle struct{ Calls []innerCall }
-	if err := json.Unmarshal([]byte(body), &bundle); err != nil {
+	var batch struct{ Calls []innerCall }
+	if err := json.Unmarshal([]byte(body), &batch); err != nil {
 		panic(err)
 	}
-	return bundle.Calls
+	return batch.Calls
 }
 
-func isBundle(path string) bool { return strings.HasSuffix(path, "/v1/calls") }
+func isBatch(path string) bool { return strings.HasSuffix(path, "/v1/calls") }
 
 func after(delay time.Duration, then answer) answer {
 	return func(request *http.Request) (*http.Response, error) {
@@ -44,10 +44,10 @@ func after(delay time.Duration, then answer) answer {
 	}
 }
 
-// unbundles answers each call of a bundle as if it had come alone.
-func unbundles(single answer) answer {
+// unbatches answers each call of a batch as if it had come alone.
+func unbatches(single answer) answer {
 	return func(request *http.Request) (*http.Response, error) {
-		if !isBundle(request.URL.Path) {
+		if !isBatch(request.URL.Path) {
 			return single(request)
 		}
 		var parts []string
@@ -64,33 +64,33 @@ func unbundles(single answer) answer {
 	}
 }
 
-// forBundles grants all single calls, and answers bundles in this way.
-func forBundles(bundles answer) answer {
+// forBatches grants all single calls, and answers batches in this way.
+func forBatches(batches answer) answer {
 	return after(roundTrip, func(request *http.Request) (*http.Response, error) {
-		if isBundle(request.URL.Path) {
-			return bundles(request)
+		if isBatch(request.URL.Path) {
+			return batches(request)
 		}
 		return answers(200, acquired)(request)
 	})
 }
 
-func grantsAll() answer { return forBundles(unbundles(answers(200, acquired))) }
+func grantsAll() answer { return forBatches(unbatches(answers(200, acquired))) }
 
-// bundlingClient returns a client that makes bundles, although its HTTP client is that of a test.
-func (f *fakes) bundlingClient(t *testing.T, hosts string, options ...Option) *Client {
+// batchingClient returns a client that makes batches, although its HTTP client is that of a test.
+func (f *fakes) batchingClient(t *testing.T, hosts string, options ...Option) *Client {
 	client := f.client(t, hosts, options...)
-	client.core.bundler = &bundler{lacks: make([]batchSupport, len(client.core.servers))}
+	client.core.callBatcher = &callBatcher{support: make([]batchSupport, len(client.core.servers))}
 	return client
 }
 
-// bundles returns the calls of each bundle that a server has received.
-func (f *fakes) bundles(host string) (bundles [][]innerCall) {
+// batches returns the calls of each batch that a server has received.
+func (f *fakes) batches(host string) (batches [][]innerCall) {
 	for _, request := range f.requests(host) {
-		if isBundle(request.path) {
-			bundles = append(bundles, innerCalls(request.body))
+		if isBatch(request.path) {
+			batches = append(batches, innerCalls(request.body))
 		}
 	}
-	return bundles
+	return batches
 }
 
 // atOnce makes so many calls at the same moment, and returns their errors.
@@ -110,7 +110,7 @@ func acquireAtOnce(client *Client, count int) error {
 
 // takeTurns keeps the next calls from going alone.
 func takeTurns(client *Client) {
-	for range fewCalls {
+	for range maxInFlight {
 		go func() { _ = acquire(client, 0) }()
 	}
 	synctest.Wait()
@@ -120,13 +120,13 @@ type traceKey struct{}
 
 func TestCallsOfOneMomentShareARequestAndKeepWhatIsTheirs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": forBundles(unbundles(func(request *http.Request) (*http.Response, error) {
+		servers := newFakes(map[string]answer{"a": forBatches(unbatches(func(request *http.Request) (*http.Response, error) {
 			if strings.Contains(bodyOf(request), `"n":7`) {
 				return refuses(ErrLockHeld, 409, "")(request)
 			}
 			return answers(200, acquired)(request)
 		}))})
-		client := servers.bundlingClient(t, "a", WithTrace(func(ctx context.Context) string {
+		client := servers.batchingClient(t, "a", WithTrace(func(ctx context.Context) string {
 			trace, _ := ctx.Value(traceKey{}).(string)
 			return trace
 		})).Space("s")
@@ -142,11 +142,11 @@ func TestCallsOfOneMomentShareARequestAndKeepWhatIsTheirs(t *testing.T) {
 			}
 		}
 		requests := servers.requests("a")
-		if len(requests) != fewCalls+1 || requests[fewCalls].path != "/v1/spaces/s/v1/calls" || requests[fewCalls].key != "" {
+		if len(requests) != maxInFlight+1 || requests[maxInFlight].path != "/v1/spaces/s/v1/calls" || requests[maxInFlight].key != "" {
 			t.Fatal(requests)
 		}
 		ids := map[string]bool{}
-		for _, call := range servers.bundles("a")[0] {
+		for _, call := range servers.batches("a")[0] {
 			ids[call.RequestID] = true
 			if call.Path != "/v1/locks" || call.Traceparent == "" || !strings.Contains(string(call.Body), call.Traceparent) {
 				t.Error(call)
@@ -161,13 +161,13 @@ func TestCallsOfOneMomentShareARequestAndKeepWhatIsTheirs(t *testing.T) {
 func TestALoneCallIsNotDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": grantsAll()})
-		client, began := servers.bundlingClient(t, "a"), time.Now()
+		client, began := servers.batchingClient(t, "a"), time.Now()
 		for range 10 {
 			if err := acquire(client, 0); err != nil {
 				t.Error(err)
 			}
 		}
-		if time.Since(began) != 10*roundTrip || len(servers.bundles("a")) > 0 {
+		if time.Since(began) != 10*roundTrip || len(servers.batches("a")) > 0 {
 			t.Error(time.Since(began), servers.requests("a"))
 		}
 	})
@@ -176,10 +176,10 @@ func TestALoneCallIsNotDelayed(t *testing.T) {
 func TestSlowCallsHoldOthersBackOnlyForATurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": after(time.Second, grantsAll())})
-		client := servers.bundlingClient(t, "a")
+		client := servers.batchingClient(t, "a")
 		takeTurns(client)
 		servers.set("a", grantsAll())
-		for _, want := range []time.Duration{longestTurn + roundTrip, roundTrip} {
+		for _, want := range []time.Duration{maxBatchDelay + roundTrip, roundTrip} {
 			began := time.Now()
 			if err := acquire(client, 0); err != nil || time.Since(began) != want {
 				t.Error(err, time.Since(began))
@@ -189,10 +189,10 @@ func TestSlowCallsHoldOthersBackOnlyForATurn(t *testing.T) {
 	})
 }
 
-func TestSomeCallsAreNeverInABundle(t *testing.T) {
+func TestSomeCallsAreNeverInABatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": grantsAll()})
-		client, own := servers.bundlingClient(t, "a"), servers.client(t, "a")
+		client, own := servers.batchingClient(t, "a"), servers.client(t, "a")
 		errs := atOnce(20, func(int) error {
 			_, large := client.Queue("q").Enqueue(t.Context(), EnqueueRequest{Data: strings.Repeat("x", batchMaxCallBytes)})
 			_, takes := client.Queue("q").Dequeue(t.Context(), DequeueRequest{})
@@ -204,11 +204,11 @@ func TestSomeCallsAreNeverInABundle(t *testing.T) {
 	})
 }
 
-func TestBundlesHaveBounds(t *testing.T) {
+func TestBatchesHaveBounds(t *testing.T) {
 	for _, size := range []int{1, 3000} {
 		synctest.Test(t, func(t *testing.T) {
 			servers := newFakes(map[string]answer{"a": grantsAll()})
-			client := servers.bundlingClient(t, "a")
+			client := servers.batchingClient(t, "a")
 			errs := atOnce(1100, func(int) error {
 				_, err := client.Queue("q").Enqueue(t.Context(), EnqueueRequest{Data: strings.Repeat("x", size)})
 				return err
@@ -225,17 +225,17 @@ func TestBundlesHaveBounds(t *testing.T) {
 	}
 }
 
-func TestCallsGoAloneForAMinuteIfBundlesAreRefused(t *testing.T) {
+func TestCallsGoAloneForAMinuteIfBatchesAreRefused(t *testing.T) {
 	for name, refusal := range map[string]answer{
 		"an older server": refuses(ErrRouteNotFound, 404, ""), "a small limit": refuses(ErrBodyTooLarge, 413, ""),
 		"a firewall": answers(403, "<html>"), "a gateway": answers(405, ""), "a stand-in": answers(200, acquired),
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			servers := newFakes(map[string]answer{"a": forBundles(refusal)})
-			client := servers.bundlingClient(t, "a", WithRetryPolicy(RetryPolicy{Attempts: 1}))
+			servers := newFakes(map[string]answer{"a": forBatches(refusal)})
+			client := servers.batchingClient(t, "a", WithRetryPolicy(RetryPolicy{Attempts: 1}))
 			for _, want := range []int{1, 1, 2} {
-				if err := acquireAtOnce(client, 20); err != nil || len(servers.bundles("a")) != want {
-					t.Error(name, err, len(servers.bundles("a")), want)
+				if err := acquireAtOnce(client, 20); err != nil || len(servers.batches("a")) != want {
+					t.Error(name, err, len(servers.batches("a")), want)
 				}
 				time.Sleep(40 * time.Second)
 			}
@@ -246,10 +246,10 @@ func TestCallsGoAloneForAMinuteIfBundlesAreRefused(t *testing.T) {
 func TestBatchingStaysOnAfterOtherRefusalsOfWillow(t *testing.T) {
 	for _, refusal := range []answer{refuses(ErrInvalidField, 400, ""), refuses(ErrForbidden, 403, "")} {
 		synctest.Test(t, func(t *testing.T) {
-			servers := newFakes(map[string]answer{"a": forBundles(refusal)})
-			client := servers.bundlingClient(t, "a")
-			if err := errors.Join(acquireAtOnce(client, 20), acquireAtOnce(client, 20)); err != nil || len(servers.bundles("a")) != 2 {
-				t.Error(err, len(servers.bundles("a")))
+			servers := newFakes(map[string]answer{"a": forBatches(refusal)})
+			client := servers.batchingClient(t, "a")
+			if err := errors.Join(acquireAtOnce(client, 20), acquireAtOnce(client, 20)); err != nil || len(servers.batches("a")) != 2 {
+				t.Error(err, len(servers.batches("a")))
 			}
 		})
 	}
@@ -257,15 +257,15 @@ func TestBatchingStaysOnAfterOtherRefusalsOfWillow(t *testing.T) {
 
 func TestBatchesShrinkAfter413(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": forBundles(refuses(ErrBodyTooLarge, 413, ""))})
-		client := servers.bundlingClient(t, "a")
+		servers := newFakes(map[string]answer{"a": forBatches(refuses(ErrBodyTooLarge, 413, ""))})
+		client := servers.batchingClient(t, "a")
 		err := acquireAtOnce(client, 200)
-		rejected := len(servers.bundles("a"))
+		rejected := len(servers.batches("a"))
 		servers.set("a", grantsAll())
-		if err := errors.Join(err, acquireAtOnce(client, 200)); err != nil || len(servers.bundles("a")) < rejected+2 {
-			t.Fatal(err, len(servers.bundles("a")))
+		if err := errors.Join(err, acquireAtOnce(client, 200)); err != nil || len(servers.batches("a")) < rejected+2 {
+			t.Fatal(err, len(servers.batches("a")))
 		}
-		for _, batch := range servers.bundles("a")[rejected:] {
+		for _, batch := range servers.batches("a")[rejected:] {
 			if len(batch) > 100 {
 				t.Error(len(batch))
 			}
@@ -273,29 +273,29 @@ func TestBatchesShrinkAfter413(t *testing.T) {
 	})
 }
 
-func TestCallsOfALostBundleAreRepeatedWithTheirIDs(t *testing.T) {
+func TestCallsOfALostBatchAreRetriedWithTheirIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": forBundles(hangsUp), "b": grantsAll()})
-		if err := acquireAtOnce(servers.bundlingClient(t, "a,b"), 20); err != nil {
+		servers := newFakes(map[string]answer{"a": forBatches(hangsUp), "b": grantsAll()})
+		if err := acquireAtOnce(servers.batchingClient(t, "a,b"), 20); err != nil {
 			t.Fatal(err)
 		}
-		lost := servers.bundles("a")[0]
+		lost := servers.batches("a")[0]
 		for _, call := range lost {
 			repeats := func(request seenRequest) bool { return strings.Contains(request.key+request.body, call.RequestID) }
 			if call.RequestID == "" || !slices.ContainsFunc(servers.requests("b"), repeats) {
 				t.Error(call)
 			}
 		}
-		if len(lost) != 20-fewCalls {
+		if len(lost) != 20-maxInFlight {
 			t.Error(len(lost))
 		}
 	})
 }
 
-func TestAnUnknownOutcomeOfABundleIsThatOfEachCall(t *testing.T) {
+func TestAnUnknownOutcomeOfABatchIsThatOfEachCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": forBundles(refuses(ErrOutcomeUnknown, 504, ""))})
-		client := servers.bundlingClient(t, "a", WithRetryPolicy(RetryPolicy{Attempts: 1}))
+		servers := newFakes(map[string]answer{"a": forBatches(refuses(ErrOutcomeUnknown, 504, ""))})
+		client := servers.batchingClient(t, "a", WithRetryPolicy(RetryPolicy{Attempts: 1}))
 		takeTurns(client)
 		for _, err := range atOnce(5, func(int) error { return acquire(client, 0) }) {
 			if !errors.Is(err, ErrOutcomeUnknown) {
@@ -303,18 +303,18 @@ func TestAnUnknownOutcomeOfABundleIsThatOfEachCall(t *testing.T) {
 			}
 		}
 		_ = client.Close()
-		if cancels := servers.requests("a")[fewCalls+1:]; len(cancels) != 5 || cancels[0].path != "/v1/requests/cancel" {
+		if cancels := servers.requests("a")[maxInFlight+1:]; len(cancels) != 5 || cancels[0].path != "/v1/requests/cancel" {
 			t.Error("what they may have been granted must go back:", cancels)
 		}
 	})
 }
 
-func TestACallerCanLeaveItsBundle(t *testing.T) {
+func TestACallerCanLeaveItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": forBundles(after(time.Second, unbundles(answers(200, acquired))))})
-		client := servers.bundlingClient(t, "a")
+		servers := newFakes(map[string]answer{"a": forBatches(after(time.Second, unbatches(answers(200, acquired))))})
+		client := servers.batchingClient(t, "a")
 		takeTurns(client)
-		// One leaves before the bundle does, and one afterwards.
+		// One leaves before the batch does, and one afterwards.
 		limits, began := []time.Duration{roundTrip / 2, time.Second / 2, time.Minute, time.Minute}, time.Now()
 		atOnce(len(limits), func(i int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), limits[i])
@@ -325,7 +325,7 @@ func TestACallerCanLeaveItsBundle(t *testing.T) {
 			}
 			return nil
 		})
-		sent := servers.bundles("a")[0]
+		sent := servers.batches("a")[0]
 		for _, call := range sent {
 			cancels := func(request seenRequest) bool {
 				return request.path == "/v1/requests/cancel" && strings.Contains(request.body, call.RequestID)
@@ -340,10 +340,10 @@ func TestACallerCanLeaveItsBundle(t *testing.T) {
 	})
 }
 
-func TestABundleEndsWithItsLastCaller(t *testing.T) {
+func TestABatchEndsWithItsLastCaller(t *testing.T) {
 	// The test fails if the request goes on.
 	synctest.Test(t, func(t *testing.T) {
-		client := newFakes(map[string]answer{"a": forBundles(hangs)}).bundlingClient(t, "a")
+		client := newFakes(map[string]answer{"a": forBatches(hangs)}).batchingClient(t, "a")
 		takeTurns(client)
 		for _, err := range atOnce(5, func(int) error { return acquire(client, 0) }) {
 			if !errors.Is(err, ErrNoAnswer) {

@@ -11,14 +11,14 @@ import (
 // mostNames is how many holders or limits an error names.
 const mostNames = 3
 
-// waitAdvice is for those who can wait in line.
+// waitAdvice is for those who can wait.
 const waitAdvice = "wait with `wait_ms`, or retry later"
 
-// blame says in the Reason and the Advice of a refusal who or which is in the way. The server does not repeat what the
+// blame says in the Reason and the Advice of a refusal who or which is in the way. The server does not echo what the
 // call was about.
 func (c *call) blame(refusal *Error, space string) {
 	if refusal.Circle != nil {
-		// To wait longer would not help, and the server names everybody in the circle.
+		// To wait longer would not help, and the server names every party to the deadlock.
 		return
 	}
 	switch refusal.Code {
@@ -46,7 +46,7 @@ func (c *call) blame(refusal *Error, space string) {
 	case ErrRuleNotFound:
 		c.blameMissing(refusal, "rule", "POST /v1/limiter/rules", space)
 	case ErrOutcomeUnknown:
-		// The client has repeated it with the same id, which nobody else knows.
+		// The client has retried it with the same id, which no other client knows.
 		if !c.hasOwnID {
 			if refusal.Reason == "" {
 				refusal.Reason = refusal.Detail

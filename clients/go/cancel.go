@@ -18,11 +18,11 @@ const cancelPatience = 15 * time.Second
 func (c *Client) CancelRequest(ctx context.Context, requestID string) (*CancelReply, error) {
 	call := newCall("POST /v1/requests/cancel").json(CancelRequest{RequestID: requestID})
 	call.hasOwnID = true
-	return repeat[CancelReply](ctx, c, call)
+	return sendIdempotent[CancelReply](ctx, c, call)
 }
 
-// cancelInBackground gives back what a call without an answer may have been granted. Nobody else knows its request id,
-// so nobody can repeat the call.
+// cancelInBackground gives back what a call without a response may have been granted. No other client knows its request id,
+// so no client can retry the call.
 func (c *Client) cancelInBackground(key string) {
 	c.inBackground("cancel a call", func(ctx context.Context) error {
 		_, err := c.ask(ctx, newCall("POST /v1/requests/cancel").json(CancelRequest{RequestID: key}))
@@ -60,13 +60,13 @@ type background struct {
 	turns   chan struct{}
 	mutex   sync.Mutex
 	running int
-	// Closed when nothing runs. Nil if nobody waits.
+	// Closed when nothing runs. Nil if no goroutine waits.
 	idle chan struct{}
 }
 
 func newBackground() *background { return &background{turns: make(chan struct{}, maxAtOnce)} }
 
-// begin reports whether there is room for more work.
+// begin reports whether there is capacity for more work.
 func (b *background) begin() bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()

@@ -15,7 +15,7 @@ func (l Locks) Chain(ctx context.Context, lock ID) (*Chain, error) {
 	return read[Chain](ctx, l.client, newCall("GET /v1/locks/{lock}/chain", string(lock)))
 }
 
-// Deadlocks lists the calls that wait for each other in a circle.
+// Deadlocks lists the calls that wait for each other in a cycle.
 func (c *Client) Deadlocks(ctx context.Context) (*Deadlocks, error) {
 	return read[Deadlocks](ctx, c, newCall("GET /v1/deadlocks"))
 }

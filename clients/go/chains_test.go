@@ -66,8 +66,8 @@ func (b builds) work(ctx context.Context, build func(ctx context.Context) error)
 	}
 }
 
-// waitForLine returns when a call waits for a lock, or for room.
-func (b builds) waitForLine() error {
+// waitForWaiter returns when a call waits for a lock, or for capacity.
+func (b builds) waitForWaiter() error {
 	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
 	defer cancel()
 	for ; ; time.Sleep(10 * time.Millisecond) {
@@ -109,7 +109,7 @@ func nameOf(lock *willow.Lock) string {
 
 func nothing(context.Context, *willow.Lock) error { return nil }
 
-func TestAWaitThatClosesACircleIsRefused(t *testing.T) {
+func TestAWaitThatWouldDeadlockIsRefused(t *testing.T) {
 	b := newBuilds(t)
 	b.add(1)
 	var working sync.WaitGroup
@@ -122,7 +122,7 @@ func TestAWaitThatClosesACircleIsRefused(t *testing.T) {
 				return b.WithLock(ctx, deploy, nothing, long)
 			})
 		})
-		b.check(b.waitForLine())
+		b.check(b.waitForWaiter())
 		chain, err := b.queue.ItemChain(ctx, b.add(2))
 		b.check(err)
 		expectSteps(t, chain, "gpu worker-3", "prod ci-7")
@@ -167,7 +167,7 @@ func TestGoroutinesOfOneItemTakeALockInTurns(t *testing.T) {
 			return errors.New("it is within " + text)
 		}
 		if turns.Add(1) == 1 {
-			return b.waitForLine()
+			return b.waitForWaiter()
 		}
 		return nil
 	}
@@ -196,7 +196,7 @@ func TestADetachedGoroutineMayWaitForTheEndOfItsWork(t *testing.T) {
 			// The doubt lasts in the work of another lock.
 			again := func(ctx context.Context, _ *willow.Lock) error { return b.WithLock(ctx, deploy, nothing, long) }
 			go func() { end <- b.WithLock(detach(ctx), willow.KV{"a": 1}, again) }()
-			return b.waitForLine()
+			return b.waitForWaiter()
 		}))
 		b.check(<-end)
 
@@ -209,7 +209,7 @@ func TestADetachedGoroutineMayWaitForTheEndOfItsWork(t *testing.T) {
 				}
 				end <- err
 			}()
-			return b.waitForLine()
+			return b.waitForWaiter()
 		})
 		b.check(<-end)
 	}

@@ -16,9 +16,9 @@ import (
 // A Client calls one server, or several servers of one cluster. It is safe for use by several goroutines, and shares
 // its connections between them.
 //
-// With several servers, it uses one until that one fails: no connection, no answer, or an error that another server may
+// With several servers, it uses one until that one fails: no connection, no response, or an error that another server may
 // not have. Then it continues with the next server and the same request id. So nothing is done twice, and a waiting
-// call keeps its place in line.
+// call keeps its position in the wait queue.
 type Client struct {
 	core *core
 	// The space, or empty for the default one.
@@ -69,7 +69,7 @@ func WithTLS(config *tls.Config) Option {
 }
 
 // WithName names the client. The server keeps the request ids of each name apart. So you need this only for clients
-// that repeat each other's requests. It has 1 to 128 visible characters.
+// that retry each other's requests. It has 1 to 128 visible characters.
 func WithName(name string) Option {
 	return func(s *settings) error { s.name = name; return nil }
 }
@@ -108,7 +108,7 @@ func checkTimeout(timeout time.Duration) error {
 	return nil
 }
 
-// WithRetryPolicy sets when calls are repeated.
+// WithRetryPolicy sets when calls are retried.
 func WithRetryPolicy(policy RetryPolicy) Option {
 	return func(s *settings) error { s.retry = policy; return nil }
 }
@@ -182,21 +182,21 @@ func IfRevision(revision uint64) CallOption {
 	return func(call *call) { call.ifMatch = fmt.Sprintf("%q", fmt.Sprint(revision)) }
 }
 
-// ask sends a read, which is always safe to repeat.
+// ask sends a read, which is always safe to retry.
 func (c *Client) ask(ctx context.Context, call *call) ([]byte, error) {
 	return c.send(ctx, call, true)
 }
 
-// read sends a read of something in a space, and decodes the answer.
+// read sends a read of something in a space, and decodes the response.
 func read[T any](ctx context.Context, c *Client, call *call) (*T, error) {
 	if c.isStale {
 		call.parameter("consistency", "stale")
 	}
-	return repeat[T](ctx, c, call)
+	return sendIdempotent[T](ctx, c, call)
 }
 
-// repeat sends a call that does no harm if it is repeated, such as a heartbeat, and decodes the answer.
-func repeat[T any](ctx context.Context, c *Client, call *call) (*T, error) {
+// sendIdempotent sends a call that is safe to retry, such as a heartbeat, and decodes the response.
+func sendIdempotent[T any](ctx context.Context, c *Client, call *call) (*T, error) {
 	body, err := c.ask(ctx, call)
 	if err != nil {
 		return nil, err
@@ -204,8 +204,8 @@ func repeat[T any](ctx context.Context, c *Client, call *call) (*T, error) {
 	return decode[T](c, body)
 }
 
-// change sends a change, and decodes the answer. requestID is the one in the body. If the body has none, the client
-// makes one. The server then recognizes a repeat, and gives the recorded answer.
+// change sends a change, and decodes the response. requestID is the one in the body. If the body has none, the client
+// makes one. The server then recognizes a retry, and gives the recorded response.
 func change[T any](ctx context.Context, c *Client, call *call, requestID string, options ...CallOption) (*T, error) {
 	for _, option := range options {
 		option(call)

@@ -13,7 +13,7 @@ func (c *Client) Cluster() Cluster { return Cluster{c} }
 
 // Get returns the nodes and groups of the cluster, as the answering node sees them.
 func (c Cluster) Get(ctx context.Context) (*ClusterInfo, error) {
-	return repeat[ClusterInfo](ctx, c.client, newCall("GET /v1/cluster"))
+	return sendIdempotent[ClusterInfo](ctx, c.client, newCall("GET /v1/cluster"))
 }
 
 // RemoveNode removes a node from the cluster. The node may be down.
@@ -36,7 +36,7 @@ func (c *Client) Spaces() Spaces { return Spaces{c} }
 
 // List returns all spaces by name.
 func (s Spaces) List(ctx context.Context) (*SpaceList, error) {
-	return repeat[SpaceList](ctx, s.client, newCall("GET /v1/spaces"))
+	return sendIdempotent[SpaceList](ctx, s.client, newCall("GET /v1/spaces"))
 }
 
 // Create creates a space.
@@ -46,7 +46,7 @@ func (s Spaces) Create(ctx context.Context, request CreateSpaceRequest) (*Space,
 
 // Get returns one space.
 func (s Spaces) Get(ctx context.Context, space string) (*Space, error) {
-	return repeat[Space](ctx, s.client, newCall("GET /v1/spaces/{space}", space))
+	return sendIdempotent[Space](ctx, s.client, newCall("GET /v1/spaces/{space}", space))
 }
 
 // Isolate gives a space nodes of its own, while it is used. This returns when the move is certain. The space has

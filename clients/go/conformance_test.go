@@ -381,7 +381,7 @@ func (d *driver) work(ctx context.Context, step step) seen {
 	return seen{"worked": worked}
 }
 
-// until repeats a check until it is true.
+// until polls a condition until it is true.
 func (d *driver) until(ctx context.Context, check func() (bool, error)) seen {
 	for {
 		isTrue, err := check()

@@ -30,11 +30,11 @@
 // Programs that create their queue or their rules at each start ignore [ErrAlreadyExists]. The settings then stay as
 // they are.
 //
-// The client repeats a call only if the error says that this may help. Each change has a request id, by which the
-// server recognizes a repeat. So nothing is done twice, even if a server fails and another one continues.
+// The client retries a call only if the error says that this may help. Each change has a request id, by which the
+// server recognizes a retry. So nothing is done twice, even if a server fails and another one continues.
 //
 // # Contexts
 //
-// If the context of a call ends while the call waits for a lock, for room or for items, the client tells the server in
+// If the context of a call ends while the call waits for a lock, for capacity or for items, the client tells the server in
 // the background, so that others get their turn at once. Call [Client.Close] before your program ends.
 package willow

@@ -110,7 +110,7 @@ func TestTheLogSaysOnceWhyAQueryFindsNothing(t *testing.T) {
 	}
 }
 
-func TestIdleTurnsTakeItemsWhileOtherWorkGoesOn(t *testing.T) {
+func TestIdleSlotsTakeItemsWhileOtherWorkGoesOn(t *testing.T) {
 	client, queue := newQueue(t, willow.EnqueueRequest{Data: "first"})
 	hasSecond := make(chan struct{})
 	work := func(_ context.Context, item *willow.Item) error {

@@ -60,7 +60,7 @@ func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, er
 		}
 		var options []CallOption
 		if request.Mode == "" {
-			// An update needs a mode. If it is the old one, nobody may have changed it in the meantime.
+			// An update needs a mode. If it is the old one, no other client may have changed it in the meantime.
 			change.Mode, options = found.Mode, []CallOption{IfRevision(found.Revision)}
 		}
 		rule, err := rules.Update(ctx, string(found.ID), change, options...)
@@ -79,7 +79,7 @@ func ensure[T any](create func() (*T, error), change func(taken error) (*T, erro
 			return made, err
 		}
 		made, err = change(err)
-		// Somebody may just have deleted or changed it.
+		// Another client may just have deleted or changed it.
 		isRace := errors.Is(err, ErrQueueNotFound) || errors.Is(err, ErrRuleNotFound) || errors.Is(err, ErrRevisionMismatch)
 		if !isRace || tries == ensureTries {
 			return made, err

@@ -32,11 +32,11 @@ type Error struct {
 	Lock ID `json:"lock,omitzero"`
 	// Who holds the lock.
 	Holders []Holder `json:"holders,omitzero"`
-	// The place in line that the caller had, or would have had.
+	// The position in the wait queue that the caller had, or would have had.
 	Position *uint32 `json:"position,omitzero"`
-	// Every limit that does not have enough room.
+	// Every limit that does not have enough capacity.
 	DeniedBy []Blocking `json:"denied_by,omitzero"`
-	// The call was refused without waiting, because it would wait for itself. The circle begins with what the call wants,
+	// The call was refused without waiting, because it would wait for itself. The cycle starts with what the call wants,
 	// and ends with its caller.
 	Circle *Chain `json:"circle,omitzero"`
 	// The item concerned.
@@ -75,7 +75,7 @@ type LockHeldError struct {
 	Lock ID
 	// Who holds it. The first in the list has had it the longest.
 	Holders []Holder
-	// Your place in line, or the one that you would have had.
+	// Your position in the wait queue, or the one that you would have had.
 	Position uint32
 	// Who waits for whom, if the call was refused at once because it would wait for itself.
 	Circle *Chain
@@ -131,7 +131,7 @@ func asRefusal(err error) *Error {
 }
 
 // A ConnectionError says that a server did not answer, or that something between you and the server did. The call may
-// have taken effect. The client has repeated it already if that is safe.
+// have taken effect. The client has retried it already if that is safe.
 type ConnectionError struct {
 	// The URL of the server.
 	Server string
@@ -148,12 +148,12 @@ func (e *ConnectionError) Unwrap() error { return e.Err }
 // ErrNoAnswer means that a server took longer than [WithTimeout] allows.
 var ErrNoAnswer = errors.New("the server did not answer in time; the call may have taken effect")
 
-// A ReplyError says that the client does not understand an answer. Check that the URL belongs to a Willow server of the
+// A ReplyError says that the client does not understand a response. Check that the URL belongs to a Willow server of the
 // same version.
 type ReplyError struct {
 	// The URL of the server.
 	Server string
-	// What is wrong with the answer.
+	// What is wrong with the response.
 	Err error
 }
 

@@ -2,7 +2,7 @@ package willow
 
 import "context"
 
-// When estimates when a consumer gets an item, or says why nobody can know this.
+// When estimates when a consumer gets an item, or says why this is unknown.
 func (q *Queue) When(ctx context.Context, item ID) (*ItemStart, error) {
 	return read[ItemStart](ctx, q.client, q.call("GET /v1/queues/{queue}/items/{item}/when", string(item)))
 }

@@ -11,10 +11,10 @@ import (
 const longestGathering = 50 * time.Millisecond
 
 // heartbeats brings the leases of a client into step. When one is due, all others that have used half of their interval are
-// renewed with it, in one bundle for each lane. An early heartbeat is always safe.
+// renewed with it, in one batch for each lane. An early heartbeat is always safe.
 type heartbeats struct {
 	// Reports whether the heartbeats would share a call.
-	canBundle func() bool
+	canBatch func() bool
 
 	mutex sync.Mutex
 	// The leases that wait for their next heartbeat.
@@ -41,9 +41,9 @@ func (h *heartbeats) add(l *lease, age, interval time.Duration) {
 func (h *heartbeats) remove(l *lease, isDue bool) *round {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
-	if own, isResting := h.resting[l]; isResting && isDue && h.canBundle() {
+	if own, isResting := h.resting[l]; isResting && isDue && h.canBatch() {
 		h.resting[l] = rest{interval: own.interval}
-		h.beginRound()
+		h.startRound()
 	}
 	delete(h.resting, l)
 	select {
@@ -54,8 +54,8 @@ func (h *heartbeats) remove(l *lease, isDue bool) *round {
 	}
 }
 
-// beginRound invites all leases that have used half of their interval. The caller has the mutex.
-func (h *heartbeats) beginRound() {
+// startRound invites all leases that have used half of their interval. The caller has the mutex.
+func (h *heartbeats) startRound() {
 	var leases []*lease
 	round, patience, began := new(round), longestGathering, time.Now()
 	for l, rest := range h.resting {
@@ -83,16 +83,16 @@ type round struct {
 
 	mutex   sync.Mutex
 	missing int
-	tries   []*bundled
+	tries   []*batchedCall
 }
 
 type roundKey struct{}
 
-// noRound is the round of heartbeats that must be in no bundle at all.
+// noRound is the round of heartbeats that must be in no batch at all.
 var noRound = new(round)
 
 // join adds a heartbeat, and reports whether it was in time.
-func (r *round) join(try *bundled) bool {
+func (r *round) join(try *batchedCall) bool {
 	r.mutex.Lock()
 	defer r.mutex.Unlock()
 	if r.missing == 0 {
@@ -111,15 +111,15 @@ func (r *round) leave(patience time.Duration) {
 	r.mutex.Lock()
 	r.missing = 0
 	r.mutex.Unlock()
-	lanes := map[*lane][]*bundled{}
+	lanes := map[*lane][]*batchedCall{}
 	for _, try := range r.tries {
 		lanes[try.lane] = append(lanes[try.lane], try)
 	}
 	for lane, tries := range lanes {
 		for len(tries) > 0 {
-			var batch []*bundled
+			var batch []*batchedCall
 			batch, tries = firstBatch(tries, lane.most, lane.maxBytes())
-			go lane.sendBundle(batch, func() {})
+			go lane.sendBatch(batch, func() {})
 		}
 	}
 }

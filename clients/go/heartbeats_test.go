@@ -41,7 +41,7 @@ func expectValid(t *testing.T, leases []*lease) {
 func TestHeartbeatsOfAllLeasesAreOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": grantsAll()})
-		leases := takeLeases(t, servers.bundlingClient(t, "a"), 200)
+		leases := takeLeases(t, servers.batchingClient(t, "a"), 200)
 		time.Sleep(testLease)
 		before := len(servers.requests("a"))
 		time.Sleep(testLease)
@@ -60,7 +60,7 @@ func TestHeartbeatsOfAllLeasesAreOneCall(t *testing.T) {
 
 func TestALongLeaseIsNotRenewedWithEachShortOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := &heartbeats{canBundle: func() bool { return true }}
+		all := &heartbeats{canBatch: func() bool { return true }}
 		renew, beats := renews(func(int32) error { return nil })
 		defer startLease(now(), testLease, renewal{renew, 1, all}).stop()
 		short := func(context.Context) (time.Duration, error) { return 900 * time.Millisecond, nil }
@@ -76,8 +76,8 @@ func TestALongLeaseIsNotRenewedWithEachShortOne(t *testing.T) {
 func TestARefusedHeartbeatLosesOnlyItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": grantsAll()})
-		leases := takeLeases(t, servers.bundlingClient(t, "a"), 2)
-		servers.set("a", forBundles(unbundles(func(request *http.Request) (*http.Response, error) {
+		leases := takeLeases(t, servers.batchingClient(t, "a"), 2)
+		servers.set("a", forBatches(unbatches(func(request *http.Request) (*http.Response, error) {
 			if strings.Contains(request.URL.Path, "/holds/") {
 				return refuses(ErrHoldNotFound, 404, "")(request)
 			}
@@ -91,10 +91,10 @@ func TestARefusedHeartbeatLosesOnlyItsLease(t *testing.T) {
 	})
 }
 
-func TestLeasesSurviveIfBundlesDoNotWork(t *testing.T) {
-	for _, bundles := range []answer{hangs, refuses(ErrRouteNotFound, 404, "")} {
+func TestLeasesSurviveIfBatchesDoNotWork(t *testing.T) {
+	for _, batches := range []answer{hangs, refuses(ErrRouteNotFound, 404, "")} {
 		synctest.Test(t, func(t *testing.T) {
-			leases := takeLeases(t, newFakes(map[string]answer{"a": forBundles(bundles)}).bundlingClient(t, "a"), 20)
+			leases := takeLeases(t, newFakes(map[string]answer{"a": forBatches(batches)}).batchingClient(t, "a"), 20)
 			time.Sleep(5 * testLease)
 			expectValid(t, leases)
 		})
@@ -103,13 +103,13 @@ func TestLeasesSurviveIfBundlesDoNotWork(t *testing.T) {
 
 func TestAQueueThatNeverAnswersHoldsUpNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		servers := newFakes(map[string]answer{"a": after(roundTrip, unbundles(func(request *http.Request) (*http.Response, error) {
+		servers := newFakes(map[string]answer{"a": after(roundTrip, unbatches(func(request *http.Request) (*http.Response, error) {
 			if queueOf(request.URL.Path) == "down" {
 				return hangs(request)
 			}
 			return answers(200, acquired)(request)
 		}))})
-		client := servers.bundlingClient(t, "a")
+		client := servers.batchingClient(t, "a")
 		// A round may just have begun when the leases are stopped.
 		t.Cleanup(func() { time.Sleep(longestGathering) })
 		keep := func(queue string) *lease {
@@ -138,7 +138,7 @@ func TestAQueueThatNeverAnswersHoldsUpNothingElse(t *testing.T) {
 		if down[0].check() == nil {
 			t.Error("the queue has answered")
 		}
-		for _, calls := range servers.bundles("a") {
+		for _, calls := range servers.batches("a") {
 			for _, call := range calls {
 				if queueOf(call.Path) != queueOf(calls[0].Path) {
 					t.Fatal(calls)

@@ -19,7 +19,7 @@ type Hold struct {
 	wantedBack atomic.Bool
 }
 
-// Hold counts something under all limits that apply to the key values. If there is no room, even after the time of
+// Hold counts something under all limits that apply to the key values. If there is no capacity, even after the time of
 // [Wait], the error is a [LimitReachedError]. ctx is only for this call.
 func (c *Client) Hold(ctx context.Context, keyValues KV, options ...HoldOption) (*Hold, error) {
 	request := IncrementRequest{KeyValues: keyValues, Hold: &HoldSpec{TTL: MillisOf(defaultLease)}}
@@ -72,7 +72,7 @@ func (h *Hold) ID() ID { return h.id }
 // Lost is closed when the hold is lost.
 func (h *Hold) Lost() <-chan struct{} { return h.lease.lost.Done() }
 
-// WantedBack reports whether others need the room that the hold has borrowed. Then save your work and release it, because its
+// WantedBack reports whether others need the capacity that the hold has borrowed. Then save your work and release it, because its
 // lease is not renewed any longer.
 func (h *Hold) WantedBack() bool { return h.wantedBack.Load() }
 

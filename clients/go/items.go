@@ -45,7 +45,7 @@ func (q *Queue) ResolveSources(ctx context.Context, request ResolveSourcesReques
 	return change[ResolveSourcesReply](ctx, q.client, call, request.RequestID)
 }
 
-// Dequeue takes items. The answer is empty if there is none within request.Wait. A [Worker] is simpler.
+// Dequeue takes items. The response is empty if there is none within request.Wait. A [Worker] is simpler.
 //
 // If ctx ends while you wait, the items that you may have been given return to the queue at once.
 func (q *Queue) Dequeue(ctx context.Context, request DequeueRequest) (*DequeueReply, error) {
@@ -107,7 +107,7 @@ func (q *Queue) GetItem(ctx context.Context, item ID) (*ItemInfo, error) {
 	return read[ItemInfo](ctx, q.client, q.call("GET /v1/queues/{queue}/items/{item}", string(item)))
 }
 
-// ExplainItem says why nobody works on an item yet, and how many items are delivered before it.
+// ExplainItem says why no worker has started an item yet, and how many items are delivered before it.
 func (q *Queue) ExplainItem(ctx context.Context, item ID) (*ItemExplanation, error) {
 	return read[ItemExplanation](ctx, q.client, q.call("GET /v1/queues/{queue}/items/{item}/explain", string(item)))
 }

@@ -14,25 +14,25 @@ import (
 // after a third of the lease. So if two servers hang, there is still time to ask a third one.
 const triesPerLease = 6
 
-// ErrLeaseLost means that somebody else may have the lock, the hold or the item now, or has cancelled the item. It is
+// ErrLeaseLost means that another client may have the lock, the hold or the item now, or has cancelled the item. It is
 // the cause of the context of such work.
 var ErrLeaseLost = errors.New("the lease is lost: stop immediately, because another client may have taken over")
 
-// A cancellation is the cause of the context of cancelled work. It is also an [ErrLeaseLost], but nobody else has begun.
+// A cancellation is the cause of the context of cancelled work. It is also an [ErrLeaseLost], but no other client has begun.
 type cancellation struct{ why error }
 
 func (c *cancellation) Error() string { return "it was cancelled, so stop: " + c.why.Error() }
 
 func (c *cancellation) Unwrap() []error { return []error{ErrLeaseLost, c.why} }
 
-// errStoodStill is why a lease is lost if nobody could renew it.
+// errStoodStill is why a lease is lost if the program could not renew it.
 var errStoodStill = errors.New("this program could not renew it in time, because it was suspended: " +
 	"perhaps its machine slept, or was overloaded")
 
 const (
 	// lookEvery is how often a lease looks at the clock by itself. A timer stands still while the machine sleeps.
 	lookEvery = time.Second
-	// doubtTimeout is how long a heartbeat may take that finds out whether the lease has ended, or somebody has set the clock.
+	// doubtTimeout is how long a heartbeat may take that finds out whether the lease has ended, or the clock was set.
 	doubtTimeout = time.Second
 )
 
@@ -40,9 +40,9 @@ const (
 //
 //	acquire ──► valid until sent + lease, by the clock of this machine
 //	              │ every lease/3, or earlier with other leases: heartbeat ──► valid until sent + lease again
-//	              │ refused (it ended, or was taken away by force), or no answer until then, or this program stood still
+//	              │ refused (it ended, or was taken away by force), or no response until then, or this program stood still
 //	              ▼
-//	            lost, at the latest when the server may give it to somebody else
+//	            lost, at the latest when the server may give it to another client
 //
 // The time is counted from before a request is sent. So this side never believes in a lease for longer than the server
 // does. Time in which the machine slept counts, too.
@@ -56,9 +56,9 @@ type lease struct {
 	renewal
 	// Starts the goroutines that keep the lease. Most leases end before they need any.
 	start *time.Timer
-	// Brings the round in which to send the next heartbeat. It has room for one.
+	// Brings the round in which to send the next heartbeat. It has a capacity of one.
 	invited chan *round
-	// Says that the next heartbeat is due now. It has room for one.
+	// Says that the next heartbeat is due now. It has a capacity of one.
 	hurried chan struct{}
 
 	mutex sync.Mutex
@@ -80,7 +80,7 @@ type renewal struct {
 	heartbeats *heartbeats
 }
 
-// beginLease keeps a lease that an answer gave for this time. sent is when its request was sent.
+// beginLease keeps a lease that a response gave for this time. sent is when its request was sent.
 func beginLease(ctx context.Context, sent moment, left time.Duration, renewal renewal) (*lease, error) {
 	if sent.age() <= left/3 {
 		return startLease(sent, left, renewal), nil
@@ -93,13 +93,13 @@ func beginLease(ctx context.Context, sent moment, left time.Duration, renewal re
 			return startLease(sent, renewed, renewal), nil
 		}
 		// The server may just restart.
-		if !mayRenewLater(err) || answered.age() >= min(left, defaultLease) || sleep(ctx, min(left/10, linePause)) != nil {
+		if !mayRenewLater(err) || answered.age() >= min(left, defaultLease) || sleep(ctx, min(left/10, queuedPause)) != nil {
 			return nil, err
 		}
 	}
 }
 
-// startLease keeps a lease that an answer gave for this time. sent is when its request was sent.
+// startLease keeps a lease that a response gave for this time. sent is when its request was sent.
 func startLease(sent moment, left time.Duration, renewal renewal) *lease {
 	running, stop := context.WithCancel(context.Background())
 	lost, lose := context.WithCancelCause(context.Background())
@@ -152,7 +152,7 @@ func (l *lease) rest(running context.Context, next time.Duration, trouble error)
 		}
 	}
 	if errors.Is(trouble, ErrNoAnswer) {
-		// Another call of its bundle may be the slow one, and must not cost this lease.
+		// Another call of its batch may be the slow one, and must not cost this lease.
 		return noRound
 	}
 	return l.heartbeats.remove(l, true)
@@ -193,7 +193,7 @@ func (l *lease) keep(running context.Context, next time.Duration) {
 	}
 }
 
-// watch ends the lease when its time is over, also while a heartbeat is on its way.
+// watch ends the lease when its time is over, also while a heartbeat is in flight.
 func (l *lease) watch(running context.Context) {
 	for running.Err() == nil {
 		if err := l.check(); err != nil {
@@ -208,7 +208,7 @@ func (l *lease) watch(running context.Context) {
 	}
 }
 
-// check returns why the lease is lost, or nil. It looks at the clock, because nobody else may have done so in time.
+// check returns why the lease is lost, or nil. It looks at the clock, because the timer may not have fired in time.
 func (l *lease) check() error {
 	l.mutex.Lock()
 	hasEnded, trouble := l.sent.isCertainly(l.left), l.trouble
@@ -235,7 +235,7 @@ func (l *lease) noteCancelled() {
 	l.end(&Error{Code: ErrItemCancelled, Status: http.StatusConflict, Title: title, Detail: title})
 }
 
-// isCancelled reports whether the lease was lost because somebody has cancelled the work.
+// isCancelled reports whether the lease was lost because the work was cancelled.
 func (l *lease) isCancelled() bool { return errors.Is(context.Cause(l.lost), ErrItemCancelled) }
 
 // times returns the time since the last successful request, and how long the lease lasts from then on.
@@ -257,7 +257,7 @@ func (l *lease) note(trouble error) {
 	l.trouble = trouble
 }
 
-// mayRenewLater reports whether to repeat a heartbeat. This does no harm, so try again if it is unknown whether this
+// mayRenewLater reports whether to retry a heartbeat. This does no harm, so try again if it is unknown whether this
 // one worked. If the token has ended, there may soon be a new one in its file.
 func mayRenewLater(err error) bool {
 	return Retryable(err) || errors.Is(err, ErrNoAnswer) || errors.Is(err, ErrOutcomeUnknown) ||

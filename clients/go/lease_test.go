@@ -20,7 +20,7 @@ func renews(answer func(beat int32) error) (func(context.Context) (time.Duration
 
 // startAlone starts the only lease of a client.
 func startAlone(sent moment, left time.Duration, renew func(context.Context) (time.Duration, error)) *lease {
-	return startLease(sent, left, renewal{renew, 1, &heartbeats{canBundle: func() bool { return true }}})
+	return startLease(sent, left, renewal{renew, 1, &heartbeats{canBatch: func() bool { return true }}})
 }
 
 func lostAfter(t *testing.T, lease *lease, began time.Time) time.Duration {
@@ -55,7 +55,7 @@ func TestARefusedHeartbeatLosesTheLeaseAtOnce(t *testing.T) {
 	})
 }
 
-func TestHeartbeatsAreRepeatedUntilTheLeaseEnds(t *testing.T) {
+func TestHeartbeatsAreRetriedUntilTheLeaseEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		renew, beats := renews(func(int32) error { return &ConnectionError{Err: errors.New("refused")} })

@@ -83,8 +83,8 @@ func (c *Client) lockOnce(ctx context.Context, request AcquireRequest) (*Lock, e
 // waitFor takes something, and waits for it for at most this time. ended is the error if it is taken, but its lease has
 // ended.
 //
-// This happens if the program stood still while it was first in line, for example because its machine slept. Then it gets
-// in line again for the rest of the time.
+// This happens if the program stood still while it was first in the wait queue, for example because its machine slept. Then it
+// waits again for the rest of the time.
 func waitFor[T any](wait Millis, ended Code, take func(wait Millis) (*T, error)) (*T, error) {
 	began, left := now(), wait
 	for {

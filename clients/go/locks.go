@@ -19,8 +19,8 @@ func (l Locks) Acquire(ctx context.Context, request AcquireRequest) (*AcquireRep
 
 // Heartbeat renews the lease of the session that holds the lock. It fails if the lock was taken away.
 func (l Locks) Heartbeat(ctx context.Context, lock ID, request HeldLockRequest) (*RenewedReply, error) {
-	// A repeated heartbeat does no harm, so it needs no request id and no record.
-	return repeat[RenewedReply](ctx, l.client, newCall("POST /v1/locks/{lock}/heartbeat", string(lock)).json(request))
+	// A retried heartbeat does no harm, so it needs no request id and no record.
+	return sendIdempotent[RenewedReply](ctx, l.client, newCall("POST /v1/locks/{lock}/heartbeat", string(lock)).json(request))
 }
 
 // Release releases the lock.
@@ -35,9 +35,9 @@ func (l Locks) Downgrade(ctx context.Context, lock ID, request HeldLockRequest) 
 	return change[LockGrant](ctx, l.client, call, request.RequestID)
 }
 
-// Validate reports whether somebody holds the lock with this token now.
+// Validate reports whether the lock is now held with this token.
 func (l Locks) Validate(ctx context.Context, lock ID, request ValidateRequest) (*ValidateReply, error) {
-	return repeat[ValidateReply](ctx, l.client, newCall("POST /v1/locks/{lock}/validate", string(lock)).json(request))
+	return sendIdempotent[ValidateReply](ctx, l.client, newCall("POST /v1/locks/{lock}/validate", string(lock)).json(request))
 }
 
 // Get returns one lock.
@@ -78,7 +78,7 @@ func (s Sessions) Create(ctx context.Context, request CreateSessionRequest) (*Se
 // Heartbeat renews the lease of a session.
 func (s Sessions) Heartbeat(ctx context.Context, session SessionID) (*RenewedReply, error) {
 	call := newCall("POST /v1/sessions/heartbeat").json(SessionRequest{Session: session})
-	return repeat[RenewedReply](ctx, s.client, call)
+	return sendIdempotent[RenewedReply](ctx, s.client, call)
 }
 
 // End ends a session, and releases everything that it holds.

@@ -17,7 +17,7 @@ func now() moment { return moment{time.Now(), slept()} }
 // age returns how much time has passed since then.
 func (m *moment) age() time.Duration {
 	total := slept()
-	// If somebody has set the clock back, it must still show a later sleep.
+	// If the clock was set back, it must still show a later sleep.
 	m.slept = min(m.slept, total)
 	if total-m.slept < shortestSleep {
 		return time.Since(m.awake)
@@ -25,8 +25,8 @@ func (m *moment) age() time.Duration {
 	return time.Since(m.awake) + total - m.slept
 }
 
-// isCertainly reports whether so much time has passed for sure. If not, the age may be wrong because somebody has set the
-// clock forward.
+// isCertainly reports whether so much time has passed for sure. If not, the age may be wrong because the clock was
+// set forward.
 func (m *moment) isCertainly(age time.Duration) bool {
 	return m.age() >= age && (!canBeSet || time.Since(m.awake) >= age)
 }

@@ -12,7 +12,7 @@ const (
 	clockBoottime  = 7
 )
 
-// canBeSet says whether somebody can change what slept returns.
+// canBeSet says whether setting the clock changes what slept returns.
 const canBeSet = false
 
 // slept returns how long the machine has slept since its start.

@@ -26,7 +26,7 @@ func (o lockOption) changeLock(settings *lockSettings) { o(settings) }
 // A WaitOption is made by [Wait].
 type WaitOption time.Duration
 
-// Wait waits in line for at most this time, up to 30 days. By default, a call does not wait.
+// Wait waits for at most this time, up to 30 days. By default, a call does not wait.
 func Wait(duration time.Duration) WaitOption { return WaitOption(duration) }
 
 func (o WaitOption) changeLock(settings *lockSettings) {

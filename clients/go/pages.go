@@ -66,7 +66,7 @@ func page[T any](ctx context.Context, find finder, search *Search) (*Page[T], er
 		call.json(search)
 	}
 	if search != nil && search.Pick != nil && search.Pick.RoundRobin != nil {
-		// This moves a cursor, so a repeat would skip results.
+		// This moves a cursor, so a retry would skip results.
 		return change[Page[T]](ctx, find.client, call, "")
 	}
 	return read[Page[T]](ctx, find.client, call)

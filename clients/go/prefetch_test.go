@@ -155,7 +155,7 @@ func (q *modelQueue) servers() *fakes {
 	return newFakes(map[string]answer{"a": after(roundTrip, q.answer)})
 }
 
-// expectDone checks that each of so many items was done once, and that nobody holds one.
+// expectDone checks that each of so many items was done once, and that the worker holds none.
 func (q *modelQueue) expectDone(t *testing.T, items int) {
 	t.Helper()
 	if len(q.done) != items || len(slices.Compact(slices.Sorted(slices.Values(q.done)))) != items || len(q.held) > 0 {
@@ -182,7 +182,7 @@ func (f *fakes) empty(t *testing.T, work func(context.Context, *Item) error, opt
 	return time.Since(began)
 }
 
-func TestPlacesShareACallAndHoldNoMoreThanTheyWorkOn(t *testing.T) {
+func TestSlotsShareACallAndHoldNoMoreThanTheyWorkOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := newModelQueue(640)
 		servers := queue.servers()
@@ -261,7 +261,7 @@ func TestLostAnswersOfSharedCallsLoseNoItem(t *testing.T) {
 		queue, seen := newModelQueue(200), new(sync.Map)
 		servers := newFakes(map[string]answer{"a": after(roundTrip, func(request *http.Request) (*http.Response, error) {
 			response, err := queue.answer(request)
-			if _, isRepeat := seen.LoadOrStore(bodyOf(request), true); !isRepeat && strings.HasSuffix(request.URL.Path, "/settle") {
+			if _, isRetry := seen.LoadOrStore(bodyOf(request), true); !isRetry && strings.HasSuffix(request.URL.Path, "/settle") {
 				return hangsUp(request)
 			}
 			return response, err
@@ -271,7 +271,7 @@ func TestLostAnswersOfSharedCallsLoseNoItem(t *testing.T) {
 	})
 }
 
-func TestWithPrefetchAPlaceDoesNotWaitAndKeepsTheOrder(t *testing.T) {
+func TestWithPrefetchASlotDoesNotWaitAndKeepsTheOrder(t *testing.T) {
 	for prefetch, each := range map[int]time.Duration{0: 2*time.Millisecond + roundTrip, 4: 2 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			queue := newModelQueue(100)
@@ -284,7 +284,7 @@ func TestWithPrefetchAPlaceDoesNotWaitAndKeepsTheOrder(t *testing.T) {
 	}
 }
 
-func TestAWorkerAsksAheadOnlyForWhatItCanBeginSoon(t *testing.T) {
+func TestAWorkerPrefetchesOnlyWhatItCanStartSoon(t *testing.T) {
 	for work, held := range map[time.Duration]int{time.Second: 2, 10 * time.Millisecond: 12} {
 		synctest.Test(t, func(t *testing.T) {
 			queue := newModelQueue(50)
@@ -323,7 +323,7 @@ func TestItemsThatWaitForABusyWorkerGoToAnIdleOne(t *testing.T) {
 	})
 }
 
-func TestAWorkerAsksAheadAgainWhenItemsEndQuicklyAgain(t *testing.T) {
+func TestAWorkerPrefetchesAgainWhenItemsEndQuicklyAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue, held := newModelQueue(100), map[int]int{}
 		queue.servers().empty(t, func(ctx context.Context, item *Item) error {
@@ -343,7 +343,7 @@ func TestAWorkerAsksAheadAgainWhenItemsEndQuicklyAgain(t *testing.T) {
 	})
 }
 
-func TestAStoppedWorkerReturnsWhatItHasAskedAheadFor(t *testing.T) {
+func TestAStoppedWorkerReturnsWhatItHasPrefetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := newModelQueue(1000)
 		ctx, stop := context.WithTimeout(t.Context(), 50500*time.Microsecond)

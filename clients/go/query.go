@@ -14,7 +14,7 @@ import (
 //
 // Where other requests have a Search, only its conditions matter.
 type Search struct {
-	// Tests for the values of keys. All of them must be true. _willow_<field> stands for a field of the answer, such as
+	// Tests for the values of keys. All of them must be true. _willow_<field> stands for a field of the response, such as
 	// _willow_state for the state of an item.
 	Where map[string]Tests `json:"where,omitzero"`
 	// All of these must be true.

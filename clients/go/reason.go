@@ -18,7 +18,7 @@ const (
 	ReasonPaused ReasonKind = "paused"
 	// It has taints, so only consumers that tolerate them get items.
 	ReasonTainted ReasonKind = "tainted"
-	// There is not enough room under some limits.
+	// There is not enough capacity under some limits.
 	ReasonLimited ReasonKind = "limited"
 	// No waiting consumer matches, by its query and its tolerations.
 	ReasonNoConsumerMatches ReasonKind = "no_consumer_matches"

@@ -15,7 +15,7 @@ import (
 const (
 	// reportPause is the pause between two reports of the same work. People do not read faster.
 	reportPause = time.Second
-	// reportPatience is how long a lost item waits for the answer to a report.
+	// reportPatience is how long a lost item waits for the response to a report.
 	reportPatience = 100 * time.Millisecond
 	// maxOutput is how many bytes of JSON the work on an item can return.
 	maxOutput = 16 << 10
@@ -128,7 +128,7 @@ func (w *Worker) output(item *Item) (output any) {
 	return json.RawMessage(text)
 }
 
-// reportOutput says why nobody can get an output. This is probably so for all items.
+// reportOutput says why an output cannot be stored. This is probably so for all items.
 func (w *Worker) reportOutput(item *Item, err error) {
 	w.lostOutput.Do(func() {
 		w.log.Warn("willow: an item is done, but without its output", "item", item.Delivery.Item, "error", err)

@@ -94,21 +94,21 @@ func (q *Queue) GetItemResult(ctx context.Context, item ID, options ...WaitOptio
 	for _, option := range options {
 		wait = time.Duration(option)
 	}
-	for isInLine := false; ; isInLine = true {
+	for isQueued := false; ; isQueued = true {
 		left := max(wait-began.age(), 0)
-		result, err := q.askForResult(ctx, item, left, isInLine)
+		result, err := q.askForResult(ctx, item, left, isQueued)
 		if err != nil || result.Ended || left <= q.client.core.waitPart {
 			return result, err
 		}
 	}
 }
 
-// askForResult waits for a part of this time. If it isInLine, the wait goes on while servers restart.
-func (q *Queue) askForResult(ctx context.Context, item ID, wait time.Duration, isInLine bool) (*ItemResult, error) {
+// askForResult waits for a part of this time. If it isQueued, the wait goes on while servers restart.
+func (q *Queue) askForResult(ctx context.Context, item ID, wait time.Duration, isQueued bool) (*ItemResult, error) {
 	sent, part := time.Now(), min(wait, q.client.core.waitPart)
 	call := q.call("GET /v1/queues/{queue}/items/{item}/result", string(item)).waits(MillisOf(wait))
-	call.parameter("wait_ms", strconv.FormatUint(uint64(MillisOf(part)), 10)).isInLine = isInLine
-	result, err := repeat[ItemResult](ctx, q.client, call)
+	call.parameter("wait_ms", strconv.FormatUint(uint64(MillisOf(part)), 10)).isQueued = isQueued
+	result, err := sendIdempotent[ItemResult](ctx, q.client, call)
 	if err == nil && !result.Ended && part < wait {
 		// A server that is about to stop may answer at once.
 		_ = sleep(ctx, waitPause-time.Since(sent))

@@ -35,7 +35,9 @@ func addOne(t *testing.T, queue *willow.Queue, data any) willow.ID {
 
 type roundTripper func(*http.Request) (*http.Response, error)
 
-func (send roundTripper) RoundTrip(request *http.Request) (*http.Response, error) { return send(request) }
+func (send roundTripper) RoundTrip(request *http.Request) (*http.Response, error) {
+	return send(request)
+}
 
 // observed returns a client that waits in short parts, and calls notify with the number of each request for a result.
 func observed(t *testing.T, server string, notify func(request int32)) *willow.Client {
@@ -70,7 +72,7 @@ type report struct {
 	Bytes uint64
 }
 
-func TestWhoeverHasAddedAnItemGetsItsOutput(t *testing.T) {
+func TestTheProducerGetsTheOutput(t *testing.T) {
 	client, queue := newQueue(t)
 	given := report{"https://example.com/?a=1&b=<2>", 1<<63 + 1}
 	item := addOne(t, queue, nil)

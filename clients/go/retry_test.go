@@ -283,7 +283,7 @@ func TestAWaitGoesOnHoweverLongItsServerIsAway(t *testing.T) {
 			policy := DefaultRetryPolicy
 			policy.MaxDelay = time.Minute
 			client := servers.client(t, "a", WithRetryPolicy(policy), WithLogger(slog.New(slog.NewTextHandler(&said, nil))))
-			if err := acquire(client, MillisOf(3*time.Hour)); err != nil || longest > linePause {
+			if err := acquire(client, MillisOf(3*time.Hour)); err != nil || longest > queuedPause {
 				t.Error(name, err, "the longest pause was", longest)
 			}
 			if strings.Count(said.String(), "\n") != 1 {
@@ -293,7 +293,7 @@ func TestAWaitGoesOnHoweverLongItsServerIsAway(t *testing.T) {
 	}
 }
 
-func TestAWaitIsNotRepeatedIfNobodyWantsRepeats(t *testing.T) {
+func TestAWaitIsNotRetriedWithoutRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": hangsUp})
 		client := servers.client(t, "a", WithRetryPolicy(RetryPolicy{Attempts: 1}))
@@ -307,8 +307,8 @@ func TestAWaitIsNotRepeatedIfNobodyWantsRepeats(t *testing.T) {
 	})
 }
 
-// A program or its machine can stand still while it is first in line. Then its lease ends before it can be renewed.
-func TestWhoeverStoodStillGetsInLineAgain(t *testing.T) {
+// A program or its machine can stand still while it is first in the wait queue. Then its lease ends before it can be renewed.
+func TestASuspendedWaiterWaitsAgain(t *testing.T) {
 	const wait = time.Minute
 	for what, take := range map[string]func(*Client) error{
 		"/v1/locks": func(client *Client) error {

@@ -20,18 +20,18 @@ func (e *ending) size() int {
 }
 
 // settle ends the work on items, and takes up to so many next ones with the same call.
-func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
+func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 	request := SettleRequest{RequestID: newUUID()}
 	for _, end := range batch {
 		request.Items = append(request.Items, end.settlement)
 	}
-	if wanted > 0 && turns.taking.Err() == nil {
-		request.Next = new(turns.request)
+	if wanted > 0 && run.taking.Err() == nil {
+		request.Next = new(run.request)
 		request.Next.MaxItems = uint32(wanted)
 	}
 	for {
 		sent := now()
-		reply, err := w.queue.Settle(turns.settling, request)
+		reply, err := w.queue.Settle(run.settling, request)
 		if err == nil {
 			return w.settled(batch, reply, sent)
 		}
@@ -46,7 +46,7 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 		}
 		// As long as a lease lasts, its result still counts when the server is back.
 		isValid := func(end *ending) bool { return !end.item.ValidUntil().IsZero() }
-		if Retryable(err) && slices.ContainsFunc(batch, isValid) && sleep(turns.settling, settlePause) == nil {
+		if Retryable(err) && slices.ContainsFunc(batch, isValid) && sleep(run.settling, settlePause) == nil {
 			continue
 		}
 		if request.Next != nil && !isAnswered(err) {
@@ -54,7 +54,7 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 		}
 		// A proxy may refuse a large call, and its reply has no error code of Willow.
 		if _, isFromProxy := errors.AsType[*ReplyError](err); (isRefused || isFromProxy) && len(batch) > 1 {
-			w.settleEach(turns, batch)
+			w.settleEach(run, batch)
 			return nil
 		}
 		for _, end := range batch {
@@ -67,10 +67,10 @@ func (w *Worker) settle(turns turns, batch []*ending, wanted int) []taken {
 }
 
 // settleEach gives each result a call of its own, because one of them may be why the server has refused all.
-func (w *Worker) settleEach(turns turns, batch []*ending) {
+func (w *Worker) settleEach(run workerRun, batch []*ending) {
 	var calls sync.WaitGroup
 	for _, end := range batch {
-		calls.Go(func() { w.settle(turns, []*ending{end}, 0) })
+		calls.Go(func() { w.settle(run, []*ending{end}, 0) })
 	}
 	calls.Wait()
 }
@@ -78,7 +78,7 @@ func (w *Worker) settleEach(turns turns, batch []*ending) {
 // settled reports the results that did not count, and returns the next items.
 func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []taken {
 	for i, result := range reply.Results {
-		// Nobody waits for the result of a cancelled item, and its delivery may have ended already.
+		// No producer waits for the result of a cancelled item, and its delivery may have ended already.
 		isCancelled := i < len(batch) && batch[i].item.lease.isCancelled()
 		if result.Error != nil && !isCancelled {
 			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
@@ -92,8 +92,8 @@ func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []tak
 }
 
 // release returns an item that has no result.
-func (w *Worker) release(turns turns, delivery Delivery) {
-	if err := w.queue.Release(turns.settling, delivery.Item, LeaseRequest{LeaseToken: delivery.LeaseToken}); err != nil {
+func (w *Worker) release(run workerRun, delivery Delivery) {
+	if err := w.queue.Release(run.settling, delivery.Item, LeaseRequest{LeaseToken: delivery.LeaseToken}); err != nil {
 		w.log.Debug("willow: could not release an item; its lease will expire", "error", err)
 	}
 }

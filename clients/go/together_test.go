@@ -49,7 +49,7 @@ func throughProxy(t *testing.T, options ...willow.Option) (*willow.Client, func(
 	}
 }
 
-// useLocksAndLimits makes each call of locks and limits that can be in a bundle.
+// useLocksAndLimits makes each call of locks and limits that can be in a batch.
 func useLocksAndLimits(ctx context.Context, client *willow.Client, own willow.KV) error {
 	session, err := client.Sessions().Create(ctx, willow.CreateSessionRequest{})
 	if err != nil {
@@ -77,7 +77,7 @@ func useLocksAndLimits(ctx context.Context, client *willow.Client, own willow.KV
 	return errors.Join(append(errs, hold.Release(ctx))...)
 }
 
-// useItems makes each call of items that can be in a bundle.
+// useItems makes each call of items that can be in a batch.
 func useItems(ctx context.Context, queue *willow.Queue, own willow.KV) error {
 	for range 3 {
 		if _, err := queue.Enqueue(ctx, willow.EnqueueRequest{KeyValues: own}); err != nil {
@@ -99,7 +99,7 @@ func useItems(ctx context.Context, queue *willow.Queue, own willow.KV) error {
 		queue.Release(ctx, items[2].Item, willow.LeaseRequest{LeaseToken: items[2].LeaseToken}))
 }
 
-func TestAServerAnswersAllCallsInBundles(t *testing.T) {
+func TestAServerAnswersAllCallsInBatches(t *testing.T) {
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	client, count := throughProxy(t, willow.WithTrace(func(context.Context) string { return trace }))
 	queue := createQueue(t, client)
@@ -116,7 +116,7 @@ func TestAServerAnswersAllCallsInBundles(t *testing.T) {
 		}
 		callers.Wait()
 	}
-	// If the server refused bundles, only the first few would be sent.
+	// If the server refused batches, only the first few would be sent.
 	if count("calls") < 8 {
 		t.Error(count("calls"))
 	}

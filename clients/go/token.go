@@ -41,7 +41,7 @@ func (a *authorization) header() string {
 	defer a.mutex.Unlock()
 	if a.isFile && time.Since(a.made) >= readAgain {
 		a.made = time.Now()
-		// If this fails, somebody may just be replacing the file.
+		// If this fails, another process may be replacing the file.
 		if header, err := headerFrom(a.source); err == nil {
 			a.last = header
 		}

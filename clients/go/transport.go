@@ -49,9 +49,9 @@ type core struct {
 	isKnown    atomic.Bool
 	background *background
 	// Nil if each call has a request of its own.
-	bundler    *bundler
-	heartbeats heartbeats
-	lacksWatch lack
+	callBatcher  *callBatcher
+	heartbeats   heartbeats
+	watchSupport routeSupport
 }
 
 type server struct {
@@ -82,9 +82,9 @@ func newCore(servers string, settings settings) (*core, error) {
 	}
 	if settings.http == nil {
 		// An HTTP client of the user may count, sign or mock single calls.
-		core.bundler = &bundler{lacks: make([]batchSupport, len(core.servers))}
+		core.callBatcher = &callBatcher{support: make([]batchSupport, len(core.servers))}
 	}
-	core.heartbeats.canBundle = func() bool { return core.canBundle(core.index.Load()) }
+	core.heartbeats.canBatch = func() bool { return core.canBatch(core.index.Load()) }
 	return core, nil
 }
 
@@ -145,12 +145,12 @@ type call struct {
 	err error
 	// The request id that the client has made.
 	key string
-	// The caller chose the request id, and may repeat the call from elsewhere.
+	// The caller chose the request id, and may retry the call from elsewhere.
 	hasOwnID bool
 	ifMatch  string
 	// Where to continue a stream of events.
 	lastEventID string
-	// Whether the answer has no end. Its body is then in stream.
+	// Whether the response has no end. Its body is then in stream.
 	isStream bool
 	stream   *stream
 	// How long the call asks the server to wait.
@@ -158,18 +158,18 @@ type call struct {
 	// What its caller runs within, at the latest try.
 	within string
 	// The call goes on with a wait that a server knows.
-	isInLine bool
-	// The call may be granted something, which must be given back if the answer is lost.
+	isQueued bool
+	// The call may be granted something, which must be given back if the response is lost.
 	isGrant bool
-	// An answer was lost. A later refusal, such as that of a quota, does not say what became of the first try.
+	// A response was lost. A later refusal, such as that of a quota, does not say what became of the first try.
 	hasLostAnswer bool
 	// The call may share a request with others.
-	mayBundle bool
+	mayBatch bool
 	// The call is such a request.
-	isBundle bool
+	isBatch bool
 }
 
-// A stream is the body of an answer that is still arriving.
+// A stream is the body of a response that is still arriving.
 type stream struct {
 	io.ReadCloser
 	cancel context.CancelCauseFunc
@@ -190,7 +190,7 @@ func newCall(operation string, arguments ...string) *call {
 		_, after, _ := strings.Cut(rest, "}")
 		path = before + url.PathEscape(argument) + after
 	}
-	return &call{method: method, path: path, arguments: arguments, isGrant: granting[operation], mayBundle: batched[operation]}
+	return &call{method: method, path: path, arguments: arguments, isGrant: granting[operation], mayBatch: batched[operation]}
 }
 
 func (c *call) json(body any) *call {
@@ -235,11 +235,11 @@ type failure struct {
 	goesElsewhere bool
 	// How long a server or a proxy asks to wait.
 	retryAfter time.Duration
-	// The server has answered that the call still waits. It must be sent again, and keeps its place in line.
+	// The server has answered that the call still waits. It must be sent again, and keeps its position in the wait queue.
 	stillWaits bool
 }
 
-// attempt sends the call once, and waits for the answer for at most this time.
+// attempt sends the call once, and waits for the response for at most this time.
 func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) ([]byte, *failure) {
 	index := c.core.index.Load()
 	server := c.core.servers[index]
@@ -250,7 +250,7 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 	limited, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(ErrNoAnswer) })
 	defer timer.Stop()
-	got := c.bundle(limited, index, call)
+	got := c.sendBatched(limited, index, call)
 	if got.done != nil {
 		defer got.done()
 	}
@@ -276,7 +276,7 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 	return body, nil
 }
 
-// exchange sends the call in a request of its own, and reads the answer, unless that is a stream.
+// exchange sends the call in a request of its own, and reads the response, unless that is a stream.
 func (c *Client) exchange(ctx context.Context, server server, call *call) outcome {
 	request, err := c.request(ctx, server, call)
 	if err != nil {
@@ -327,8 +327,8 @@ func (c *Client) request(ctx context.Context, server server, call *call) (*http.
 	if c.core.token != nil {
 		set("Authorization", c.core.token.header())
 	}
-	if call.isBundle {
-		// This sends no header. It lets package http repeat the request if the server has just closed an idle connection.
+	if call.isBatch {
+		// This sends no header. It lets package http retry the request if the server has just closed an idle connection.
 		request.Header["Idempotency-Key"] = nil
 	} else if c.core.trace != nil {
 		set("Traceparent", c.core.trace(ctx))
@@ -336,14 +336,14 @@ func (c *Client) request(ctx context.Context, server server, call *call) (*http.
 	return request, nil
 }
 
-// broken describes a call without an answer.
+// broken describes a call without a response.
 func broken(ctx context.Context, server server, err error) *failure {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
 	var address *url.Error
 	if errors.As(err, &address) {
-		// It would repeat the URL.
+		// It would duplicate the URL.
 		err = address.Err
 	}
 	return &failure{err: &ConnectionError{Server: server.url, Err: err}, isUnsent: isBeforeCall(err)}
@@ -359,7 +359,7 @@ func isBeforeCall(err error) bool {
 	return errors.As(err, &certificate) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
-// refused describes an answer that is no success.
+// refused describes a response that is not a success.
 func (c *Client) refused(server server, call *call, response *http.Response, body []byte) *failure {
 	refusal := new(Error)
 	err := json.Unmarshal(body, refusal)

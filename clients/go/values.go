@@ -184,7 +184,7 @@ func decodeTyped(data []byte) (any, error) {
 // An ID identifies a resource. It is written as a UUID.
 type ID string
 
-// A SessionID is the secret that identifies a session: everybody who knows it can use the locks of the session. So it
+// A SessionID is the secret that identifies a session: any client that knows it can use the locks of the session. So it
 // does not print itself. string(id) is the secret.
 type SessionID string
 

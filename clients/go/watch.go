@@ -28,7 +28,7 @@ func (q *Queue) WatchDeliveries(ctx context.Context, request WatchRequest) (*Wat
 		left := max(wait-began.age(), 0)
 		request.Wait = MillisOf(min(left, q.client.core.waitPart))
 		sent := time.Now()
-		reply, err := repeat[WatchReply](ctx, q.client, q.watchCall(request).waits(request.Wait))
+		reply, err := sendIdempotent[WatchReply](ctx, q.client, q.watchCall(request).waits(request.Wait))
 		if err != nil || len(reply.Ended) > 0 || left <= q.client.core.waitPart {
 			return reply, err
 		}
@@ -45,7 +45,7 @@ func (q *Queue) watchCall(request WatchRequest) *call {
 // heartbeat, whose answer decides. If a watch fails, the next heartbeat still finds out.
 type watcher struct {
 	worker *Worker
-	// Says that there are new items. It has room for one.
+	// Says that there are new items. It has a capacity of one.
 	news chan struct{}
 
 	mutex sync.Mutex
@@ -96,8 +96,8 @@ func (w *watcher) forget(item *Item) bool {
 
 // run watches until ctx ends.
 func (w *watcher) run(ctx context.Context) {
-	lack := &w.worker.queue.client.core.lacksWatch
-	for pause := settlePause; sleep(ctx, lack.left()) == nil; {
+	support := &w.worker.queue.client.core.watchSupport
+	for pause := settlePause; sleep(ctx, support.left()) == nil; {
 		items := w.watched()
 		if len(items) == 0 {
 			select {
@@ -115,7 +115,7 @@ func (w *watcher) run(ctx context.Context) {
 		}
 		w.worker.log.Debug("willow: could not watch items; heartbeats will notice if one is cancelled", "error", err)
 		if isLacking(err) {
-			lack.note()
+			support.note()
 			continue
 		}
 		_ = sleep(ctx, pause-time.Since(began))

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// A call that waits tells the server within which work it runs, so that the server can follow chains and refuse circles.
+// A call that waits tells the server within which work it runs, so that the server can follow chains and refuse deadlocks.
 // A wrong claim would let the server refuse a call that could succeed. So whatever is in doubt is left out.
 
 // mostHoldings is how many holdings the server reads. Of a longer list, the innermost count.
@@ -66,7 +66,7 @@ type surroundingsKey struct{}
 //
 // The context of work ends before its lock is given back, and so do all calls with it. But [context.WithoutCancel] keeps
 // the values of a context. What it returns never ends, so that case is clear. If a context has an end of its own, such
-// as a timeout, nobody can see whether it also ends with the work.
+// as a timeout, the client cannot tell whether it also ends with the work.
 func surroundingsOf(ctx context.Context) surroundings {
 	found, isFound := ctx.Value(surroundingsKey{}).(surroundings)
 	if !isFound {
@@ -104,7 +104,7 @@ func (s surroundings) text(counts func(scope) bool) string {
 }
 
 // Within returns a context for work that ends before you release the lock. If this work waits for a lock or a limit, the
-// server shows this in chains, and refuses a wait that would close a circle. The work of [Client.WithLock] is within its
+// server shows this in chains, and refuses a wait that would deadlock. The work of [Client.WithLock] is within its
 // lock already.
 func (l *Lock) Within(ctx context.Context) context.Context {
 	return surroundingsOf(ctx).enter(ctx, l.scope())

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 )
 
-func TestEachRepeatOfAWaitSaysWithinWhatAndNoOtherCall(t *testing.T) {
+func TestEachRetryOfAWaitSaysWithinWhatAndNoOtherCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent []string
 		server := func(request *http.Request) (*http.Response, error) {

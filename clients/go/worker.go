@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// workerWait is how long a worker waits for an item in the same place in line. Servers of all versions allow this.
+	// workerWait is how long a worker waits for an item in the same position in the wait queue. Servers of all versions allow this.
 	workerWait = 5 * time.Minute
 	// firstWait is shorter, because only the end of a wait says whether the query has misspelled keys.
 	firstWait = 20 * time.Second
@@ -41,22 +41,22 @@ var ErrRelease = errors.New("the item was not worked on")
 // An Item is in the hands of your function. The client renews its lease until the function returns.
 type Item struct {
 	Delivery
-	// What the work returns to whoever waits for [Queue.Result]. Set it to anything that becomes JSON of at most 16 KiB.
+	// What the work returns to callers of [Queue.Result]. Set it to anything that becomes JSON of at most 16 KiB.
 	// It counts if the item is done.
 	Output any
 
 	lease    *lease
 	reporter *reporter
-	// Whether others need the room that it has borrowed.
+	// Whether others need the capacity that it has borrowed.
 	wantedBack atomic.Bool
-	// Is closed when the latest report has its answer.
+	// Is closed when the latest report has its response.
 	reported atomic.Pointer[chan struct{}]
 }
 
 // ValidUntil returns until when the item is certainly yours. The time is zero if it is lost.
 func (i *Item) ValidUntil() time.Time { return i.lease.validUntil() }
 
-// WantedBack reports whether others need the room that the item has borrowed. Then save your work and return [ErrRelease], because
+// WantedBack reports whether others need the capacity that the item has borrowed. Then save your work and return [ErrRelease], because
 // the lease of the item is not renewed any longer.
 func (i *Item) WantedBack() bool { return i.wantedBack.Load() }
 
@@ -116,7 +116,7 @@ func Concurrency(items int) WorkerOption {
 // Prefetch lets the worker hold up to so many items more than its [Concurrency], so that quick work does not wait for the
 // server between two items. The default is 0, because such items count under limits, and cost an attempt if the program dies.
 //
-// The worker only asks ahead while its items end quickly. An item that has not begun within 100 ms goes back to the queue, and
+// The worker only prefetches while its items end quickly. An item that has not begun within 100 ms goes back to the queue, and
 // this does not count as an attempt. But under a rule with a window, an item counts even if it goes back.
 func Prefetch(items int) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.prefetch = min(max(items, 0), math.MaxInt32) })
@@ -161,7 +161,7 @@ type Worker struct {
 // tried again, or becomes a dead letter. See also [AgainIn], [RetryIn], [GiveUp] and [ErrRelease].
 //
 // The context of the function ends if the item is lost (its cause is then [ErrLeaseLost], and also [ErrItemCancelled]
-// if somebody has cancelled the work), or if the worker has to stop ([ErrStopping]).
+// if the work was cancelled), or if the worker has to stop ([ErrStopping]).
 func (c *Client) Worker(queue string, work func(ctx context.Context, item *Item) error, options ...WorkerOption) *Worker {
 	worker := &Worker{
 		queue: c.Queue(queue), work: work, request: DequeueRequest{MaxItems: 1}, concurrency: 1, grace: defaultGrace,
@@ -180,8 +180,8 @@ func (c *Client) Worker(queue string, work func(ctx context.Context, item *Item)
 // If no server can be reached, the worker goes on trying.
 func (w *Worker) Run(ctx context.Context) error { return w.run(ctx, nil) }
 
-// run works. If there is a crew, it ends when that has nothing more to do.
-func (w *Worker) run(ctx context.Context, crew *crew) error {
+// run works. If there is a drainTracker, it ends when that has nothing more to do.
+func (w *Worker) run(ctx context.Context, drain *drainTracker) error {
 	request := w.request
 	if err := w.queue.client.resolve(ctx, &request.Query); err != nil {
 		return err
@@ -208,20 +208,20 @@ func (w *Worker) run(ctx context.Context, crew *crew) error {
 			giveUp()
 		}
 	})
-	turns := turns{request, taking, working, settling, crew, newWatcher(w)}
+	run := workerRun{request, taking, working, settling, drain, newWatcher(w)}
 	watching, stopWatching := context.WithCancel(working)
-	stages.Go(func() { turns.watcher.run(watching) })
-	supply := newSupply(w, turns)
+	stages.Go(func() { run.watcher.run(watching) })
+	prefetcher := newPrefetcher(w, run)
 	for range w.concurrency {
 		slots.Go(func() {
-			if err := w.takeTurns(turns, supply); err != nil {
+			if err := w.runSlot(run, prefetcher); err != nil {
 				stop(err)
 			}
 		})
 	}
 	slots.Wait()
 	stopWatching()
-	supply.close()
+	prefetcher.close()
 	close(done)
 	stages.Wait()
 	if ctx.Err() != nil {
@@ -230,8 +230,8 @@ func (w *Worker) run(ctx context.Context, crew *crew) error {
 	return context.Cause(taking)
 }
 
-// turns has what the goroutines of a running worker share. Its contexts end one after the other.
-type turns struct {
+// workerRun has what the goroutines of a running worker share. Its contexts end one after the other.
+type workerRun struct {
 	// How to take an item.
 	request DequeueRequest
 	// Whether to take new items.
@@ -241,46 +241,46 @@ type turns struct {
 	// Whether to report how the work has ended.
 	settling context.Context
 	// Says when to end. Without it, the worker waits for more items.
-	crew *crew
+	drain *drainTracker
 	// Notices cancelled items.
 	watcher *watcher
 }
 
-// taken is an item that nobody has begun to work on.
+// taken is an item that no slot has started.
 type taken struct {
 	delivery Delivery
 	// When its request was sent.
 	sent moment
 }
 
-// takeTurns works on one item after the other. It returns nil if the worker was stopped, or why it cannot go on.
-func (w *Worker) takeTurns(turns turns, supply *supply) error {
+// runSlot works on one item after the other. It returns nil if the worker was stopped, or why it cannot go on.
+func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher) error {
 	take := w.take
-	if turns.crew != nil {
+	if run.drain != nil {
 		take = w.takeIfAny
 	}
 	var next *taken
 	for {
 		if next == nil {
 			var err error
-			if next, err = take(turns); err != nil {
+			if next, err = take(run); err != nil {
 				return err
 			}
 			if next == nil {
 				return nil
 			}
 		}
-		item, err := w.keep(turns.settling, *next)
+		item, err := w.keep(run.settling, *next)
 		if next = nil; err != nil {
 			w.log.Warn("willow: an item was lost before the work started", "error", err)
 			continue
 		}
-		next = w.finish(turns, supply, item)
+		next = w.finish(run, prefetcher, item)
 	}
 }
 
 // finish works on an item, hands in the result, and returns the next item.
-func (w *Worker) finish(turns turns, supply *supply, item *Item) *taken {
+func (w *Worker) finish(run workerRun, prefetcher *prefetcher, item *Item) *taken {
 	hasReturned := false
 	defer func() {
 		// The function can also end its goroutine, as testing.T.FailNow does.
@@ -290,22 +290,22 @@ func (w *Worker) finish(turns turns, supply *supply, item *Item) *taken {
 		item.lease.stop()
 		if item.lease.isCancelled() {
 			// It counts under the limits until the server hears that its work has ended.
-			w.release(turns, item.Delivery)
+			w.release(run, item.Delivery)
 		}
-		if turns.crew != nil {
-			turns.crew.rest()
+		if run.drain != nil {
+			run.drain.rest()
 		}
 	}()
 	began := time.Now()
-	settlement := w.workOn(turns, item)
+	settlement := w.workOn(run, item)
 	hasReturned = true
-	return supply.exchange(&ending{item, settlement}, time.Since(began))
+	return prefetcher.exchange(&ending{item, settlement}, time.Since(began))
 }
 
 // take waits for an item. It returns nil if the worker was stopped.
-func (w *Worker) take(turns turns) (*taken, error) {
-	for wait := firstWait; turns.taking.Err() == nil; wait = workerWait {
-		if next, err := w.ask(turns.taking, turns, wait, true); next != nil || err != nil {
+func (w *Worker) take(run workerRun) (*taken, error) {
+	for wait := firstWait; run.taking.Err() == nil; wait = workerWait {
+		if next, err := w.ask(run.taking, run, wait, true); next != nil || err != nil {
 			return next, err
 		}
 	}
@@ -313,24 +313,24 @@ func (w *Worker) take(turns turns) (*taken, error) {
 }
 
 // ask asks for an item, and waits for it for at most this time. It returns nil if there is none, or if ctx ends.
-func (w *Worker) ask(ctx context.Context, turns turns, wait time.Duration, isPatient bool) (*taken, error) {
-	request := turns.request
+func (w *Worker) ask(ctx context.Context, run workerRun, wait time.Duration, isPatient bool) (*taken, error) {
+	request := run.request
 	request.Wait, request.RequestID = MillisOf(wait), newUUID()
-	reply, sent, err := w.insist(ctx, request, isPatient)
+	reply, sent, err := w.dequeueWithRetries(ctx, request, isPatient)
 	switch {
 	case err != nil && ctx.Err() == nil:
 		return nil, err
 	case err == nil && len(reply.Items) > 0:
-		return w.begin(turns, reply.Items[0], sent), nil
+		return w.begin(run, reply.Items[0], sent), nil
 	case err == nil:
 		w.queue.client.core.warnOfMisfits("the worker for the queue "+w.queue.name+" gets no items", reply.UnknownKeys, reply.OtherValues)
 	}
 	return nil, nil
 }
 
-// insist asks for an item until a server answers, and also returns when it asked last. The request stays the same. So if
-// an answer got lost, the next one brings the same item. If it is not patient, it asks only once.
-func (w *Worker) insist(ctx context.Context, request DequeueRequest, isPatient bool) (*DequeueReply, moment, error) {
+// dequeueWithRetries asks for an item until a server answers, and also returns when it asked last. The request stays the same. So if
+// a response got lost, the next one brings the same item. If it is not patient, it asks only once.
+func (w *Worker) dequeueWithRetries(ctx context.Context, request DequeueRequest, isPatient bool) (*DequeueReply, moment, error) {
 	for pause := settlePause; ; pause = min(2*pause, workerPause) {
 		sent := now()
 		reply, err := w.queue.Dequeue(ctx, request)
@@ -348,7 +348,7 @@ func (w *Worker) insist(ctx context.Context, request DequeueRequest, isPatient b
 	}
 }
 
-// giveBack returns an item that a lost answer may have brought.
+// giveBack returns an item that a lost response may have brought.
 func (w *Worker) giveBack(requestID string) {
 	w.queue.client.inBackground("return an item", func(ctx context.Context) error {
 		_, err := w.queue.client.CancelRequest(ctx, requestID)
@@ -387,10 +387,10 @@ func (w *Worker) keep(ctx context.Context, taken taken) (*Item, error) {
 
 // workOn calls the function, and says how to settle the item. If the function or its error panics, the work on this item
 // has failed, but other work goes on.
-func (w *Worker) workOn(turns turns, item *Item) (settlement Settlement) {
-	ctx, cancel := item.lease.context(turns.working)
+func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
+	ctx, cancel := item.lease.context(run.working)
 	defer cancel(nil)
-	defer turns.watcher.watch(item)()
+	defer run.watcher.watch(item)()
 	settlement = Settlement{Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionAck}
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -410,8 +410,8 @@ func (w *Worker) workOn(turns turns, item *Item) (settlement Settlement) {
 	case isEnd && end.again != nil:
 		settlement.AgainIn, settlement.Output = end.again, w.output(item)
 		return settlement
-	case errors.Is(err, ErrRelease), turns.working.Err() != nil:
-		// It was interrupted, which is no failure.
+	case errors.Is(err, ErrRelease), run.working.Err() != nil:
+		// It was interrupted, which is not a failure.
 		settlement.Action = SettleActionRelease
 		return settlement
 	case isEnd:
@@ -431,10 +431,10 @@ func shortened(text string) string {
 }
 
 // begin returns the next item. If the worker was stopped in the meantime, the item goes back.
-func (w *Worker) begin(turns turns, next Delivery, sent moment) *taken {
-	if turns.taking.Err() == nil {
+func (w *Worker) begin(run workerRun, next Delivery, sent moment) *taken {
+	if run.taking.Err() == nil {
 		return &taken{next, sent}
 	}
-	w.release(turns, next)
+	w.release(run, next)
 	return nil
 }

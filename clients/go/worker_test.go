@@ -139,7 +139,7 @@ func TestWorkThatOutlastsTheGraceIsInterruptedAndGoesBack(t *testing.T) {
 	})
 }
 
-func TestAWorkerRepeatsTheSameCallUntilAServerAnswers(t *testing.T) {
+func TestAWorkerRetriesTheSameCallUntilAServerAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := newFakes(map[string]answer{"a": hangsUp})
 		ctx, stop := context.WithTimeout(context.Background(), time.Minute)
@@ -189,7 +189,7 @@ func TestAWorkerThatIsRefusedEndsItsWorkAndSaysWhy(t *testing.T) {
 			isEmpty := queue.given == 1 && strings.HasSuffix(request.URL.Path, "/dequeue")
 			queue.mutex.Unlock()
 			if isEmpty {
-				// Until then, the work on the only item has begun.
+				// Until then, the work on the only item has started.
 				time.Sleep(time.Millisecond)
 				return refuses(ErrQueueNotFound, 404, "")(request)
 			}

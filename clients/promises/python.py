@@ -18,7 +18,7 @@ PROTOCOLS = ["__aenter__", "__aiter__", "__await__", "__call__", "__enter__", "_
 
 def main() -> None:
     named = {name: getattr(willow_client, name) for name in willow_client.__all__}
-    # The calls of the API are parts of a client, such as `client.locks`. Nobody makes them alone.
+    # The calls of the API are parts of a client, such as `client.locks`. Users never construct them.
     named |= public(_api) | {"Queue": _client.Queue} | public(errors)
     named |= {f"types.{name}": value for name, value in public(types).items()}
     named |= {f"testing.{name}": value for name, value in public(testing).items()}

@@ -54,7 +54,7 @@ function addMember(name, parts, member, isOptions) {
   const declaration = member.declarations?.[0];
   const source = declaration?.getSourceFile().fileName ?? "";
   if (!source.startsWith(folder) || source.includes("node_modules") || isPrivate(declaration)) return;
-  // The client has called this before anybody gets the object.
+  // The client has called this before the user gets the object.
   if (member.name === "begin") return;
   if (ts.isMethodDeclaration(declaration)) {
     const own = new Set();

@@ -69,7 +69,7 @@ test('a large queue is asked seldom when its items begin, and a hidden tab asks 
   await addQueue(server.url, 'large', 1000)
   const page = await open('#/cluster')
   await page.clock.install()
-  // The calls are counted in the page, so that none is still on its way to this test.
+  // The calls are counted in the page, so that none is still in flight to this test.
   await countRequests(page)
   await page.evaluate(() => (location.hash = '#/queues/large/items'))
   const calls = (part) => page.evaluate((part) => window.asked.filter((address) => address.includes(part)).length, part)

@@ -62,7 +62,7 @@ async function startProvider() {
   return url
 }
 
-/** Starts `willow` for somebody with a home of their own. */
+/** Starts `willow` for a user with a home of their own. */
 function begin(home, args, variables = {}) {
   const env = { PATH: process.env.PATH, XDG_CONFIG_HOME: join(folder, home), WILLOW_SERVER: server.url, ...variables }
   const child = spawn(program, args, { env, timeout: 4 * PATIENCE })
@@ -80,7 +80,7 @@ async function willow(home, line, { input = '', code = 0 } = {}) {
   return ended.said
 }
 
-/** A browser that knows nobody yet. It obeys the content security policy of the console. */
+/** A browser without cookies. It obeys the content security policy of the console. */
 async function visitor() {
   const context = await browser.newContext()
   context.setDefaultTimeout(PATIENCE)

@@ -302,7 +302,7 @@ func TestAnotherControllerWithTheSameNameTakesNoWork(t *testing.T) {
 	if err != nil || len(locks.Items) > 0 {
 		t.Errorf("it takes a part of the work of the other: %v, %v", locks, err)
 	}
-	// Both are the same controller if somebody says so.
+	// Both are the same controller if the option says so.
 	named := NewTypedQueue[string](client, QueueName("deployment"))("deployment", newLimiter())
 	defer named.ShutDown()
 	mustWork(t, named)

@@ -19,7 +19,7 @@ type delivery[T comparable] struct {
 	// begun is set when a worker has it.
 	begun   bool
 	beganAt time.Time
-	// cancelled is set if somebody has cancelled the item. Then there is no other try, but changes still count.
+	// cancelled is set if the item was cancelled. Then there is no other try, but changes still count.
 	cancelled bool
 	// isLeft is set if the work goes on without this replica. Then it stays in flight when the worker ends.
 	isLeft bool

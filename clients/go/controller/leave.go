@@ -9,7 +9,7 @@ import willow "github.com/willow-project/willow/clients/go"
 type Leaver[T comparable] interface {
 	// Item returns the item of a key that a worker of this replica has.
 	Item(key T) (item willow.Delivered, hasIt bool)
-	// Leave lets the item of a key stay in flight when its worker calls Done. It stays so until somebody ends it, or its lease ends.
+	// Leave lets the item of a key stay in flight when its worker calls Done. It stays so until a client settles it, or its lease ends.
 	Leave(key T)
 }
 

@@ -31,7 +31,7 @@ type meter struct {
 	latency, work prometheus.Observer
 }
 
-// findVectors finds the metrics of controller-runtime. It registers them itself, and nobody else can have them. But who registers the
+// findVectors finds the metrics of controller-runtime. It registers them itself, and does not expose them. But a package that registers the
 // same metric again gets the first one, if all texts are equal.
 var findVectors = sync.OnceValue(func() *vectors {
 	v := &vectors{}
@@ -61,7 +61,7 @@ var findVectors = sync.OnceValue(func() *vectors {
 	return v
 })
 
-// find returns the registered metric that is equal to own. If there is another one with the same name, own is used, but nobody sees it.
+// find returns the registered metric that is equal to own. If there is another one with the same name, own is used, but it is not exported.
 func find[V prometheus.Collector](vectors *vectors, own V) V {
 	err := metrics.Registry.Register(own)
 	var registered prometheus.AlreadyRegisteredError

@@ -51,7 +51,7 @@ func (o *outbox[T]) take(most int) []outgoing[T] {
 	return taken
 }
 
-// remove forgets a key that no longer has to be sent. Its place in the order stays, and is skipped later.
+// remove forgets a key that no longer has to be sent. Its position in the order stays, and is skipped later.
 func (o *outbox[T]) remove(key T) { delete(o.wishes, key) }
 
 type outgoing[T comparable] struct {
@@ -128,7 +128,7 @@ func (q *queue[T]) noteAdded(batch []outgoing[T], results []willow.EnqueueResult
 	}
 }
 
-// isAboutContent reports whether Willow, or JSON, cannot accept what a call has in it. Then a repeat does not help.
+// isAboutContent reports whether Willow, or JSON, cannot accept what a call has in it. Then a retry does not help.
 func isAboutContent(err error) bool {
 	var refusal *willow.Error
 	if errors.As(err, &refusal) {

@@ -63,13 +63,13 @@ type queue[T comparable] struct {
 	ready []*delivery[T]
 	// settled has the items whose work has ended, but Willow does not know it yet.
 	settled []settlement[T]
-	// followed has those whose key has to be in line again first. Otherwise, less urgent work could take their room meanwhile.
+	// followed has those whose key has to be in the queue again first. Otherwise, less urgent work could take their capacity meanwhile.
 	followed map[T]settlement[T]
 	// settleNow is set if the settled items should wait no longer for a worker that wants more.
 	settleNow bool
-	// sending and settling count the keys and settlements that are on their way.
+	// sending and settling count the keys and settlements that are being sent.
 	sending, settling int
-	// idle workers wait in Get, and asked is how many items calls on their way will bring at most.
+	// idle workers wait in Get, and asked is how many items calls in flight will bring at most.
 	idle, asked int
 	// endPoll ends the call that waits for items.
 	endPoll context.CancelFunc
@@ -266,7 +266,7 @@ func (q *queue[T]) endWork(ended settlement[T]) {
 	}
 }
 
-// endFollowed tells Willow soon that the work on an item has ended, now that its key is in line again.
+// endFollowed tells Willow soon that the work on an item has ended, now that its key is in the queue again.
 func (q *queue[T]) endFollowed(key T) {
 	if ended, isFollowed := q.followed[key]; isFollowed {
 		delete(q.followed, key)

@@ -53,7 +53,7 @@ func (r *remote) Prepare(ctx context.Context) error {
 	_, err := r.queue.Create(ctx, willow.CreateQueueRequest{KeyValues: labels, Defaults: &willow.ItemDefaults{
 		Updatable: new(true), MaxAttempts: willow.Unlimited, Backoff: &backoff,
 	}})
-	// Who may not create queues can use one that somebody else has created.
+	// A client that may not create queues can use one that another client has created.
 	if !errors.Is(err, willow.ErrAlreadyExists) && !errors.Is(err, willow.ErrForbidden) {
 		return err
 	}

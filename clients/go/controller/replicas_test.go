@@ -284,7 +284,7 @@ func TestWorkThatGoesOnKeepsItsItem(t *testing.T) {
 		defer second.ShutDown()
 		began := make(chan string, 1)
 		go func() { began <- work(second) }()
-		// The lease of the fake server is short, so somebody has to renew it.
+		// The lease of the fake server is short, so the test has to renew it.
 		settle := func(action willow.SettleAction) {
 			reply, err := server.Settle(t.Context(), willow.SettleRequest{Items: []willow.Settlement{
 				{Item: item.Item, LeaseToken: item.LeaseToken, Action: action},

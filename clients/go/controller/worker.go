@@ -12,7 +12,7 @@ import (
 const (
 	// batchItems is the most items that Willow takes in one call.
 	batchItems = 1000
-	// pollTime is how long a replica waits for an item in the same place in line. Servers of all versions allow this.
+	// pollTime is how long a replica waits for an item in the same position in the wait queue. Servers of all versions allow this.
 	pollTime = 5 * time.Minute
 	// settleDelay is how long an ended item waits for its worker to ask for the next one, so that one call does both.
 	settleDelay = time.Millisecond
@@ -133,7 +133,7 @@ func (q *queue[T]) receive(items []willow.Delivery) {
 	q.changed.Broadcast()
 }
 
-// returnUnreadable puts an item back that somebody else has added.
+// returnUnreadable puts an item back that another client has added.
 func (q *queue[T]) returnUnreadable(item willow.Delivery, err error) {
 	q.log.Error(err, "an item has no key of this controller, and is left alone for a minute", "item", item.Item)
 	after := willow.MillisOf(unreadableDelay)

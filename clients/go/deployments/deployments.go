@@ -1,8 +1,8 @@
-// Package deployments lets the rollouts of Kubernetes wait in line in Willow: one at a time for each object, always the newest
+// Package deployments lets the rollouts of Kubernetes wait in a Willow queue: one at a time for each object, always the newest
 // version, and only as many as the limits of Willow allow.
 //
 // A policy in the API server holds each new version back: see hold.go and manifests/policy.yaml. The controller of this package
-// adds the object to a queue in Willow. When its turn has come, the controller lets it go, and keeps its place under the limits
+// adds the object to a queue in Willow. When its turn has come, the controller lets it go, and keeps its slot under the limits
 // until the rollout is done.
 //
 // See docs/kubernetes/rollouts.md.
@@ -51,8 +51,8 @@ const (
 
 	// lease is after what time other replicas take over the work of one that has crashed.
 	lease = 10 * time.Second
-	// turnLease is how long a rollout keeps its place under the limits while no controller runs, or none can reach Willow. Without its
-	// place, another one could begin too early. An object that is deleted while no controller runs also keeps its place for so long.
+	// turnLease is how long a rollout keeps its slot under the limits while no controller runs, or none can reach Willow. Without its
+	// slot, another one could begin too early. An object that is deleted while no controller runs also keeps its slot for so long.
 	turnLease = 10 * time.Minute
 	// lookEvery is how often the controller looks whether a rollout is done. It looks into its own cache.
 	lookEvery = 200 * time.Millisecond
@@ -66,7 +66,7 @@ type Options struct {
 	Cluster string
 	// The name of the queue in Willow. The default is deployments. All kinds and clusters can share it.
 	Queue string
-	// Which objects wait in line.
+	// Which objects wait in the queue.
 	Kind Kind
 	// The most rollouts that one replica watches at the same time. The default is 1000. Use rules of Willow for other limits.
 	MaxRollouts int
@@ -109,7 +109,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 		Complete(rollouts)
 }
 
-// newVersions selects the events after which a rollout has to wait in line.
+// newVersions selects the events after which a rollout has to wait in the queue.
 func newVersions(kind Kind) predicate.Predicate {
 	return predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool { return isHeld(kind, e.Object) },
@@ -174,7 +174,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 	return reconcile.Result{}, err
 }
 
-// begin lets an object go, unless somebody has done so already. It returns nil if there is no such object. Until oldFailure, a failure
+// begin lets an object go, unless this has happened already. It returns nil if there is no such object. Until oldFailure, a failure
 // may be that of the version before.
 func (r *rollouts) begin(
 	ctx context.Context, request reconcile.Request,
@@ -237,7 +237,7 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	return nil
 }
 
-// adopt lets a running rollout name its item, if it has a new one. If this fails, it keeps its place only as long as this replica runs.
+// adopt lets a running rollout name its item, if it has a new one. If this fails, it keeps its slot only as long as this replica runs.
 func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
 	if !r.kind.isRunning(object) || tokenOf(object, item.Item) != "" {
 		return nil
@@ -294,13 +294,13 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
 			return client.IgnoreNotFound(err)
 		}
-		// A new object with the same name waits in line itself, and counts its generations from 1.
+		// A new object with the same name waits in the queue itself, and counts its generations from 1.
 		if object.GetUID() != released.GetUID() || object.GetDeletionTimestamp() != nil {
 			return nil
 		}
 		// The cache may be older than our own change.
 		if object.GetGeneration() >= released.GetGeneration() {
-			// If there is a newer version, it waits in line already.
+			// If there is a newer version, it waits in the queue already.
 			if r.kind.isStopped(object) || isHeld(r.kind, object) {
 				return nil
 			}

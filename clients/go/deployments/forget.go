@@ -26,7 +26,7 @@ func (r *rollouts) afterDeletion(ctx context.Context, deleted client.Object) {
 	}
 }
 
-// forget removes a deleted object from the line. If there is a new one with the same name already, it begins at the end.
+// forget removes a deleted object from the queue. If there is a new one with the same name already, it begins at the end.
 //
 // All replicas do this, and some late. So it must not remove the item of a new object, and asks the API server instead of the cache.
 func (r *rollouts) forget(ctx context.Context, deleted client.ObjectKey) {
@@ -43,7 +43,7 @@ func (r *rollouts) forget(ctx context.Context, deleted client.ObjectKey) {
 	}
 }
 
-// dismiss removes an item from the line if its object needs no turn any more: for example, somebody has changed it back to the version
+// dismiss removes an item from the queue if its object needs no turn any more: for example, it was changed back to the version
 // that runs.
 //
 // The object may change at this moment, and the cache does not know. So this asks the API server, and leaves the item alone if it was
@@ -59,7 +59,7 @@ func (r *rollouts) dismiss(ctx context.Context, item willow.ItemInfo) error {
 	return err
 }
 
-// needsNoTurn reports whether the newest version of an object runs already. A paused one keeps its place.
+// needsNoTurn reports whether the newest version of an object runs already. A paused one keeps its position.
 func (r *rollouts) needsNoTurn(object *unstructured.Unstructured) bool {
 	if r.kind.isStopped(object) || isHeld(r.kind, object) {
 		return false

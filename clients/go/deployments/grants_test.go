@@ -43,7 +43,7 @@ func TestAMissingRuleIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// pausesAgain does what the policy of earlier releases does with changes by everybody but the controller.
+// pausesAgain does what the policy of earlier releases does with changes by every user but the controller.
 type pausesAgain struct{ client.Client }
 
 func (p pausesAgain) Patch(ctx context.Context, object client.Object, patch client.Patch, options ...client.PatchOption) error {

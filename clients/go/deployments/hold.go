@@ -17,7 +17,7 @@ import (
 //   - A Job with the annotation [Queue]: it is created with "suspend: true".
 //   - An object with the label [Label]: the policies of earlier releases pause it, and add the annotation [Held].
 
-// Queue is the annotation that selects the objects whose rollouts wait in line. Its value does not matter.
+// Queue is the annotation that selects the objects whose rollouts wait in the queue. Its value does not matter.
 const Queue = "willow.dev/queue"
 
 // Revision is the annotation that names the version of a Deployment whose turn has come. Kubernetes counts these versions.
@@ -90,7 +90,7 @@ func lastRefused(object client.Object) string {
 // isRefusalOld reports whether the status says that a version is refused whose turn has come. This is so for a moment after each turn.
 //
 // But if the object changes in this moment, it stays so: Kubernetes refuses the next version, too, and does not change a condition that has
-// the same reason already. So nobody sees that this version waits. See [rollouts.askAgain].
+// the same reason already. So nothing shows that this version waits. See [rollouts.askAgain].
 func isRefusalOld(object client.Object) bool {
 	refused := lastRefused(object)
 	return refused != "" && refused == own(object, Revision)

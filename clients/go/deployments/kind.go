@@ -51,7 +51,7 @@ func (k Kind) resume(object *unstructured.Unstructured) error {
 
 // isOver reports whether a rollout runs no longer, and why it has failed.
 func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure error) {
-	// If there is a newer version, it waits in line already.
+	// If there is a newer version, it waits in the queue already.
 	if object.GetDeletionTimestamp() != nil || k.isStopped(object) || isHeld(k, object) {
 		return true, nil
 	}

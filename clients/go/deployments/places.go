@@ -23,7 +23,7 @@ const (
 	// compareEvery is how often a replica looks whether Willow still has what waits in Kubernetes.
 	compareEvery = 5 * time.Second
 	// regainTime is how long nothing begins in a new queue. Within it, all replicas of all kinds and clusters notice the new queue, and
-	// their running rollouts take their places again.
+	// their running rollouts take their slots again.
 	regainTime = 15 * time.Second
 	// runningPriority lets a rollout that runs already go before all others, also before repairs.
 	runningPriority = 2 * repairPriority
@@ -31,7 +31,7 @@ const (
 
 // places has what a replica needs to get back what people remove in Willow: Kubernetes alone says what waits and what runs.
 //
-//   - The item of a waiting object is gone: the object gets in line again.
+//   - The item of a waiting object is gone: the object is enqueued again.
 //   - The whole queue is gone: running rollouts get new items first, and nothing else begins for [regainTime].
 type places struct {
 	mu sync.Mutex
@@ -39,7 +39,7 @@ type places struct {
 	line interface {
 		AddWithOpts(options priorityqueue.AddOpts, requests ...reconcile.Request)
 	}
-	// active has the objects that wait (false) or run (true), so that nobody has to look at all the others.
+	// active has the objects that wait (false) or run (true), so that the controller need not look at all the others.
 	active map[client.ObjectKey]bool
 	// replaced is when this replica has last found a new queue in Willow.
 	replaced time.Time
@@ -69,7 +69,7 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 	}
 }
 
-// add puts an object in line.
+// add puts an object in the queue.
 func (p *places) add(key client.ObjectKey, priority int) {
 	p.mu.Lock()
 	line := p.line
@@ -105,7 +105,7 @@ func (p *places) regain() {
 	}
 }
 
-// errTooEarly says that an object has its turn, but a running rollout may have the right to its place.
+// errTooEarly says that an object has its turn, but a running rollout may have the right to its slot.
 var errTooEarly = errors.New("the queue is new, and running rollouts take their places first")
 
 // keeper compares Kubernetes and Willow. Each replica does this, because each adds only its own objects.
@@ -130,7 +130,7 @@ func (k *keeper) Start(ctx context.Context) error {
 	return nil
 }
 
-// compare puts the waiting objects in line again that have had no item twice in a row.
+// compare puts the waiting objects in the queue again that have had no item twice in a row.
 func (k *keeper) compare(ctx context.Context) error {
 	missing, missed := k.places.objects(), k.missed
 	k.missed = nil

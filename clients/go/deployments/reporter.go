@@ -20,7 +20,7 @@ import (
 const (
 	// reportEvery is how often objects are told why they wait.
 	reportEvery = 5 * time.Second
-	// mostReported is how many objects are told. With more in line, the others have to wait for long anyway.
+	// mostReported is how many objects are told. With more in the queue, the others have to wait for long anyway.
 	mostReported = 200
 	// electionWait is how long a replica waits for its turn to report, before it tries again. Servers of all versions allow this.
 	electionWait = 5 * time.Minute

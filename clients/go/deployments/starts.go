@@ -22,7 +22,7 @@ const (
 )
 
 // starts adds to the reason why an object waits when it will begin. Estimates differ a little each time, and each change of an
-// annotation wakes everybody who watches the object. So an object keeps its time as long as this is about right.
+// annotation wakes every watcher of the object. So an object keeps its time as long as this is about right.
 type starts struct {
 	// estimates are those of the last report, by item.
 	estimates map[willow.ID]start
@@ -31,7 +31,7 @@ type starts struct {
 	pausedUntil time.Time
 }
 
-// start is when a rollout begins. It is zero if nobody knows.
+// start is when a rollout begins. It is zero if this is unknown.
 type start struct{ earliest, likely, latest time.Time }
 
 type said struct {

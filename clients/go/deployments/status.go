@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// mostCounted is for how many objects the pods are counted in each round. With more in line, each has its turn later.
+// mostCounted is for how many objects the pods are counted in each round. With more in the queue, each has its turn later.
 const mostCounted = 20
 
 // revisionOf is the annotation in which Kubernetes counts the versions of a Deployment.

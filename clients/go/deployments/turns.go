@@ -21,7 +21,7 @@ const (
 	mostSettled = 1000
 )
 
-// turns looks after rollouts whose replica has stopped or crashed. Kubernetes goes on with them, so they must keep their places under
+// turns looks after rollouts whose replica has stopped or crashed. Kubernetes goes on with them, so they must keep their slots under
 // the limits.
 //
 //	dequeue ─► in flight, 10 s ─► object let go, with the annotation Turn ─► in flight, 10 min ─► over ─► ack
@@ -71,7 +71,7 @@ func (r *rollouts) endTurn(ctx context.Context, deleted client.Object) {
 	}
 }
 
-// look renews the leases of rollouts that nobody renews, and ends the turns that nobody ends.
+// look renews the leases of rollouts that no replica renews, and ends the turns that no replica ends.
 func (t *turns) look(ctx context.Context) error {
 	var settlements []willow.Settlement
 	known := map[willow.ID]turn{}

@@ -77,7 +77,7 @@ func (t *term) find(name string, rules rules) (*willow.Rule, entry) {
 		rule = renamed
 	}
 	if rule != nil && (known.ID != "" && known.ID != rule.ID || t.deleted[name] && known.Revision != rule.Revision) {
-		// Somebody has deleted it, and others have made another one.
+		// It was deleted, and another client has created a new one.
 		return rule, ofOthers
 	}
 	return rule, known

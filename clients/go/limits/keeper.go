@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// lookEvery is how often the controller looks whether somebody has changed a rule. This is one small call.
+	// lookEvery is how often the controller looks whether a rule was changed. This is one small call.
 	lookEvery = 10 * time.Second
 	// installedEvery is how often it looks whether limits are defined in Kubernetes, as long as they are not.
 	installedEvery = time.Minute

@@ -150,7 +150,7 @@ const perBranch = "{keys: 'repo=* branch=*', limit: 1, overrides: [{name: main, 
 func TestARuleIsAsItsObjectSays(t *testing.T) {
 	servers := willowtest.Start(t).Client(t)
 	rules := servers.Rules()
-	// Nobody mistakes the new rule for one of the people who have deleted this one.
+	// The controller does not mistake the new rule for one of the people who have deleted this one.
 	if _, err := rules.Create(t.Context(), willow.CreateRuleRequest{Name: "per-branch", KeyValues: willow.KV{"a": 1}}); err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ type entry struct {
 	// Revision is that of the rule after the last change by the controller.
 	Revision uint64 `json:"revision"`
 	// WasThere means that people, or another cluster, have made the rule before the object. The controller never deletes it, and changes
-	// it only if nobody else has done so since.
+	// it only if no other replica has done so since.
 	WasThere bool `json:"wasThere,omitempty"`
 	// Overrides stands for the revisions of all overrides.
 	Overrides uint64 `json:"overrides,omitempty"`

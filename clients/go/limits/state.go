@@ -19,7 +19,7 @@ type state struct {
 
 // become changes the rule in place, so that it goes on to count.
 //
-// This takes several calls. If it allowed more in between than before and afterwards, everybody who waits would begin. So new overrides
+// This takes several calls. If it allowed more in between than before and afterwards, all waiting work would start. So new overrides
 // come before the rule, and old ones go after it. Shares never guarantee more than the limit, so they shrink before it, and grow after it.
 func (s *state) become(ctx context.Context, want *wanted) error {
 	for _, override := range slices.Clone(s.overrides) {

@@ -105,7 +105,7 @@ func (k *keeper) report(ctx context.Context, object *unstructured.Unstructured, 
 	return nil
 }
 
-// reportAbsence tells new and changed objects why nobody looks after them. The limits of others are still in force.
+// reportAbsence tells new and changed objects why they are not reconciled. The limits of others are still in force.
 func (k *keeper) reportAbsence(ctx context.Context, reason error) {
 	objects, err := k.list(ctx)
 	for i := range objects {

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// compareEvery is how often everything is compared, even if nobody seems to have changed something.
+	// compareEvery is how often everything is compared, even if nothing seems to have changed.
 	compareEvery = 10 * time.Minute
 	// refusedFor is how long the controller does not try again what Willow has refused, unless the object changes.
 	refusedFor = time.Minute
@@ -36,7 +36,7 @@ type term struct {
 	compareAt time.Time
 	// lastChange is the number of the newest change in Willow that was looked at. It is nil before the first look.
 	lastChange *uint64
-	// overrides has those of rules that nobody has changed since they were read.
+	// overrides has those of rules that have not changed since they were read.
 	overrides map[willow.ID][]willow.Override
 	// deleted has the names of rules that others have deleted since the last comparison. created has those that this replica has
 	// created since it has looked at the changes.
@@ -62,7 +62,7 @@ func (k *keeper) newTerm(record *record) *term {
 	}
 }
 
-// keep keeps the rules until something fails that is no refusal.
+// keep keeps the rules until something fails that is not a refusal.
 func (t *term) keep(ctx context.Context) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
@@ -100,7 +100,7 @@ func (t *term) look(ctx context.Context, isWoken bool) error {
 	return nil
 }
 
-// readChanges forgets what somebody has changed in Willow, and reports whether one of our rules may be different now.
+// readChanges forgets what was changed in Willow, and reports whether one of our rules may be different now.
 func (t *term) readChanges(ctx context.Context) (isChanged bool, err error) {
 	page, err := t.servers.Changes(ctx, willow.QueryChangesRequest{Of: willow.ChangedRule, Limit: mostChanges})
 	if err != nil {
@@ -255,7 +255,7 @@ func (t *term) keepOne(ctx context.Context, object *unstructured.Unstructured, r
 		return verdict, nil
 	case err == nil:
 	case errors.Is(err, willow.ErrRevisionMismatch), errors.Is(err, willow.ErrRuleNotFound), errors.Is(err, willow.ErrOverrideNotFound):
-		// Somebody else changes it at this moment.
+		// Another client changes it at this moment.
 		t.wake()
 		return unchanged, nil
 	case errors.As(err, &taken):

@@ -76,7 +76,7 @@ class Clock:
         self.slept = 0.0
         self._real, self._stopped_at = time.clock_gettime, 0
         monkeypatch.setattr(time, "clock_gettime", lambda clock: (self._stopped_at or self._real(clock)) + self.slept)
-        monkeypatch.setattr("willow_client._leases.LOOK_PAUSE", 0.01)
+        monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 0.01)
 
     def stop(self) -> None:
         """From now on, only `slept` moves the clock."""

@@ -14,7 +14,16 @@ import pytest_asyncio
 from fakes import QUICK, Clock
 from relay import Forward, Relay, Seen, unknown_route
 
-from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RefusedError, ReplyError, _bundles, testing
+from willow_client import (
+    AsyncClient,
+    Client,
+    LockHeldError,
+    NoAnswerError,
+    RefusedError,
+    ReplyError,
+    _batching,
+    testing,
+)
 from willow_client._clock import now
 from willow_client._heartbeats import Heartbeats
 from willow_client._worker import Item
@@ -77,7 +86,7 @@ async def test_what_does_not_fit_goes_alone(client: AsyncClient, relay: Relay) -
         client.lock({"n": 1}, wait=1),
         client.queue("jobs").enqueue(key_values={"n": 1}, data="x" * 5000),
         client.queue("jobs").enqueue(key_values={"n": 1}, request_id="has another Willow-Client"),
-        client.space("default").lock({"bundles": "another space"}),
+        client.space("default").lock({"batches": "another space"}),
     )
     assert sorted(kinds(relay)) == ["calls", "items", "items", "locks", "locks"]
 
@@ -95,7 +104,7 @@ async def test_nothing_is_done_twice_after_a_lost_answer(client: AsyncClient, re
 
 @pytest.mark.asyncio
 @pytest.mark.parametrize("status", [400, 403, 404, 405, 413])
-async def test_calls_go_alone_if_bundles_are_refused(
+async def test_calls_go_alone_if_batches_are_refused(
     client: AsyncClient, relay: Relay, direct: Client, clock: Clock, status: int
 ) -> None:
     relay.rules["calls"] = unknown_route if status == 404 else lambda *_: httpx.Response(status, text="a proxy")
@@ -168,7 +177,7 @@ async def test_each_caller_can_give_up(
 
 
 @pytest.mark.asyncio
-async def test_whoever_looks_at_requests_sees_each_call(
+async def test_an_observer_of_requests_sees_each_call(
     client: AsyncClient, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with AsyncClient(relay.url, http=httpx.AsyncClient()) as given:
@@ -185,29 +194,29 @@ async def test_whoever_looks_at_requests_sees_each_call(
 
 
 @pytest.mark.parametrize("is_patient", [True, False])
-def test_threads_share_a_request_while_others_are_on_their_way(
+def test_threads_share_a_request_while_others_are_in_flight(
     relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch, is_patient: bool
 ) -> None:
     go_on = threading.Event()
     relay.rules["items"] = lambda seen, forward: forward() if "data" not in seen.body or go_on.wait(60) else None
     if is_patient:
-        monkeypatch.setattr(_bundles, "MAX_DELAY", 60)
+        monkeypatch.setattr(_batching, "MAX_DELAY", 60)
     with Client(relay.url) as connected, ThreadPoolExecutor(20) as threads:
         client = connected.space(direct._core.space)
         slow = []
-        for n in range(_bundles.OVERLAP):
+        for n in range(_batching.MAX_IN_FLIGHT):
             slow.append(threads.submit(client.queue("jobs").enqueue, key_values={"n": "slow"}, data="slow"))
             testing.wait_until(lambda n=n: len(relay.seen) > n, "a slow call")  # type: ignore[misc]
         added = [threads.submit(client.queue("jobs").enqueue, key_values={"n": n}) for n in range(10)]
         if is_patient:
-            waiting = client._core.runtime.local(_bundles.Bundles)._batches._open
+            waiting = client._core.runtime.local(_batching.CallBatcher)._batcher._open
             testing.wait_until(lambda: [len(batch.members) for batch in list(waiting.values())] == [10], "all calls")
             go_on.set()
         # Otherwise, they do not wait until the slow calls have ended.
         expected: dict[str, Any] = {one.result(30)["item"]: n for n, one in enumerate(added)}
         go_on.set()
         assert expected | {one.result(30)["item"]: "slow" for one in slow} == stored(direct)
-        assert not is_patient or kinds(relay)[_bundles.OVERLAP :] == ["calls"]
+        assert not is_patient or kinds(relay)[_batching.MAX_IN_FLIGHT :] == ["calls"]
 
 
 @pytest.mark.asyncio
@@ -215,7 +224,7 @@ def test_threads_share_a_request_while_others_are_on_their_way(
 async def test_heartbeats_fall_into_step(
     client: AsyncClient, relay: Relay, direct: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch, is_async: bool
 ) -> None:
-    monkeypatch.setattr("willow_client._leases.LOOK_PAUSE", 600)
+    monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 600)
     with Client(relay.url) as blocking:
         chosen: Any = client if is_async else blocking.space(direct._core.space)
         leases: list[Any] = []
@@ -285,8 +294,8 @@ async def test_a_queue_that_never_answers_holds_up_nothing_else(
         await asyncio.to_thread(testing.wait_until, condition, what)
 
     # So a call that waits for those of the queue does not get away with a delay.
-    monkeypatch.setattr(_bundles, "MAX_DELAY", 600)
-    monkeypatch.setattr("willow_client._leases.LOOK_PAUSE", 600)
+    monkeypatch.setattr(_batching, "MAX_DELAY", 600)
+    monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 600)
     direct.queues.create(name="down")
     relay.rules = dict.fromkeys(["calls", "items", "extend"], hang)
     options: Any = {"timeout": 600, "attempt_timeout": 600}

@@ -1,4 +1,4 @@
-"""Workers share their calls, take items ahead, and hear at once of items that are cancelled."""
+"""Workers share their calls, prefetch items, and hear at once of items that are cancelled."""
 
 import asyncio
 import contextlib
@@ -22,11 +22,11 @@ from willow_client import (
     Item,
     LeaseLostError,
     RefusedError,
-    _settling,
+    _prefetch,
     _watch,
     testing,
 )
-from willow_client._batches import Batches
+from willow_client._batcher import Batcher
 from willow_client._heartbeats import Heartbeats
 
 
@@ -39,8 +39,8 @@ def client(relay: Relay, direct: Client) -> Iterator[Client]:
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets work count as quick, even on a busy machine."""
-    monkeypatch.setattr(_settling, "PREFETCH_HOLD", 600)
-    monkeypatch.setattr(_settling, "PREFETCH_WINDOW", 300)
+    monkeypatch.setattr(_prefetch, "PREFETCH_HOLD", 600)
+    monkeypatch.setattr(_prefetch, "PREFETCH_WINDOW", 300)
     monkeypatch.setattr(_watch, "QUICK", 600)
 
 
@@ -56,7 +56,7 @@ def counts(direct: Client) -> tuple[int, int]:
 
 
 def work_in_step(relay: Relay, direct: Client, outputs: list[Any]) -> list[int]:
-    """Runs a worker whose eight places end their items at the same moment. Returns the attempts."""
+    """Runs a worker whose eight slots end their items at the same moment. Returns the attempts."""
     attempts: list[int] = []
 
     async def main() -> None:
@@ -76,7 +76,7 @@ def work_in_step(relay: Relay, direct: Client, outputs: list[Any]) -> list[int]:
 
 
 @pytest.mark.usefixtures("patient")
-def test_places_share_a_settle_and_quick_work_is_not_watched(relay: Relay, direct: Client) -> None:
+def test_slots_share_a_settle_and_quick_work_is_not_watched(relay: Relay, direct: Client) -> None:
     ids = fill(direct, 24)
     work_in_step(relay, direct, list(range(24)))
     assert [(len(body["items"]), body["next"]["max_items"]) for body in relay.bodies("settle")] == [(8, 8)] * 3
@@ -105,19 +105,19 @@ def test_a_lost_answer_to_a_shared_settle_loses_no_item(relay: Relay, direct: Cl
     assert first == again and counts(direct) == (0, 0)
 
 
-def test_threads_share_a_settle_while_others_are_on_their_way(
+def test_threads_share_a_settle_while_others_are_in_flight(
     client: Client, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_settling, "MAX_DELAY", 60)
+    monkeypatch.setattr(_prefetch, "MAX_DELAY", 60)
     together, joined = threading.Barrier(12, timeout=60), threading.Semaphore(0)
-    join, all_have_joined = Batches._join, threading.Event()
+    join, all_have_joined = Batcher._join, threading.Event()
 
     def count(*arguments: Any) -> Any:
         batch = join(*arguments)
         joined.release()
         return batch
 
-    monkeypatch.setattr(Batches, "_join", count)
+    monkeypatch.setattr(Batcher, "_join", count)
     relay.rules["settle"] = lambda _, forward: forward() if all_have_joined.wait(60) else None
     fill(direct, 12)
     worker = client.worker("jobs", concurrency=12)(lambda _: together.wait())
@@ -126,14 +126,14 @@ def test_threads_share_a_settle_while_others_are_on_their_way(
         assert all(joined.acquire(timeout=60) for _ in range(12))
         all_have_joined.set()
         running.result(60)
-    assert len(relay.bodies("settle")) <= _settling.OVERLAP + 1 and counts(direct) == (0, 0)
+    assert len(relay.bodies("settle")) <= _prefetch.MAX_IN_FLIGHT + 1 and counts(direct) == (0, 0)
 
 
 @pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
-@pytest.mark.parametrize("places, prefetch", [(1, 0), (1, 5), (4, 0), (4, 5)])
+@pytest.mark.parametrize("slots, prefetch", [(1, 0), (1, 5), (4, 0), (4, 5)])
 def test_a_worker_holds_no_more_than_it_may(
-    client: Client, relay: Relay, direct: Client, is_async: bool, places: int, prefetch: int
+    client: Client, relay: Relay, direct: Client, is_async: bool, slots: int, prefetch: int
 ) -> None:
     held: list[int] = []
     done: list[int] = []
@@ -151,18 +151,18 @@ def test_a_worker_holds_no_more_than_it_may(
             await tasks.space(direct._core.space).worker("jobs", **options)(work).run(until_empty=True)
 
     relay.rules["settle"] = count
-    options: Any = {"concurrency": places, "prefetch": prefetch}
+    options: Any = {"concurrency": slots, "prefetch": prefetch}
     fill(direct, 40)
     if is_async:
         asyncio.run(main())
     else:
         client.worker("jobs", **options)(lambda item: done.append(item.data)).run(until_empty=True)
-    assert (done if places == 1 else sorted(done)) == list(range(40))
-    assert prefetch < max(held) <= places + prefetch and counts(direct) == (0, 0)
+    assert (done if slots == 1 else sorted(done)) == list(range(40))
+    assert prefetch < max(held) <= slots + prefetch and counts(direct) == (0, 0)
 
 
 @pytest.mark.usefixtures("patient")
-def test_a_place_goes_on_while_it_settles_and_a_stop_gives_back_the_rest(
+def test_a_slot_goes_on_while_it_settles_and_a_stop_gives_back_the_rest(
     client: Client, relay: Relay, direct: Client
 ) -> None:
     go_on = threading.Event()
@@ -182,7 +182,7 @@ def test_a_place_goes_on_while_it_settles_and_a_stop_gives_back_the_rest(
     assert [delivery["attempt"] for delivery in direct.queue("jobs").dequeue(max_items=10)["items"]] == [1] * 6
 
 
-def test_another_worker_gets_what_a_slow_one_has_taken_ahead(
+def test_another_worker_gets_what_a_slow_one_has_prefetched(
     client: Client, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # All work seems to take no time, even on a busy machine.
@@ -317,7 +317,7 @@ def test_cancelled_work_counts_under_limits_until_it_has_ended(
     assert not caplog.records
 
 
-def test_a_watch_beyond_the_quota_is_repeated(
+def test_a_watch_beyond_the_quota_is_retried(
     client: Client, relay: Relay, direct: Client, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: object) -> httpx.Response:

@@ -76,11 +76,11 @@ def wait_for_line(client: Client) -> None:
     testing.wait_until(lambda: any(lock["waiting"] for lock in client.locks.find()), "a call to wait for the lock")
 
 
-def wait_for_room(client: Client) -> None:
+def wait_for_capacity(client: Client) -> None:
     testing.wait_until(lambda: any(bucket["waiting"] for bucket in client.buckets.find()), "a call to wait for room")
 
 
-def test_a_wait_that_closes_a_circle_is_refused(client: Client) -> None:
+def test_a_wait_that_would_deadlock_is_refused(client: Client) -> None:
     @client.worker("builds", consumer="worker-3")
     def build(_: Item) -> str:
         with client.lock(DEPLOY, wait=LONG):
@@ -104,7 +104,7 @@ def test_a_wait_that_closes_a_circle_is_refused(client: Client) -> None:
 
 
 @pytest.mark.asyncio
-async def test_a_task_of_an_item_can_close_the_circle(server: testing.Server, client: Client, space: str) -> None:
+async def test_a_task_of_an_item_can_cause_a_deadlock(server: testing.Server, client: Client, space: str) -> None:
     has_item, circles = asyncio.Event(), list[Chain | None]()
     add(client)
     async with AsyncClient(server.url).space(space) as tasks:
@@ -112,7 +112,7 @@ async def test_a_task_of_an_item_can_close_the_circle(server: testing.Server, cl
         @tasks.worker("builds", consumer="worker-3")
         async def build(_: AsyncItem) -> None:
             has_item.set()
-            await asyncio.to_thread(wait_for_room, client)
+            await asyncio.to_thread(wait_for_capacity, client)
             try:
                 await asyncio.gather(tasks.lock(DEPLOY, wait=LONG))
             except LockHeldError as error:
@@ -172,7 +172,7 @@ async def test_a_task_may_wait_for_the_end_of_its_block(server: testing.Server, 
         @tasks.worker("builds")
         async def build(_: AsyncItem) -> None:
             holds.append(asyncio.create_task(tasks.hold({**GPU, "step": "clean"}, wait=LONG)))
-            await asyncio.to_thread(wait_for_room, client)
+            await asyncio.to_thread(wait_for_capacity, client)
 
         add(client)
         await build.run(signals=False, until_empty=True)
@@ -232,7 +232,7 @@ def test_the_innermost_16_count(client: Client) -> None:
         assert within_text() == ",".join(map(name_of, locks[2:]))
 
 
-def test_each_repeat_of_a_wait_says_it_and_no_other_call() -> None:
+def test_each_retry_of_a_wait_says_it_and_no_other_call() -> None:
     granted = answers({"session": "s", "expires_in_ms": 30_000, "locks": [{"lock": ID, "token": 7}], "items": []})
     fake = Fake(granted, refuses("STILL_WAITING", 202), granted)
     with fake.client() as client, fake.client("http://b") as elsewhere, client.lock(DEPLOY):

@@ -145,7 +145,7 @@ def test_everybody_has_a_name_for_those_who_wait(call: Callable[..., object]) ->
     assert named(lambda client: call(client, owner="ci-7")) == "ci-7"
 
 
-def test_a_request_that_others_may_repeat_stays_the_same() -> None:
+def test_a_request_that_others_may_retry_stays_the_same() -> None:
     assert named(lambda client: client.sessions.create(request_id="a")) is None
 
 

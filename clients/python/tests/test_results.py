@@ -81,7 +81,7 @@ def test_the_producer_waits(client: Client, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 @pytest.mark.parametrize("output", [object(), float("nan"), {1, 2}, "x" * 16_383, json.loads("[" * 300 + "]" * 300)])
-def test_work_is_done_even_if_nobody_can_get_what_it_returns(
+def test_work_is_done_even_if_its_output_cannot_be_stored(
     client: Client, caplog: pytest.LogCaptureFixture, output: object
 ) -> None:
     added = [client.queue("pages").enqueue(key_values=SITE) for _ in range(3)]
@@ -90,7 +90,7 @@ def test_work_is_done_even_if_nobody_can_get_what_it_returns(
     assert len(caplog.records) == 1 and "cannot store the output of the worker" in caplog.text
 
 
-def test_whoever_gives_up_makes_a_dead_letter_at_once(client: Client) -> None:
+def test_giving_up_makes_a_dead_letter_at_once(client: Client) -> None:
     def give_up(item: Item) -> None:
         raise GiveUp("no such image")
 

@@ -1,4 +1,4 @@
-"""How the client repeats calls, and what it does if they are interrupted. The servers are fakes."""
+"""How the client retries calls, and what it does if they are interrupted. The servers are fakes."""
 
 import asyncio
 import contextlib
@@ -40,7 +40,7 @@ def enqueue(client: Client) -> Any:
         lambda _: httpx.Response(500, text="<html>Internal Server Error</html>"),
     ],
 )
-def test_a_call_is_repeated_with_the_same_request_id(answer: Answer) -> None:
+def test_a_call_is_retried_with_the_same_request_id(answer: Answer) -> None:
     fake = Fake(answer, answer, answers({"status": "created"}))
     assert enqueue(fake.client())["status"] == "created"
     assert len(fake.seen) == 3
@@ -143,7 +143,7 @@ def test_a_cancelled_dequeue_is_given_back() -> None:
     assert json.loads(cancelled.content) == {"request_id": taken.headers["Idempotency-Key"]}
 
 
-def test_a_worker_repeats_the_same_call_until_a_server_answers() -> None:
+def test_a_worker_retries_the_same_call_until_a_server_answers() -> None:
     ids: list[str] = []
 
     def answer(request: httpx.Request) -> httpx.Response:

@@ -95,14 +95,14 @@ def test_a_call_that_reaches_no_server_fails_soon() -> None:
     assert len([call for call in fake.seen if call.url.path == "/v1/locks"]) == 5
 
 
-def test_a_wait_is_not_repeated_if_nobody_wants_repeats() -> None:
+def test_a_wait_is_not_retried_without_retries() -> None:
     fake = Fake(fails(httpx.ReadError), answers({"undone": True}))
     with pytest.raises(ServerError), fake.client(retry=RetryPolicy(attempts=1)) as client:
         client.lock({"deploy": "web"}, wait=DAY)
     assert [call.url.path for call in fake.seen] == ["/v1/locks", "/v1/requests/cancel"]
 
 
-def test_nobody_loses_the_place_in_line_by_a_pause() -> None:
+def test_a_pause_does_not_lose_the_position_in_the_wait_queue() -> None:
     attempts = Attempts(RetryPolicy(first_delay=60, max_delay=600), 1, DAY)
     pauses = [attempts.failed(Failure(ServerError(), retry_after=number), 0, False) for number in range(100)]
     assert all(pause is not None and pause <= 2 for pause in pauses)
@@ -110,7 +110,7 @@ def test_nobody_loses_the_place_in_line_by_a_pause() -> None:
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
 @pytest.mark.parametrize("what", ["lock", "hold"])
-def test_failure_41_whoever_stood_still_gets_in_line_again(clock: Clock, what: str, is_async: bool) -> None:
+def test_failure_41_a_suspended_waiter_waits_again(clock: Clock, what: str, is_async: bool) -> None:
     clock.stop()
     waits: list[int] = []
 
@@ -137,7 +137,7 @@ def test_failure_41_whoever_stood_still_gets_in_line_again(clock: Clock, what: s
 
 
 def test_a_server_may_restart_when_it_is_your_turn(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("willow_client._leases.LINE_PAUSE", 0.01)
+    monkeypatch.setattr("willow_client._leases.QUEUED_PAUSE", 0.01)
 
     def grant_late(_: httpx.Request) -> httpx.Response:
         clock.slept += 20

@@ -1,6 +1,6 @@
 // Sends small calls that are ready in the same turn of the event loop as one request, `POST /v1/calls`.
 //
-// This is below the repeats: it gets one attempt of a call, and gives back what the server has answered to this call. So each
+// This is below the retries: it gets one attempt of a call, and gives back what the server has answered to this call. So each
 // call keeps its request id, its time limit and its error.
 //
 // Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
@@ -35,7 +35,7 @@ export interface Answer {
   retryAfter?: string | null;
 }
 
-/** A call that waits for its part of the answer. */
+/** A call that waits for its part of the response. */
 interface Member {
   /** Its element of `calls`. */
   json: string;
@@ -45,21 +45,21 @@ interface Member {
 }
 
 /** Calls for the same space of the same server, from the same caller, and about the same queue or none. */
-interface Bundle {
+interface Batch {
   first: Outgoing;
   members: Member[];
   bytes: number;
 }
 
 /** Collects the calls of a client. */
-export class Bundles {
-  private readonly open = new Map<string, Bundle>();
+export class CallBatcher {
+  private readonly open = new Map<string, Batch>();
   /** Until when calls go alone, for each server that does not know `POST /v1/calls`. */
   private readonly aloneUntil = new Map<string, number>();
   /** The size limit of batches, for each server that has rejected one with 413. */
   private readonly maxBytes = new Map<string, number>();
 
-  /** `isObserved` says whether somebody counts, signs, traces or mocks single requests. Then each call stays one. */
+  /** `isObserved` says whether other code counts, signs, traces or mocks single requests. Then each call stays one. */
   constructor(
     private readonly exchange: (request: Outgoing, signal: AbortSignal) => Promise<Response>,
     private readonly isObserved: () => boolean,
@@ -77,7 +77,7 @@ export class Bundles {
     return batched.has(operation) && isPlain && isSmall && this.areOn(server);
   }
 
-  /** Sends a call with the others of this turn. If there is no answer, nothing was done, and the call has to go alone. */
+  /** Sends a call with the others of this turn. If there is no response, nothing was done, and the call has to go alone. */
   send(request: Outgoing, signal: AbortSignal): Promise<Answer | undefined> {
     const { server, space, path, headers, body } = request;
     const id = headers["Idempotency-Key"];
@@ -85,25 +85,25 @@ export class Bundles {
     const bytes = byteLength(json) + 1;
     const queue = path.startsWith("/v1/queues/") ? path.split("/")[3] : "";
     const key = `${server}\n${space}\n${queue}\n${headers["Willow-Client"] ?? ""}\n${headers.Authorization ?? ""}`;
-    let bundle = this.open.get(key);
+    let batch = this.open.get(key);
     const maxBytes = this.maxBytes.get(server) ?? batchMaxBytes;
-    if (!bundle || bundle.members.length === batchMaxCalls || bundle.bytes + bytes > maxBytes) {
-      const begun = (bundle = { first: request, members: [], bytes: '{"calls":[]}'.length });
+    if (!batch || batch.members.length === batchMaxCalls || batch.bytes + bytes > maxBytes) {
+      const begun = (batch = { first: request, members: [], bytes: '{"calls":[]}'.length });
       this.open.set(key, begun);
       atEndOfTurn(() => {
         if (this.open.get(key) === begun) this.open.delete(key);
         void this.flush(begun);
       });
     }
-    bundle.bytes += bytes;
-    const { members } = bundle;
+    batch.bytes += bytes;
+    const { members } = batch;
     return new Promise((resolve, reject) => members.push({ json, signal, resolve, reject }));
   }
 
-  private async flush(bundle: Bundle): Promise<void> {
-    const members = bundle.members.filter(({ signal }) => !signal.aborted);
+  private async flush(batch: Batch): Promise<void> {
+    const members = batch.members.filter(({ signal }) => !signal.aborted);
     // A call that was given up notices this itself, as soon as it tries to go alone.
-    for (const member of bundle.members) if (members.length < 2 || member.signal.aborted) member.resolve();
+    for (const member of batch.members) if (members.length < 2 || member.signal.aborted) member.resolve();
     if (members.length < 2) return;
     const whole = new AbortController();
     let waiting = members.length;
@@ -115,15 +115,15 @@ export class Bundles {
       });
     }
     try {
-      const answers = await this.ask(bundle, members, whole.signal);
+      const answers = await this.ask(batch, members, whole.signal);
       members.forEach((member, index) => member.resolve(answers[index]));
     } catch (error) {
       for (const member of members) member.reject(error);
     }
   }
 
-  /** Returns the answer for each call, or nothing for those that have to go alone. */
-  private async ask({ first, bytes }: Bundle, members: Member[], signal: AbortSignal): Promise<(Answer | undefined)[]> {
+  /** Returns the response for each call, or nothing for those that have to go alone. */
+  private async ask({ first, bytes }: Batch, members: Member[], signal: AbortSignal): Promise<(Answer | undefined)[]> {
     const { "Idempotency-Key": _, ...headers } = first.headers;
     const body = `{"calls":[${members.map(({ json }) => json).join(",")}]}`;
     const whole = await answerOf(await this.exchange({ ...first, path: "/v1/calls", headers, body }, signal));

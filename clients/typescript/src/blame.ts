@@ -1,4 +1,4 @@
-// Says in errors who or which is in the way. The server does not repeat what the call was about.
+// Says in errors who or which is in the way. The server does not echo what the call was about.
 
 import type { Blocking, Holder, KeyValues, Problem, Value } from "./types.js";
 
@@ -20,7 +20,7 @@ export interface Misfits {
 
 /** Returns the problem with a `reason` and an `advice` that fit this call. `space` is empty for the default one. */
 export function blame(problem: Problem, { path, body, hasOwnId }: Refused, space: string): Problem {
-  // To wait longer would not help, and the server names everybody in the circle.
+  // To wait longer would not help, and the server names every party to the deadlock.
   if (problem.circle) return problem;
   const { code, detail, advice } = problem;
   const where = space ? ` in the space ${space}` : "";
@@ -46,7 +46,7 @@ export function blame(problem: Problem, { path, body, hasOwnId }: Refused, space
         advice: "create it with `POST /v1/limiter/rules`",
       };
     case "OUTCOME_UNKNOWN":
-      // The client has repeated it with the same id, which nobody else knows.
+      // The client has retried it with the same id, which no other client knows.
       if (hasOwnId) return problem;
       return {
         ...problem,

@@ -76,7 +76,7 @@ export class Results<T> implements AsyncIterable<T> {
   }
 
   private get(query?: Query): Promise<Page<T>> {
-    // A round robin moves a cursor, so a repeat would skip results.
+    // A round robin moves a cursor, so a retry would skip results.
     const isChange = typeof query?.pick === "object";
     return isChange
       ? this.core.change(this.operation, this.path, query, this.options)

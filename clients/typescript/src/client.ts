@@ -29,7 +29,7 @@ export const any: Value = { any: true };
 
 /** How long to wait for something, and how long it stays yours. */
 export interface HeldOptions extends CallOptions {
-  /** Wait in line for at most this time, up to 30 days. By default, a call does not wait. */
+  /** Wait for at most this time, up to 30 days. By default, a call does not wait. */
   wait?: Duration;
   /**
    * How long it stays yours if your program ends without a word. The client renews the lease after a third of this
@@ -59,7 +59,7 @@ export interface HoldOptions extends HeldOptions {
  * Calls one server, or several servers of one cluster, separated by commas.
  *
  * With several servers, it uses one until that one fails. Then it continues with the next one and the same request id.
- * So nothing is done twice, and a waiting call keeps its place in line.
+ * So nothing is done twice, and a waiting call keeps its position in the wait queue.
  */
 export class Willow {
   private core: Core;
@@ -173,7 +173,7 @@ export class Willow {
   }
 
   /**
-   * Counts something under all limits that apply to the key values. If there is no room, even after you have waited,
+   * Counts something under all limits that apply to the key values. If there is no capacity, even after you have waited,
    * the error is a `LimitReachedError`. Release it when you no longer need it. `withHold` does this for you.
    */
   async hold(keyValues: KeyValues, options: HoldOptions = {}): Promise<Hold> {
@@ -243,7 +243,7 @@ export class Queue extends api.Queue {
 
   /**
    * Adds an item to the channel that has its key values. If the last waiting item of this channel is `updatable`, that
-   * item gets the new data and a new revision instead. The `result` of the answer waits for the end of the work.
+   * item gets the new data and a new revision instead. The `result` of the response waits for the end of the work.
    */
   override async enqueue(request: EnqueueRequest, options: CallOptions = {}): Promise<Enqueued> {
     return withResult(this.core, this.scope[0]!, await super.enqueue(request, options));

@@ -1,7 +1,7 @@
 // Sends calls: to several servers, again if that is safe, and with the same request id.
 
 import { blame, type Misfits, misfits } from "./blame.js";
-import { type Answer, answerOf, Bundles, type Outgoing } from "./bundles.js";
+import { type Answer, answerOf, CallBatcher, type Outgoing } from "./batching.js";
 import { NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError, refusal } from "./errors.js";
 import { parse, stringify } from "./json.js";
 import type { Lease } from "./lease.js";
@@ -13,22 +13,22 @@ import { inSpace, type ParseQueryReply, type Problem, type Query } from "./types
 import { headerOf } from "./within.js";
 
 /**
- * Says when a call is repeated: only if the error may be temporary, and never if the repeat could do the work twice.
- * Before each repeat, the client waits a random time up to a bound that doubles, or as long as the server asks for.
+ * Says when a call is retried: only if the error may be temporary, and never if the retry could do the work twice.
+ * Before each retry, the client waits a random time up to a bound that doubles, or as long as the server asks for.
  * With several servers, it tries each once before it waits. Then the shortest time counts that one of them has asked for.
  */
 export interface RetryPolicy {
-  /** How often to send a call. With 1, the client never repeats one. The default is 5. */
+  /** How often to send a call. With 1, the client never retries one. The default is 5. */
   attempts: number;
   /** Longest first delay. The default is 50 ms. */
   firstDelay: Duration;
   /** Longest delay. If all servers ask for a longer one, the call fails. The default is 2 s. */
   maxDelay: Duration;
   /**
-   * How long a call is repeated while the cluster has no leader, or while one of several servers cannot be reached. The
+   * How long a call is retried while the cluster has no leader, or while one of several servers cannot be reached. The
    * number of attempts does not matter then. The default is 15 s.
    *
-   * A call that waits in line is repeated until its wait ends.
+   * A waiting call is retried until its wait ends.
    */
   patience: Duration;
 }
@@ -46,13 +46,13 @@ export interface Options {
   certFile?: string;
   /** The private key of `certFile`, as a PEM file. */
   keyFile?: string;
-  /** Only for clients that repeat each other's requests: the server keeps the request ids of each name apart. */
+  /** Only for clients that retry each other's requests: the server keeps the request ids of each name apart. */
   name?: string;
   /** How long a call may take in all, besides the time that it asks the server to wait. The default is 30 s. */
   timeout?: Duration;
   /** How long one of several servers may take, before the client asks the next one. The default is 10 s. */
   attemptTimeout?: Duration;
-  /** When calls are repeated. */
+  /** When calls are retried. */
   retry?: Partial<RetryPolicy>;
   /** Replaces `fetch`, for example to record traces. Then each call is a request of its own. */
   fetch?: typeof fetch;
@@ -76,14 +76,14 @@ export interface Call {
   parameters?: Record<string, unknown>;
   /** The request id that the client has made. */
   key?: string;
-  /** The caller chose the request id, and may repeat the call from elsewhere. */
+  /** The caller chose the request id, and may retry the call from elsewhere. */
   hasOwnId?: boolean;
   ifRevision?: number;
-  /** The call may be granted something, which must be given back if the answer is lost. */
+  /** The call may be granted something, which must be given back if the response is lost. */
   isGrant?: boolean;
-  /** An answer was lost. A later refusal, such as that of a quota, does not say what became of the first attempt. */
+  /** A response was lost. A later refusal, such as that of a quota, does not say what became of the first attempt. */
   hasLostAnswer?: boolean;
-  /** Whether the answer has no end. */
+  /** Whether the response has no end. */
   isStream?: boolean;
   lastEventId?: string;
   /** Returns what the caller does not give back before the call has ended. */
@@ -91,10 +91,10 @@ export interface Call {
   signal?: AbortSignal;
 }
 
-/** An answer, or the beginning of one without an end. */
+/** A response, or the beginning of one without an end. */
 interface Reply {
   text: string;
-  /** What it says, if it came together with other answers. Then there is no text. */
+  /** What it says, if it came together with other responses. Then there is no text. */
   value?: unknown;
   stream?: ReadableStream<Uint8Array>;
 }
@@ -110,11 +110,11 @@ interface Failure {
   retryAfter?: number;
 }
 
-/** An answer to a call that waits: its time has not come yet. The call must be sent again, and keeps its place in line. */
+/** A response to a call that waits: its time has not come yet. The call must be sent again, and keeps its position in the wait queue. */
 const stillWaits = "still waits";
 
 /**
- * If a call that waits breaks after this time, it was not in trouble before: somebody on the way ends long calls. Servers
+ * If a call that waits breaks after this time, it was not in trouble before: a proxy ends long calls. Servers
  * without a leader answer within 8 s. In ms.
  */
 const quietTime = 9000;
@@ -123,13 +123,13 @@ const quietTime = 9000;
 export const waitPause = 100;
 
 /**
- * The longest pause between two attempts of a call in line, in ms. Servers keep its place for 15 s, but others go first in
+ * The longest pause between two attempts of a waiting call, in ms. Servers keep its position for 15 s, but others go first in
  * the meantime.
  */
-export const linePause = 2000;
+export const queuedPause = 2000;
 
 /** This is longer than a server needs to restart, in ms. */
-const longTrouble = 15_000;
+const longOutage = 15_000;
 
 /** How long a client is quiet after it has warned of an outage, in ms. Many calls notice it at the same time. */
 const warnEvery = 60_000;
@@ -143,13 +143,13 @@ const unknownCa = /SELF_SIGNED_CERT|UNABLE_TO_(GET_ISSUER_CERT|VERIFY_LEAF)/;
 /** Browsers do not say why a call has failed. If it took longer than this, a server had it, in ms. */
 const shortCall = 1000;
 
-/** What has happened to a call since it was last in line without trouble. */
-interface Trouble {
+/** What has happened to a call since it was last waiting without errors. */
+interface RetryState {
   /** How many times it has failed. */
   attempts: number;
   since: number;
-  /** Whether the call waits, and a server has had it. So it has a place in line, and to give up would lose this place. */
-  isInLine: boolean;
+  /** Whether the call waits, and a server has had it. So it has a position in the wait queue, and to give up would lose this position. */
+  isQueued: boolean;
   /** The shortest time that a server of this round has asked for, in ms. */
   shortest: number;
 }
@@ -194,7 +194,7 @@ export class Core {
   private readonly warnings = { quietUntil: 0 };
   private readonly servers: { urls: string[]; index: number };
   private readonly fetch: typeof fetch;
-  private readonly bundles: Bundles;
+  private readonly batcher: CallBatcher;
   private readonly retry: { attempts: number; firstDelay: number; maxDelay: number; patience: number };
   private readonly randomName = crypto.randomUUID();
   private readonly texts = new Map<string, Query>();
@@ -209,7 +209,7 @@ export class Core {
     for (const url of urls) checkUrl(url, options.token !== undefined);
     this.servers = { urls, index: 0 };
     this.fetch = fetchOf(options);
-    this.bundles = new Bundles(this.exchange.bind(this), () => !!options.fetch || areRequestsObserved());
+    this.batcher = new CallBatcher(this.exchange.bind(this), () => !!options.fetch || areRequestsObserved());
     this.timeout = milliseconds(options.timeout ?? "30s");
     this.attemptTimeout = milliseconds(options.attemptTimeout ?? "10s");
     this.warn = options.warn ?? ((message, error) => console.warn(`willow: ${message}`, error ?? ""));
@@ -230,7 +230,7 @@ export class Core {
 
   /** Whether calls that are ready together leave in one request. */
   get sendsTogether(): boolean {
-    return this.bundles.areOn(this.servers.urls[this.servers.index]!);
+    return this.batcher.areOn(this.servers.urls[this.servers.index]!);
   }
 
   /** Warns of an outage, but not again and again. */
@@ -262,12 +262,12 @@ export class Core {
     });
   }
 
-  /** Sends a call that does no harm if it is repeated, so it needs no request id. */
+  /** Sends a call that is safe to retry, so it needs no request id. */
   repeatable(operation: string, path: string[], body: unknown, { signal }: CallOptions): Promise<any> {
     return this.call({ operation, path, body, signal });
   }
 
-  /** Makes a change. The server recognizes a repeat by its request id, and gives the recorded answer. */
+  /** Makes a change. The server recognizes a retry by its request id, and gives the recorded response. */
   change(operation: string, path: string[], body: any, options: CallOptions & { ifRevision?: number }): Promise<any> {
     const { signal, ifRevision, ...parameters } = options;
     return this.call({ operation, path, body, parameters, ifRevision, signal, ...requestId(body) });
@@ -292,7 +292,7 @@ export class Core {
     }
   }
 
-  /** Sends a call without repeats and without warnings. There is no answer if it still waits. */
+  /** Sends a call without retries and without warnings. There is no response if it still waits. */
   async once(call: Call): Promise<any> {
     const url = this.servers.urls[this.servers.index]!;
     const result = await this.attempt(url, call, stringify(call.body), this.attemptTimeout + waitOf(call));
@@ -302,7 +302,7 @@ export class Core {
     throw result.error;
   }
 
-  /** Ends a call that nobody repeats any more, and gives back what it was granted. */
+  /** Ends a call that will not be retried, and gives back what it was granted. */
   giveBack(key: string, hasOwnId = false): void {
     const body = { request_id: key };
     this.inBackground(() => this.send({ operation: "POST /v1/requests/cancel", path: [], body, hasOwnId }));
@@ -345,24 +345,24 @@ export class Core {
     return reply.query;
   }
 
-  /** Sends a call until it succeeds, fails with an error that a repeat cannot fix, or has used all attempts. */
+  /** Sends a call until it succeeds, fails with an error that a retry cannot fix, or has used all attempts. */
   async send(call: Call): Promise<Reply> {
     const wait = waitOf(call);
     const [count, began, total] = [this.servers.urls.length, performance.now(), this.timeout + wait];
     const mayTake = count > 1 || wait ? this.attemptTimeout + Math.min(wait, this.waitPart * 1000) : Infinity;
     const body = call.body === undefined ? undefined : stringify(call.body);
-    const trouble: Trouble = { attempts: 0, since: began, isInLine: false, shortest: 0 };
+    const trouble: RetryState = { attempts: 0, since: began, isQueued: false, shortest: 0 };
     // The last error of a server that received the call. It says more than that another server is down.
     let received: WillowError | undefined;
     for (;;) {
       // The cluster remembers a waiting call, so the call can go on at another server. Its body must stay the same,
-      // because the server recognizes the repeat by it. Only our own time limit becomes shorter.
+      // because the server recognizes the retry by it. Only our own time limit becomes shorter.
       const [sent, url] = [performance.now(), this.servers.urls[this.servers.index]!];
       const result = await this.attempt(url, call, body, Math.min(total - (sent - began), mayTake));
       const took = performance.now() - sent;
       if (result !== stillWaits && "text" in result) return result;
-      trouble.isInLine ||= wait > 0 && (result === stillWaits || !result.mayBeLost);
-      if (trouble.isInLine && (result === stillWaits || took > quietTime))
+      trouble.isQueued ||= wait > 0 && (result === stillWaits || !result.mayBeLost);
+      if (trouble.isQueued && (result === stillWaits || took > quietTime))
         Object.assign(trouble, { attempts: 0, since: performance.now() });
       if (result === stillWaits) {
         call.hasLostAnswer = false;
@@ -376,7 +376,7 @@ export class Core {
       if (delay === undefined || performance.now() - began + delay >= total)
         throw (result.isUnsent && received) || result.error;
       if (!result.isUnsent) received = result.error;
-      if (trouble.isInLine && performance.now() - trouble.since > longTrouble)
+      if (trouble.isQueued && performance.now() - trouble.since > longOutage)
         this.warnAtTimes(`a waiting request keeps failing; retrying: ${result.error.message}`);
       if (delay) await sleep(delay, call.signal);
     }
@@ -390,24 +390,24 @@ export class Core {
   }
 
   /** Returns how long to wait before the next attempt, or nothing if there should be none. */
-  private delay(failure: Failure, trouble: Trouble, goesElsewhere: boolean): number | undefined {
+  private delay(failure: Failure, trouble: RetryState, goesElsewhere: boolean): number | undefined {
     const { attempts, firstDelay, maxDelay, patience } = this.retry;
-    const { isInLine } = trouble;
+    const { isQueued } = trouble;
     const rounds = Math.ceil(trouble.attempts / this.servers.urls.length);
     const kind = repeatsOf(failure);
     const isSilent = failure.error instanceof NoAnswerError;
     const isFailOver = kind === "Election" || (goesElsewhere && ["Restart", "Elsewhere", "Broken"].includes(kind));
-    let mayRepeat = rounds < attempts;
-    // Older servers say nothing until the wait ends, which is no failure.
-    if (isInLine) mayRepeat = attempts > 1 || isSilent;
+    let mayRetry = rounds < attempts;
+    // Older servers say nothing until the wait ends, which is not a failure.
+    if (isQueued) mayRetry = attempts > 1 || isSilent;
     // A server may hold a call for a while during a fail-over, so counting attempts would take several times as long.
-    else if (isFailOver) mayRepeat = attempts > 1 && performance.now() - trouble.since < patience;
+    else if (isFailOver) mayRetry = attempts > 1 && performance.now() - trouble.since < patience;
     const isUseless =
       ["Never", "ByCaller"].includes(kind) ||
       (kind === "Elsewhere" && !goesElsewhere) ||
       // The caller's own time limit has passed.
-      (isSilent && !goesElsewhere && !isInLine);
-    if (!mayRepeat || isUseless) return undefined;
+      (isSilent && !goesElsewhere && !isQueued);
+    if (!mayRetry || isUseless) return undefined;
     let { retryAfter: asked = 0 } = failure;
     if (goesElsewhere) {
       // What this server asks for does not matter to the next one.
@@ -415,8 +415,8 @@ export class Core {
       trouble.shortest = asked = place === 1 ? asked : Math.min(asked, trouble.shortest);
       if (place) return 0;
     }
-    if (asked > maxDelay && !isInLine) return undefined;
-    const longest = isInLine ? Math.min(maxDelay, linePause) : maxDelay;
+    if (asked > maxDelay && !isQueued) return undefined;
+    const longest = isQueued ? Math.min(maxDelay, queuedPause) : maxDelay;
     return Math.min(Math.max(asked, Math.random() * firstDelay * 2 ** (rounds - 1)), longest);
   }
 
@@ -434,12 +434,12 @@ export class Core {
     try {
       controller.signal.throwIfAborted();
       const request = await this.request(url, call, body);
-      const mayShare = this.bundles.accepts(call.operation, request);
-      let answer = mayShare ? await this.bundles.send(request, controller.signal) : undefined;
+      const mayShare = this.batcher.accepts(call.operation, request);
+      let answer = mayShare ? await this.batcher.send(request, controller.signal) : undefined;
       if (!answer) {
         const response = await this.exchange(request, controller.signal);
         if (call.isStream && response.ok) return { text: "", stream: response.body! };
-        // Within the time limit, the whole answer must arrive.
+        // Within the time limit, the whole response must arrive.
         answer = await answerOf(response);
       }
       if (answer.status === 202 && waitOf(call)) return stillWaits;
@@ -496,7 +496,7 @@ export class Core {
 }
 
 function fetchOf(options: Options): typeof fetch {
-  // Somebody may replace the global one later, for example to record traces.
+  // Other code may replace the global one later, for example to record traces.
   if (!options.caFile && !options.certFile && !options.keyFile) return options.fetch ?? ((...call) => fetch(...call));
   if (options.fetch)
     throw new TypeError("with a fetch of your own, leave out caFile, certFile and keyFile: it makes the connections");
@@ -544,7 +544,7 @@ export function isAnswer(error: unknown): boolean {
   return error instanceof RefusedError && (error.problem.status < 500 || error.code === "OVERLOADED");
 }
 
-/** Describes an answer that is no success. `named` adds what the call was about. */
+/** Describes a response that is not a success. `named` adds what the call was about. */
 function refused(url: string, answer: Answer, named: (problem: Problem) => Problem): Failure {
   try {
     const problem: Problem = valueOf(answer);

@@ -27,7 +27,7 @@ export class WillowError extends Error {
 export class RefusedError extends WillowError {
   override readonly isRetryable: boolean;
 
-  /** `problem` is the whole answer, with the facts that belong to the code. */
+  /** `problem` is the whole response, with the facts that belong to the code. */
   constructor(readonly problem: Problem) {
     super(`${problem.code}: ${explain(problem)}`);
     this.isRetryable = problem.retryable;
@@ -61,7 +61,7 @@ export class LockHeldError extends RefusedError {
   }
 }
 
-/** Some limits have no room. */
+/** Some limits have no capacity. */
 export class LimitReachedError extends RefusedError {
   /** These limits, with their rules and with who uses them. */
   get deniedBy(): Blocking[] {
@@ -76,7 +76,7 @@ export class LimitReachedError extends RefusedError {
 
 /**
  * A server did not answer, or something between you and the server did. The call may have taken effect. The client has
- * repeated it already if that is safe.
+ * retried it already if that is safe.
  */
 export class ServerError extends WillowError {
   override readonly isRetryable = true;
@@ -85,13 +85,13 @@ export class ServerError extends WillowError {
 /** A server took longer than `timeout` allows. */
 export class NoAnswerError extends ServerError {}
 
-/** The client does not understand an answer. */
+/** The client does not understand a response. */
 export class ReplyError extends WillowError {}
 
 /** The text of a query has a mistake. */
 export class QueryError extends WillowError {}
 
-/** Somebody else may have the lock, the hold or the item now. Stop at once. */
+/** Another client may have the lock, the hold or the item now. Stop at once. */
 export class LeaseLostError extends WillowError {}
 
 /** The worker is stopping, and its work took too long to end by itself. */

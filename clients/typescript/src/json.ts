@@ -1,7 +1,7 @@
 // JSON with exact numbers. A JavaScript number rounds integers above 2^53, and does not tell 2.0 from 2, which are
 // different key values.
 
-/** Marks numbers in the text. Nobody can guess it, so no data can look like it. */
+/** Marks numbers in the text. It is random, so no data can look like it. */
 const mark = crypto.randomUUID();
 const marked = new RegExp(`"${mark}(-?\\d+)"`, "g");
 

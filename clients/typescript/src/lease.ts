@@ -1,6 +1,6 @@
 // Locks and holds that stay yours until you release them.
 
-import { type Core, linePause, withOwnOptions } from "./core.js";
+import { type Core, queuedPause, withOwnOptions } from "./core.js";
 import { LeaseLostError, RefusedError, WillowError } from "./errors.js";
 import { Moment } from "./moment.js";
 import { after, sleep } from "./time.js";
@@ -23,7 +23,7 @@ const triesPerLease = 6;
 /** How often a lease compares the clock by itself, in ms: a timer stands still while the machine sleeps. */
 const lookEvery = 1000;
 
-/** How long a heartbeat may take that finds out whether the lease has ended, or somebody has set the clock. In ms. */
+/** How long a heartbeat may take that finds out whether the lease has ended, or the clock was set. In ms. */
 const doubtTimeout = 1000;
 
 /**
@@ -31,9 +31,9 @@ const doubtTimeout = 1000;
  *
  *     acquire ──► valid until sent + lease, by the clock of this machine
  *                   │ every lease/3: heartbeat ──► valid until sent + lease again
- *                   │ refused (it ended, or was taken away by force), or no answer until then
+ *                   │ refused (it ended, or was taken away by force), or no response until then
  *                   ▼
- *                 lost, at the latest when the server may give it to somebody else
+ *                 lost, at the latest when the server may give it to another client
  *
  * The time is counted from before a request is sent. So this side never believes in a lease for longer than the server
  * does. Time in which the program stood still or the machine slept counts, too.
@@ -43,7 +43,7 @@ const doubtTimeout = 1000;
  */
 export abstract class Lease {
   /**
-   * Is aborted when you must stop, because somebody else may have it now, or has cancelled the item. Its reason is a
+   * Is aborted when you must stop, because another client may have it now, or has cancelled the item. Its reason is a
    * `LeaseLostError`.
    *
    * `signal.aborted` compares the clock whenever you ask. The event comes within a second after the machine has slept.
@@ -84,20 +84,20 @@ export abstract class Lease {
   private wantedBack = false;
 
   /**
-   * Whether others need the room that this has borrowed. Then save your work and end it, because the lease is not renewed any
+   * Whether others need the capacity that this has borrowed. Then save your work and end it, because the lease is not renewed any
    * longer.
    */
   get isWantedBack(): boolean {
     return this.wantedBack;
   }
 
-  /** Returns how long the lease lasts after this answer, in ms. */
+  /** Returns how long the lease lasts after this response, in ms. */
   protected noteRenewal({ expires_in_ms, wanted_back }: RenewedReply): number {
     this.wantedBack = wanted_back ?? false;
     return expires_in_ms;
   }
 
-  /** Whether you must stop, because somebody else may have it now, or has cancelled the item. */
+  /** Whether you must stop, because another client may have it now, or has cancelled the item. */
   get isLost(): boolean {
     return this.lossReason() !== undefined;
   }
@@ -118,7 +118,7 @@ export abstract class Lease {
   /** Sends one heartbeat. Returns how long the lease lasts from then on, in ms. */
   protected abstract renew(core: Core): Promise<number>;
 
-  /** Keeps a lease that an answer has given for this time. `sent` is when its request was sent. */
+  /** Keeps a lease that a response has given for this time. `sent` is when its request was sent. */
   async begin(sent: Moment, left: number): Promise<void> {
     // Asking for an age reads a file on Linux, which costs more than all the rest.
     let { age } = sent;
@@ -146,7 +146,7 @@ export abstract class Lease {
         const mayTryAgain = mayRenewLater(error) && answered.age < Math.min(left, this.core.timeout);
         if (!mayTryAgain || this.reason) throw error;
       }
-      await sleep(Math.min(left / 10, linePause), this.ended.signal);
+      await sleep(Math.min(left / 10, queuedPause), this.ended.signal);
     }
   }
 
@@ -170,7 +170,7 @@ export abstract class Lease {
     lease.lose();
   }
 
-  /** Only for the client: returns whether somebody has cancelled the work. */
+  /** Only for the client: returns whether the work was cancelled. */
   static isCancelled({ trouble }: Lease): boolean {
     return trouble instanceof RefusedError && trouble.code === "ITEM_CANCELLED";
   }
@@ -261,7 +261,7 @@ export abstract class Lease {
     }
   }
 
-  /** Tells the work when the lease has ended, also while a heartbeat is on its way. */
+  /** Tells the work when the lease has ended, also while a heartbeat is in flight. */
   private watch(age: number): void {
     const left = this.left - age;
     if (left <= 0 && this.sent.isCertainly(this.left)) return this.lose();
@@ -275,7 +275,7 @@ export function cancellation(): RefusedError {
   return new RefusedError({ type: "", title, status: 409, code, detail: title, retryable: false });
 }
 
-/** Returns whether to repeat a heartbeat. This does no harm, even if the server has received it. */
+/** Returns whether to retry a heartbeat. This does no harm, even if the server has received it. */
 function mayRenewLater(error: unknown): boolean {
   // There may soon be a new token.
   if (error instanceof RefusedError && ["OUTCOME_UNKNOWN", "UNAUTHENTICATED"].includes(error.code)) return true;
@@ -286,8 +286,8 @@ function mayRenewLater(error: unknown): boolean {
  * Takes something, and waits for it for at most this time, in ms. `ended` is the error if it is taken, but its lease has
  * ended.
  *
- * This happens if the program stood still while it was first in line, for example because its machine slept. Then it gets
- * in line again for the rest of the time.
+ * This happens if the program stood still while it was first in the wait queue, for example because its machine slept. Then it
+ * waits again for the rest of the time.
  */
 export async function waitFor<T>(wait: number, ended: ErrorCode, take: (wait: number) => Promise<T>): Promise<T> {
   const began = new Moment();

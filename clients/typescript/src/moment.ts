@@ -2,7 +2,7 @@
 
 /**
  * Returns the time in ms, also while the machine sleeps. On Linux and in many browsers, `performance.now()` stands still
- * then. `canBeSet` says whether somebody can set this clock.
+ * then. `canBeSet` says whether this clock can be set.
  */
 const [realTime, canBeSet] = findClock();
 
@@ -27,12 +27,12 @@ export class Moment {
   /** How much time has passed since then, in ms. */
   get age(): number {
     const now = realTime();
-    // If somebody has set the clock back, it must still show a later sleep.
+    // If the clock was set back, it must still show a later sleep.
     this.real = Math.min(this.real, now - this.ageAwake);
     return now - this.real;
   }
 
-  /** Whether so much time has certainly passed. If not, `age` may be wrong because somebody has set the clock forward. */
+  /** Whether so much time has certainly passed. If not, `age` may be wrong because the clock was set forward. */
   isCertainly(age: number): boolean {
     return this.age >= age && (!canBeSet || this.ageAwake >= age);
   }

@@ -25,7 +25,7 @@ export function readEnvironment(): Environment {
   return { servers: read("SERVER") ?? "http://127.0.0.1:7070", space: read("SPACE") ?? "", options };
 }
 
-/** Returns a function that reads a token, also after somebody has replaced it. */
+/** Returns a function that reads a token, also after it was replaced. */
 function tokenFrom(path: string): () => string {
   let [token, read] = [readFile("the token file", path), performance.now()];
   return () => {
@@ -34,7 +34,7 @@ function tokenFrom(path: string): () => string {
     try {
       token = readFile("the token file", path);
     } catch {
-      // Somebody may just be replacing it.
+      // Another process may be replacing it.
     }
     return token;
   };

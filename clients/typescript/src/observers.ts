@@ -1,4 +1,4 @@
-// Finds out whether somebody looks at single requests, to trace, count, sign or mock them.
+// Finds out whether other code looks at single requests, to trace, count, sign or mock them.
 
 /** The source text of the `fetch` of browsers and of Node.js. */
 const original = /^function fetch\(\) {\s*\[native code\]|internal\/deps\/undici|lazyUndici/;

@@ -67,7 +67,7 @@ export class Rules extends api.Rules {
       async (taken) => {
         const { id, mode, revision } = await rules.get(taken.problem.existing ?? request.name, options);
         try {
-          // An update needs a mode. If it is the old one, nobody may have changed it in the meantime.
+          // An update needs a mode. If it is the old one, no other client may have changed it in the meantime.
           const ifRevision = request.mode ? undefined : revision;
           return await rules.update(id, { ...settings, mode: request.mode ?? mode }, { ...options, ifRevision });
         } catch (error) {
@@ -88,7 +88,7 @@ async function ensure<T>(create: () => Promise<T>, change: (taken: RefusedError)
       try {
         return await change(taken);
       } catch (error) {
-        // Somebody has just deleted or changed it.
+        // Another client has just deleted or changed it.
         const isRace = hasCode(error, "QUEUE_NOT_FOUND", "RULE_NOT_FOUND", "REVISION_MISMATCH");
         if (!isRace || tries === ensureTries) throw error;
       }

@@ -1,82 +1,63 @@
-// Settles the items of a worker, and takes the next ones with the same call.
+// Gives the slots of a worker their next items, and holds the prefetched ones.
 
-import { type Core, isAnswer } from "./core.js";
-import { RefusedError, ReplyError, WillowError } from "./errors.js";
 import type { Item } from "./item.js";
-import { byteLength, stringify } from "./json.js";
-import { Moment } from "./moment.js";
-import {
-  prefetchHold,
-  prefetchMaxItems,
-  prefetchWindow,
-  settleItemBytes,
-  settleMaxBytes,
-  settleMaxItems,
-} from "./policy.js";
-import { atEndOfTurn, onAbort, sleep } from "./time.js";
-import type { Delivery, DequeueRequest, Problem, Settlement, SettleReply } from "./types.js";
+import type { Moment } from "./moment.js";
+import { prefetchHold, prefetchMaxItems, prefetchWindow } from "./policy.js";
+import { type Ending, fallbacks, settle, type Settling, split } from "./settling.js";
+import { atEndOfTurn, onAbort } from "./time.js";
+import type { Delivery, Problem, Settlement, SettleReply } from "./types.js";
 
-/** The pause between two tries to settle an item, in ms. */
-export const settlePause = 500;
-
-/** An item that nobody has begun to work on, and when its request was sent. */
+/** An item that no slot has started, and when its request was sent. */
 export type Taken = { delivery: Delivery; sent: Moment } | undefined;
 
-/** What a settler needs to know of its worker. The functions never throw. */
-export interface Setup {
-  core: Core;
-  queue: string;
-  request: DequeueRequest;
+/** What a prefetcher needs to know of its worker. The functions never throw. */
+export interface Setup extends Settling {
   concurrency: number;
   prefetch: number;
   /** Is aborted when the worker takes nothing new. */
   taking: AbortSignal;
-  /** Hears that the server has refused the output of an item. */
-  complain: (error: unknown) => void;
   /** Hears that the server has not accepted a result. */
   onLate: (item: Item, problem: Problem) => void;
   /** Hears that an item is settled, or of the error if it cannot be. */
   onEnd: (item: Item, error?: unknown) => void;
 }
 
-/** A place that waits for its next item. */
-type Place = (next: Taken) => void;
+/** A slot that waits for its next item. */
+type Slot = (next: Taken) => void;
 
-/** Work that has ended. `place` waits for the answer, unless it has got another item. */
-interface Ended {
-  item: Item;
-  end: Settlement;
-  place: Place;
+/** Work that has ended. `slot` waits for the response, unless it has got another item. */
+interface Ended extends Ending {
+  slot: Slot;
 }
 
 /**
- * Places that end their work in the same turn of the event loop share one call, which asks for an item for each of them.
+ * Slots that end their work in the same turn of the event loop share one call, which asks for an item for each of them.
  *
- * With `prefetch`, it asks for more. A place then goes on with one of these spare items while its last one is being settled.
- * The last busy place stays until all calls have ended. So no item arrives without somebody who could take it, and a worker
- * whose places are all idle has nothing on its way.
+ * With `prefetch`, it asks for more. A slot then goes on with one of these prefetched items while its last one is being settled.
+ * The last busy slot stays until all calls have ended. So no item arrives without a slot that could take it, and a worker
+ * whose slots are all idle has nothing in flight.
  */
-export class Settler {
-  /** How many places work on an item. */
+export class Prefetcher {
+  /** How many slots work on an item. */
   private working = 0;
-  /** The places that wait for an item, the oldest first. The value says whether their own item is still being settled. */
-  private readonly waiting = new Map<Place, boolean>();
+  /** The slots that wait for an item, the oldest first. The value says whether their own item is still being settled. */
+  private readonly waiting = new Map<Slot, boolean>();
   /** What has ended in this turn. */
   private ended: Ended[] = [];
-  /** How many calls are on their way, and how many items they ask for. */
+  /** How many calls are in flight, and how many items they ask for. */
   private calls = 0;
   private asked = 0;
-  /** Items that were taken ahead, the oldest first. */
-  private readonly spare: { taken: NonNullable<Taken>; until: number }[] = [];
-  private spareTimer?: ReturnType<typeof setTimeout>;
+  /** Items that were prefetched, the oldest first. */
+  private readonly prefetched: { taken: NonNullable<Taken>; until: number }[] = [];
+  private releaseTimer?: ReturnType<typeof setTimeout>;
   /** How long work has taken lately, in ms. It rises at once, and falls slowly. */
   private workTime = 0;
 
   constructor(private readonly setup: Setup) {
-    onAbort(setup.taking, () => this.releaseSpare(Infinity));
+    onAbort(setup.taking, () => this.releasePrefetched(Infinity));
   }
 
-  /** A place has got an item by a call of its own. If the worker was stopped in the meantime, the item goes back. */
+  /** A slot has got an item by a call of its own. If the worker was stopped in the meantime, the item goes back. */
   async enter(delivery: Delivery, sent: Moment): Promise<Taken> {
     if (this.setup.taking.aborted) return void (await this.release(delivery));
     this.working++;
@@ -84,111 +65,75 @@ export class Settler {
   }
 
   /**
-   * A place has worked on an item for this time, in ms. Returns its next item, if there is one without a wait. An item that
+   * A slot has worked on an item for this time, in ms. Returns its next item, if there is one without a wait. An item that
    * was lost has no `end`.
    */
   finish(item: Item, end: Settlement | undefined, took: number): Promise<Taken> {
     this.working--;
     const time = Math.min(took, 2 * prefetchHold);
     this.workTime = Math.max(time, 0.8 * this.workTime + 0.2 * time);
-    return new Promise((place) => {
-      this.waiting.set(place, end !== undefined);
-      if (end && this.ended.push({ item, end, place }) === 1) atEndOfTurn(() => this.flush());
+    return new Promise((slot) => {
+      this.waiting.set(slot, end !== undefined);
+      if (end && this.ended.push({ item, end, slot }) === 1) atEndOfTurn(() => this.flush());
       // Work that blocks the event loop also keeps the timer from running.
-      this.releaseSpare(performance.now());
-      const spare = this.spare.shift();
-      if (spare) this.give(place, spare.taken);
+      this.releasePrefetched(performance.now());
+      const prefetched = this.prefetched.shift();
+      if (prefetched) this.give(slot, prefetched.taken);
       else if (!end) this.dismiss();
     });
   }
 
-  /** Ends the timer. Call it when all places have ended. */
+  /** Ends the timer. Call it when all slots have ended. */
   close(): void {
-    clearTimeout(this.spareTimer);
+    clearTimeout(this.releaseTimer);
   }
 
-  private give(place: Place, taken: Taken): void {
-    this.waiting.delete(place);
+  private give(slot: Slot, taken: Taken): void {
+    this.waiting.delete(slot);
     if (taken) this.working++;
-    place(taken);
+    slot(taken);
   }
 
-  /** Lets places that have got no item look for one themselves. */
+  /** Lets slots that have got no item look for one themselves. */
   private dismiss(): void {
-    for (const [place, isSettling] of this.waiting) {
+    for (const [slot, isSettling] of this.waiting) {
       const isLast = this.working + this.waiting.size === 1;
-      if (!isSettling && !(isLast && (this.calls || this.ended.length))) this.give(place, undefined);
+      if (!isSettling && !(isLast && (this.calls || this.ended.length))) this.give(slot, undefined);
     }
   }
 
   private flush(): void {
     const parts = split(this.ended);
     this.ended = [];
-    for (const part of parts) void this.settle(part, part === parts.at(-1));
+    for (const part of parts) void this.send(part, part === parts.at(-1));
   }
 
-  /** Returns for how many items to ask. Only one call of a turn asks ahead. */
-  private wanted(part: Ended[], asksAhead: boolean): number {
+  /** Returns for how many items to ask. Only one call of a turn prefetches. */
+  private wanted(part: Ended[], prefetches: boolean): number {
     const { concurrency, prefetch, taking } = this.setup;
     if (taking.aborted) return 0;
-    const free = part.filter(({ place }) => this.waiting.has(place)).length;
-    if (!asksAhead || !prefetch || this.workTime >= prefetchWindow) return free;
+    const free = part.filter(({ slot }) => this.waiting.has(slot)).length;
+    if (!prefetches || !prefetch || this.workTime >= prefetchWindow) return free;
     const credit = Math.min(prefetch, Math.floor((concurrency * prefetchWindow) / Math.max(this.workTime, 0.001)));
-    const ahead = this.spare.length + this.asked + free - this.waiting.size;
+    const ahead = this.prefetched.length + this.asked + free - this.waiting.size;
     return Math.min(free + Math.max(credit - ahead, 0), prefetchMaxItems);
   }
 
-  private async settle(part: Ended[], asksAhead: boolean): Promise<void> {
-    const wanted = this.wanted(part, asksAhead);
+  private async send(part: Ended[], prefetches: boolean): Promise<void> {
+    const wanted = this.wanted(part, prefetches);
     this.calls++;
     this.asked += wanted;
-    const outcome = await this.insist(part, wanted).catch((error: unknown) => ({ error }));
+    const outcome = await settle(this.setup, part, wanted).catch((error: unknown) => ({ error }));
     this.asked -= wanted;
-    const again = "error" in outcome ? this.otherWays(part, outcome.error) : [];
-    for (const one of again) void this.settle([one], false);
+    const again = "error" in outcome ? fallbacks(this.setup, part, outcome.error) : [];
+    for (const one of again) void this.send([one], false);
     if (!again.length) {
-      for (const { place } of part) if (this.waiting.has(place)) this.waiting.set(place, false);
+      for (const { slot } of part) if (this.waiting.has(slot)) this.waiting.set(slot, false);
       if ("error" in outcome) for (const { item } of part) this.setup.onEnd(item, outcome.error);
       else this.accept(part, outcome.reply, outcome.sent);
     }
     this.calls--;
     this.dismiss();
-  }
-
-  /** Sends a call until a server answers, and also returns when it was sent last. */
-  private async insist(part: Ended[], wanted: number): Promise<{ reply: SettleReply; sent: Moment }> {
-    const { core, queue, request } = this.setup;
-    const next = wanted ? { ...request, max_items: wanted > 1 ? wanted : undefined } : undefined;
-    // With a request id of our own, a repeat gets the recorded answer, however late it comes.
-    const body = { items: part.map(({ end }) => end), request_id: crypto.randomUUID(), next };
-    const stillOurs = () => part.find(({ item }) => !item.signal.aborted)?.item;
-    for (;;) {
-      const sent = new Moment();
-      try {
-        const reply: SettleReply = await core.grant("POST /v1/queues/{queue}/settle", [queue], body, {});
-        if (Array.isArray(reply?.results)) return { reply, sent };
-        throw new ReplyError("unexpected answer; check that this is a Willow server of the same version");
-      } catch (error) {
-        // As long as a lease lasts, its result still counts when the server is back.
-        const item = error instanceof WillowError && error.isRetryable && stillOurs();
-        if (item) await sleep(settlePause, item.signal);
-        if (item && stillOurs()) continue;
-        if (next && !isAnswer(error)) core.giveBack(body.request_id, true);
-        throw error;
-      }
-    }
-  }
-
-  /** Returns what to send after a call has failed, each in a call of its own. */
-  private otherWays(part: Ended[], error: unknown): Ended[] {
-    const isRefused = error instanceof RefusedError && !error.isRetryable;
-    // One of them may be the cause, or their size, which a proxy refuses in its own words.
-    if (part.length > 1) return isRefused || error instanceof ReplyError ? part : [];
-    const { output, give_up, ...end } = part[0]!.end;
-    if (!isRefused || (output === undefined && !give_up)) return [];
-    // The server does not know this, or the output is nested too deeply. The work still counts.
-    if (output !== undefined) this.setup.complain(error);
-    return [{ ...part[0]!, end }];
   }
 
   private accept(part: Ended[], { results, next = [] }: SettleReply, sent: Moment): void {
@@ -199,35 +144,35 @@ export class Settler {
       if (error && !item.signal.aborted) onLate(item, error);
       onEnd(item);
     }
-    // The places of other calls come last, because their own items are on the way.
+    // The slots of other calls come last, because their own items are on the way.
     const settled = [...this.waiting].filter(([, isSettling]) => !isSettling);
     const others = next.length > settled.length ? [...this.waiting].filter(([, isSettling]) => isSettling) : [];
-    const places = [...settled, ...others].map(([place]) => place);
+    const slots = [...settled, ...others].map(([slot]) => slot);
     for (const [index, delivery] of next.entries()) {
-      const place = places[index];
+      const slot = slots[index];
       if (taking.aborted) void this.release(delivery);
-      else if (place) this.give(place, { delivery, sent });
-      else this.spare.push({ taken: { delivery, sent }, until: performance.now() + prefetchHold });
+      else if (slot) this.give(slot, { delivery, sent });
+      else this.prefetched.push({ taken: { delivery, sent }, until: performance.now() + prefetchHold });
     }
     this.planRelease();
   }
 
   private planRelease(): void {
-    const [oldest] = this.spare;
-    if (!oldest || this.spareTimer !== undefined) return;
+    const [oldest] = this.prefetched;
+    if (!oldest || this.releaseTimer !== undefined) return;
     const release = () => {
-      this.spareTimer = undefined;
-      this.releaseSpare(performance.now());
+      this.releaseTimer = undefined;
+      this.releasePrefetched(performance.now());
       this.planRelease();
     };
-    this.spareTimer = setTimeout(release, Math.max(Math.ceil(oldest.until - performance.now()), 0));
+    this.releaseTimer = setTimeout(release, Math.max(Math.ceil(oldest.until - performance.now()), 0));
   }
 
-  /** Gives back the spare items whose time is over by then, so that other workers can have them. */
-  private releaseSpare(now: number): void {
-    while (this.spare.length && this.spare[0]!.until <= now) {
+  /** Gives back the prefetched items whose time is over by then, so that other workers can have them. */
+  private releasePrefetched(now: number): void {
+    while (this.prefetched.length && this.prefetched[0]!.until <= now) {
       this.workTime = Math.max(this.workTime, prefetchHold);
-      void this.release(this.spare.shift()!.taken.delivery);
+      void this.release(this.prefetched.shift()!.taken.delivery);
     }
   }
 
@@ -242,21 +187,4 @@ export class Settler {
     this.calls--;
     this.dismiss();
   }
-}
-
-/** Divides settlements into calls. */
-function split(ended: Ended[]): Ended[][] {
-  const parts: Ended[][] = [];
-  let bytes = Infinity;
-  for (const one of ended) {
-    const isPlain = one.end.output === undefined && one.end.reason === undefined;
-    const size = isPlain ? settleItemBytes : byteLength(stringify(one.end));
-    if (bytes + size > settleMaxBytes || parts.at(-1)!.length === settleMaxItems) {
-      parts.push([]);
-      bytes = 0;
-    }
-    parts.at(-1)!.push(one);
-    bytes += size;
-  }
-  return parts;
 }

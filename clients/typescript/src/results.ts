@@ -1,6 +1,6 @@
 // Waits for the end of the work on an item.
 
-import { type CallOptions, type Core, linePause, waitPause } from "./core.js";
+import { type CallOptions, type Core, queuedPause, waitPause } from "./core.js";
 import { NotDoneError, UnfinishedError, WillowError } from "./errors.js";
 import { Moment } from "./moment.js";
 import { type Duration, milliseconds, sleep } from "./time.js";
@@ -18,7 +18,7 @@ export interface Enqueued extends EnqueueReply {
   result<T = any>(options?: ResultOptions): Promise<T>;
 }
 
-/** Lets the answer of an enqueue wait for the result. Nothing else about the answer changes. */
+/** Lets the response of an enqueue wait for the result. Nothing else about the response changes. */
 export function withResult(core: Core, queue: string, reply: EnqueueReply): Enqueued {
   const result = (options: ResultOptions = {}) => waitForResult(core, queue, reply.item, options, true);
   return Object.defineProperty(reply, "result", { value: result }) as Enqueued;
@@ -53,7 +53,7 @@ export async function waitForResult(
     if (!trouble && known!.ended) return outputOf(item, known!);
     const left = wait - began.age;
     if (left <= 0) throw new UnfinishedError(soFar(item, known), { cause: trouble });
-    await sleep(Math.min(trouble ? linePause : waitPause - sent.age, left), signal);
+    await sleep(Math.min(trouble ? queuedPause : waitPause - sent.age, left), signal);
     signal?.throwIfAborted();
   }
 }

@@ -1,4 +1,4 @@
-// Hears at once if somebody cancels an item on which a worker works, instead of at its next heartbeat.
+// Hears at once if an item in flight is cancelled, instead of at its next heartbeat.
 
 import type { Core } from "./core.js";
 import { RefusedError, ReplyError } from "./errors.js";
@@ -17,13 +17,13 @@ const restartPause = 50;
 /** The pause after a failure that may be temporary, in ms. */
 const failurePause = 1000;
 
-/** How long one call waits, in ms. Browsers have only six connections to a server, so there it soon makes room for others. */
+/** How long one call waits, in ms. Browsers have only six connections to a server, so there it soon frees one for others. */
 const watchTime = globalThis.process?.versions?.node ? 20_000 : 1000;
 
 /** How many deliveries one call can name. */
 const maxDeliveries = 1000;
 
-/** The call that is on its way, or several if there are very many items. */
+/** The call that is in flight, or several if there are very many items. */
 interface Round {
   items: Set<Item>;
   end: AbortController;

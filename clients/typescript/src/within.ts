@@ -1,4 +1,4 @@
-// Tells the server within which work a call waits, so that it can follow chains and refuse circles. A wrong claim would let
+// Tells the server within which work a call waits, so that it can follow chains and refuse deadlocks. A wrong claim would let
 // the server refuse a call that could succeed. So whatever is in doubt is left out.
 
 import { plain } from "./blame.js";
@@ -79,7 +79,7 @@ function possessionOf({ lease, isOpen }: Scope): Possession | undefined {
 
 /**
  * Does work, and says that you do not give back this lock, hold or item before it has ended. If the work waits for a lock or
- * a limit, the server shows this in chains, and refuses a wait that would close a circle.
+ * a limit, the server shows this in chains, and refuses a wait that would deadlock.
  *
  * The functions of a worker, of `withLock` and of `withHold` are within theirs already.
  */
@@ -112,7 +112,7 @@ export function headerOf(core: Core, { operation, body }: Call): (() => string) 
   const isAcquire = operation === "POST /v1/locks";
   if (!isAcquire && operation !== "POST /v1/limiter/counters/increment") return undefined;
   const wanted: KeyValues[] = [body.locks ?? body].flat().map((spec: Partial<LockSpec>) => spec.key_values ?? {});
-  // Nobody knows whether the work awaits this call. If the call needs what the work has, it may be meant to run after it.
+  // It is unknown whether the work awaits this call. If the call needs what the work has, it may be meant to run after it.
   const needs = ({ locks = [], counter = {} }: Possession) =>
     wanted.some((pairs) => (isAcquire ? locks.some((lock) => areSame(lock, pairs)) : pairsInCommon(counter, pairs)));
   const surroundings = current();

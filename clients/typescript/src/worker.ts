@@ -7,13 +7,14 @@ import { byteLength, parse, stringify } from "./json.js";
 import { Lease } from "./lease.js";
 import { Moment } from "./moment.js";
 import { processName } from "./names.js";
-import { settlePause, Settler, type Taken } from "./settler.js";
+import { Prefetcher, type Taken } from "./prefetch.js";
+import { settlePause } from "./settling.js";
 import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "./time.js";
 import type { Delivery, DequeueReply, DequeueRequest, Settlement } from "./types.js";
 import { Watch } from "./watch.js";
 import { workingOn } from "./within.js";
 
-/** How long a worker waits for an item in the same place in line, in ms. Servers of all versions allow this. */
+/** How long a worker waits for an item in the same position in the wait queue, in ms. Servers of all versions allow this. */
 const waitForItem = 300_000;
 
 /** The first wait is shorter, because only its end says whether the query has misspelt keys. In ms. */
@@ -22,7 +23,7 @@ const firstWait = 20_000;
 /** The longest pause between two tries to reach a server, in ms. */
 const maxPause = 5000;
 
-/** How many bytes of JSON a function can return for whoever has added the item. */
+/** How many bytes of JSON a function can return for the producer. */
 const maxOutput = 16 * 1024;
 
 /** Return this from the function of a worker if an item is done, and has to be done again after some time. */
@@ -66,22 +67,22 @@ export interface WorkerOptions extends Omit<DequeueRequest, "max_items" | "wait_
   grace?: Duration;
 }
 
-/** What the places of a worker share while it runs. */
+/** What the slots of a worker share while it runs. */
 interface Run {
   /** The items that are not settled yet. */
   items: Set<Item>;
   /** Ends the lease of an item that is settled, or lost because of an error. */
   onEnd: (item: Item, error?: unknown) => void;
-  settler: Settler;
+  prefetcher: Prefetcher;
   watch: Watch;
 }
 
-/** An item that a place has got by a call of its own, and when this call was sent. */
+/** An item that a slot has got by a call of its own, and when this call was sent. */
 type Asked = [Delivery, Moment] | undefined;
 
 /** Says when a worker that runs until its queue is empty has nothing more to do. */
-class Turns {
-  /** Is aborted while nobody works. */
+class DrainTracker {
+  /** Is aborted while no slot is busy. */
   quiet = new AbortController();
   /** Whether a server has answered. */
   isConnected = false;
@@ -89,20 +90,20 @@ class Turns {
   isOver = false;
   private last: Promise<unknown> = Promise.resolve();
 
-  /** `active` is how many turns have an item, or have not found out yet that there is none. */
+  /** `active` is how many slots have an item, or have not found out yet that there is none. */
   constructor(private active: number) {}
 
-  /** One turn has found nothing. */
+  /** One slot has found nothing. */
   rest(): void {
     if (!--this.active) this.quiet.abort();
   }
 
-  /** This turn has an item again. */
+  /** This slot has an item again. */
   resume(): void {
     if (!this.active++) this.quiet = new AbortController();
   }
 
-  /** Lets one turn after the other do this. */
+  /** Lets one slot after the other do this. */
   oneByOne<R>(look: () => Promise<R>): Promise<R> {
     const result = this.last.then(look);
     this.last = result.catch(() => {});
@@ -116,7 +117,7 @@ export class Worker<T> {
   private readonly prefetch: number;
   private readonly grace: number;
   private request: DequeueRequest;
-  /** Whether somebody was told already that the function returns something that nobody can get. */
+  /** Whether the worker has already warned that the function returns something that cannot be stored. */
   private hasComplained = false;
 
   constructor(
@@ -151,11 +152,11 @@ export class Worker<T> {
    * If no server can be reached at the beginning, this throws the error. Otherwise, it is like `run`.
    */
   runUntilEmpty(signal?: AbortSignal): Promise<void> {
-    return this.start(signal, new Turns(this.concurrency));
+    return this.start(signal, new DrainTracker(this.concurrency));
   }
 
-  /** With `turns`, the worker ends when there is nothing to do. */
-  private async start(signal?: AbortSignal, turns?: Turns): Promise<void> {
+  /** With `drain`, the worker ends when there is nothing to do. */
+  private async start(signal?: AbortSignal, drain?: DrainTracker): Promise<void> {
     this.request = await this.core.withQueries(this.request);
     const taking = new LinkedController(signal);
     const done = new AbortController();
@@ -171,11 +172,11 @@ export class Worker<T> {
     };
     taking.signal.addEventListener("abort", interruptLater);
     if (taking.signal.aborted) return;
-    const takeTurns = async () => {
+    const runSlot = async () => {
       try {
         const take = async () => {
-          const asked = await (turns ? this.takeIfAny(turns, taking.signal) : this.take(taking.signal));
-          return asked && run.settler.enter(...asked);
+          const asked = await (drain ? this.takeIfAny(drain, taking.signal) : this.take(taking.signal));
+          return asked && run.prefetcher.enter(...asked);
         };
         let next = await take();
         while (next) next = (await this.handle(next, run)) ?? (await take());
@@ -183,9 +184,9 @@ export class Worker<T> {
         fail(error);
       }
     };
-    await Promise.all(Array.from({ length: this.concurrency }, takeTurns));
+    await Promise.all(Array.from({ length: this.concurrency }, runSlot));
     done.abort();
-    run.settler.close();
+    run.prefetcher.close();
     run.watch.close();
     taking.unlink();
     if (failure) throw failure;
@@ -211,8 +212,8 @@ export class Worker<T> {
     const onLate = (item: Item, problem: unknown) =>
       tell(() => core.warn(`the result of the item ${item.id} came too late`, problem));
     const complain = (error: unknown) => tell(() => this.complain(error));
-    const settler = new Settler({ core, queue, request, concurrency, prefetch, taking, complain, onLate, onEnd });
-    return { items, onEnd, settler, watch: new Watch(core, queue) };
+    const prefetcher = new Prefetcher({ core, queue, request, concurrency, prefetch, taking, complain, onLate, onEnd });
+    return { items, onEnd, prefetcher, watch: new Watch(core, queue) };
   }
 
   /** Waits for an item. There is none if the worker was stopped. */
@@ -224,24 +225,24 @@ export class Worker<T> {
 
   /**
    * Takes an item if there is one now. If not, this waits as long as other work of this worker goes on, because that may
-   * add items, or make room under a limit. One turn waits for all, so that the end is as quick with many.
+   * add items, or free capacity under a limit. One slot waits for all, so that the end is as quick with many.
    */
-  private async takeIfAny(turns: Turns, taking: AbortSignal): Promise<Asked> {
-    const next = await this.ask(0, taking, turns.isConnected);
-    turns.isConnected = true;
+  private async takeIfAny(drain: DrainTracker, taking: AbortSignal): Promise<Asked> {
+    const next = await this.ask(0, taking, drain.isConnected);
+    drain.isConnected = true;
     if (next || taking.aborted) return next;
-    turns.rest();
-    return turns.oneByOne(async () => {
-      while (!turns.isOver && !taking.aborted) {
-        const { signal: quiet } = turns.quiet;
+    drain.rest();
+    return drain.oneByOne(async () => {
+      while (!drain.isOver && !taking.aborted) {
+        const { signal: quiet } = drain.quiet;
         const isLast = quiet.aborted;
         const next = await (isLast ? this.ask(0, taking) : this.askUntil(quiet, taking));
         if (next) {
-          turns.resume();
+          drain.resume();
           return next;
         }
-        turns.isOver = isLast;
-        // An item may have been on its way when the wait ended. Once it is back, look again.
+        drain.isOver = isLast;
+        // An item may have been in flight when the wait ended. Once it is back, look again.
         if (!isLast) await this.core.close();
       }
       return undefined;
@@ -264,10 +265,10 @@ export class Worker<T> {
   private async ask(wait: number, taking: AbortSignal, isPatient = true): Promise<Asked> {
     const id = crypto.randomUUID();
     try {
-      const [items, sent] = await this.insist({ ...this.request, wait_ms: wait, request_id: id }, taking, isPatient);
+      const [items, sent] = await this.dequeueWithRetries({ ...this.request, wait_ms: wait, request_id: id }, taking, isPatient);
       return items[0] && [items[0], sent];
     } catch (error) {
-      // A lost answer may have brought an item.
+      // A lost response may have brought an item.
       this.core.giveBack(id, true);
       if (!taking.aborted) throw error;
       return undefined;
@@ -278,7 +279,7 @@ export class Worker<T> {
    * Asks for an item until a server answers, and also returns when it asked last. The request id stays the same. So if an
    * answer got lost, the next one brings the same item. If it is not patient, it asks only once.
    */
-  private async insist(body: DequeueRequest, taking: AbortSignal, isPatient: boolean): Promise<[Delivery[], Moment]> {
+  private async dequeueWithRetries(body: DequeueRequest, taking: AbortSignal, isPatient: boolean): Promise<[Delivery[], Moment]> {
     for (let pause = settlePause; ; pause = Math.min(2 * pause, maxPause)) {
       const sent = new Moment();
       try {
@@ -300,7 +301,7 @@ export class Worker<T> {
   }
 
   /** Works on an item. Returns the next one, if there is one already. */
-  private async handle({ delivery, sent }: NonNullable<Taken>, { items, onEnd, settler, watch }: Run): Promise<Taken> {
+  private async handle({ delivery, sent }: NonNullable<Taken>, { items, onEnd, prefetcher, watch }: Run): Promise<Taken> {
     const [item, began] = [new Item<T>(this.core, this.queue, delivery), performance.now()];
     let end: Settlement | undefined;
     items.add(item);
@@ -312,7 +313,7 @@ export class Worker<T> {
       onEnd(item, error);
     }
     watch.delete(item);
-    return settler.finish(item, end, performance.now() - began);
+    return prefetcher.finish(item, end, performance.now() - began);
   }
 
   /** Calls the function, and says how to settle the item. */
@@ -323,7 +324,7 @@ export class Worker<T> {
       if (result instanceof Again) return { ...end, action: "ack", again_in_ms: milliseconds(result.delay) };
       return { ...end, action: "ack", output: this.outputOf(result) };
     } catch (error) {
-      // If it was interrupted, this is no failure.
+      // If it was interrupted, this is not a failure.
       if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
       const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
       const givesUp = error instanceof GiveUp || undefined;

@@ -101,7 +101,7 @@ test("a request has at most 1000 calls and 512 KiB", async () => {
   for (const { headers } of relay.seen) assert(Number(headers["content-length"]) <= 512 * 1024);
 });
 
-test("if the answer is lost, each call is repeated, and done once", async () => {
+test("if the answer is lost, each call is retried, and done once", async () => {
   relay.handle = (_, pass) => (relay.seen.length === 1 ? pass().then(() => "hang up" as const) : pass());
   const added = await enqueueAll(client(), 5);
   assert.equal(new Set(added.map(({ item }) => item)).size, 5);
@@ -213,7 +213,7 @@ test("a call that the server does not allow with others goes alone", async () =>
   );
 });
 
-test("whoever looks at requests sees each call", async () => {
+test("an observer of requests sees each call", async () => {
   const original = fetch;
   await enqueueAll(client({ fetch: original }), 2);
 

@@ -1,4 +1,4 @@
-// In browsers, only the clock on the wall shows that the machine has slept. But somebody can also set it.
+// In browsers, only the clock on the wall shows that the machine has slept. But it can also be set.
 
 import assert from "node:assert/strict";
 import { afterEach, mock, test } from "node:test";

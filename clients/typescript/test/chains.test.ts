@@ -44,10 +44,10 @@ const nameOf = (lock: Lock) => `lock:${lock.grants[0]!.lock}:${lock.token}:${loc
 const steps = (chain?: Chain) => chain?.links.map(({ limit, party }) => `${limit?.rule_name ?? "lock"} ${party?.name}`);
 const line = () =>
   waitUntil(async () => (await willow.locks.find().page()).items.some((lock) => lock.waiting), "a wait for the lock");
-const lineForRoom = () =>
+const waiterForCapacity = () =>
   waitUntil(async () => (await willow.buckets.find().page()).items.some((one) => one.waiting), "a wait for room");
 
-test("a wait that closes a circle is refused", async () => {
+test("a wait that would deadlock is refused", async () => {
   const first = await add();
   let working: Promise<void> | undefined;
   const refused = await willow.withLock(deploy, { owner: "ci-7" }, async () => {
@@ -65,12 +65,12 @@ test("a wait that closes a circle is refused", async () => {
   assert.equal(await willow.queue("builds").result(first), "deployed");
 });
 
-test("a hold and a lock without a function can be in a circle", async () => {
+test("a hold and a lock without a function can be in a deadlock", async () => {
   const lock = await willow.lock(deploy, { owner: "ann" });
   let waiting: Promise<Hold> | undefined;
   const refused = await willow.withHold(gpu, { owner: "ben" }, async () => {
     waiting = outside(() => within(lock, () => willow.hold(gpu, long)));
-    await lineForRoom();
+    await waiterForCapacity();
     return willow.locks.acquire({ key_values: deploy, wait_ms: 60_000 }).catch((error: unknown) => error);
   });
   await (await waiting!).release();
@@ -90,7 +90,7 @@ test("tasks of one item take a lock in turns", async () => {
   assert.deepEqual(turns, Array(3).fill(`item:${item},lock`));
 });
 
-test("a call that nobody awaits may wait for the end of its lock", async () => {
+test("a call that is not awaited may wait for the end of its lock", async () => {
   const [next] = await willow.withLock([{ pr: 7 }, deploy], {}, async () => {
     const next = willow.lock({ pr: { i64: 7 } }, long);
     await line();
@@ -99,11 +99,11 @@ test("a call that nobody awaits may wait for the end of its lock", async () => {
   await (await next!).release();
 });
 
-test("a call that nobody awaits may wait for the room of its hold or item", async () => {
+test("a call that is not awaited may wait for the capacity of its hold or item", async () => {
   const holds: Promise<Hold>[] = [];
   const cleanLater = async () => {
     holds.push(willow.hold({ ...gpu, step: "clean" }, long));
-    await lineForRoom();
+    await waiterForCapacity();
   };
   await willow.withHold({ ...gpu, step: "build" }, {}, cleanLater);
   await (await holds[0]!).release();
@@ -144,7 +144,7 @@ test("the innermost 16 count", async () => {
   });
 });
 
-test("each repeat of a wait says it, and no other call", async () => {
+test("each retry of a wait says it, and no other call", async () => {
   const granted = answers({ session: "s", expires_in_ms: 30_000, locks: [{ lock: "l", token: 7 }] });
   const fake = new Fake(granted, refuses("STILL_WAITING", 202), granted);
   const [client, request] = [fake.client(), { key_values: gpu, wait_ms: 5000 }];

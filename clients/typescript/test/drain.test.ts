@@ -32,7 +32,7 @@ test("a worker ends when there is nothing to take, and takes what its own work a
   assert.equal(seen.length, 16);
 });
 
-test("idle turns take items while other work goes on", async () => {
+test("idle slots take items while other work goes on", async () => {
   const queue = willow.queue("pair");
   await willow.queues.create({ name: "pair" });
   await queue.enqueue({ key_values: { a: 1 }, data: "first" });
@@ -89,7 +89,7 @@ test("without a server from the beginning, it fails", async () => {
     ServerError,
   );
 });
-test("many turns notice together that there is nothing to do", async () => {
+test("many slots notice together that there is nothing to do", async () => {
   const fake = new Fake(async (request) => {
     const isWaiting = request.url.endsWith("dequeue") && (await request.clone().json()).wait_ms > 0;
     return isWaiting ? hangs(request) : Response.json({ items: [] });

@@ -106,7 +106,7 @@ test("a wait can begin while the server is away", async () => {
   await other.stop();
 });
 
-test("work is done even if nobody can get what it returns", async () => {
+test("work is done even if its output cannot be stored", async () => {
   const { queue, work } = await newQueue("strange");
   const circle: unknown[] = [];
   circle.push(circle);

@@ -1,4 +1,4 @@
-// How the client repeats calls, and what it does if they are interrupted. The servers are fakes.
+// How the client retries calls, and what it does if they are interrupted. The servers are fakes.
 
 import assert from "node:assert/strict";
 import { type AddressInfo, createServer } from "node:net";
@@ -19,7 +19,7 @@ import { type Answer, answers, Fake, hangs, hangsUp, isGone, refuses } from "./f
 
 const enqueue = (willow: Willow) => willow.queue("builds").enqueue({ key_values: { os: "linux" } });
 
-test("a call is repeated with the same request id", async () => {
+test("a call is retried with the same request id", async () => {
   const repeated = {
     "an overloaded server": refuses("OVERLOADED", 503, { retry_after_ms: 1 }),
     "a quota": refuses("QUOTA_REACHED", 429),
@@ -148,7 +148,7 @@ test("a wait goes on however long its server is away", async () => {
   }
 });
 
-test("a call that reaches no server fails soon, and others are not repeated if nobody wants it", async () => {
+test("a call that reaches no server fails soon, and others are not retried if retries are off", async () => {
   const wrongName: Answer = () => {
     throw new TypeError("fetch failed", { cause: Object.assign(new Error("not found"), { code: "ENOTFOUND" }) });
   };
@@ -170,7 +170,7 @@ test("a call that reaches no server fails soon, and others are not repeated if n
   }
 });
 
-test("whoever stood still gets in line again", async () => {
+test("a suspended waiter waits again", async () => {
   const takes = {
     "/v1/locks": (willow: Willow) => willow.lock({ a: 1 }, { wait: "1m" }),
     "/v1/limiter/counters/increment": (willow: Willow) => willow.hold({ a: 1 }, { wait: "1m" }),
@@ -216,7 +216,7 @@ test("a server may restart when it is your turn", async () => {
   assert.equal(fake.seen.filter(({ url }) => url.endsWith("/locks")).length, 1);
 });
 
-test("a wait takes several calls in the same place in line", async () => {
+test("a wait takes several calls in the same position in the wait queue", async () => {
   const waits = () => Response.json({ status: "waiting" }, { status: 202 });
   const granted = answers({ session: "s", expires_in_ms: 30_000, locks: [{ lock: "l", token: 7 }] });
   // Each sign that the call still waits begins the attempts anew.
@@ -250,7 +250,7 @@ test("a server that holds a wait for too long is asked again", async () => {
   assert.equal(fake.keys.size, 1);
 });
 
-test("a worker repeats the same call until a server answers", async () => {
+test("a worker retries the same call until a server answers", async () => {
   const enough = new AbortController();
   const ids: string[] = [];
   const fake = new Fake(async (request) => {

@@ -1,4 +1,4 @@
-// Workers share calls between their places, take items ahead, and hear at once of cancelled items.
+// Workers share calls between their slots, prefetch items, and hear at once of cancelled items.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -52,7 +52,7 @@ async function assertAllDone(seen: number[], count: number): Promise<void> {
   assert.deepEqual(await queue().find().all(), []);
 }
 
-test("places that end together share a call, which brings an item for each", async () => {
+test("slots that end together share a call, which brings an item for each", async () => {
   await fill(80);
   const [seen, meet] = [[] as number[], meeting(8)];
   const work = ({ data }: Item<number>) => meet().then(() => void seen.push(data));
@@ -108,7 +108,7 @@ test("a result that comes too late is named, and a warning that throws ends the 
   assert.deepEqual(await queue().find().all(), []);
 });
 
-test("if the answer to a shared call is lost, its repeat brings the same items", async () => {
+test("if the answer to a shared call is lost, its retry brings the same items", async () => {
   await fill(12);
   const isLost = ({ path }: { path: string }) => path.endsWith("/settle") && settles().length <= 6;
   relay.handle = (seen, pass) => (isLost(seen) ? pass().then(() => "hang up" as const) : pass());
@@ -131,7 +131,7 @@ test("items that arrive after the stop go back", async () => {
   assert.deepEqual([waiting, in_flight], [17, 0]);
 });
 
-test("with prefetch, a place works while its last item is being settled, within its credit", async (t) => {
+test("with prefetch, a slot works while its last item is being settled, within its credit", async (t) => {
   stopClock(t);
   await fill(300);
   const seen: number[] = [];
@@ -164,7 +164,7 @@ test("a worker with prefetch ends only when its results have arrived, and takes 
   await assertAllDone(seen, 31);
 });
 
-/** Starts a worker with one place whose work is quick until it has items in stock. Then it is stuck until `goOn`. */
+/** Starts a worker with one slot whose work is quick until it has items in stock. Then it is stuck until `goOn`. */
 async function stuckWorker(seen: number[], signal?: AbortSignal) {
   const [stuck, goOn] = [gate(), gate()];
   const work = async ({ data }: Item<number>) => {
@@ -178,7 +178,7 @@ async function stuckWorker(seen: number[], signal?: AbortSignal) {
   return { running, goOn: goOn.open };
 }
 
-test("a worker that becomes slow leaves its stock to an idle one, and takes nothing more ahead", async (t) => {
+test("a worker that becomes slow leaves its prefetched items to an idle one, and stops prefetching", async (t) => {
   const advance = stopClock(t);
   await fill(40);
   const [seen, enough] = [[] as number[], new AbortController()];
@@ -198,7 +198,7 @@ test("a worker that becomes slow leaves its stock to an idle one, and takes noth
   await assertAllDone(seen, 40);
 });
 
-test("a stop returns the stock", async (t) => {
+test("a stop returns the prefetched items", async (t) => {
   stopClock(t);
   await fill(40);
   const [seen, enough] = [[] as number[], new AbortController()];
@@ -211,7 +211,7 @@ test("a stop returns the stock", async (t) => {
   assert.deepEqual([seen.length, waiting, in_flight], [begun, 40 - begun, 0]);
 });
 
-test("slow work takes nothing ahead, and prefetch must be a number of items", async () => {
+test("slow work prefetches nothing, and prefetch must be a number of items", async () => {
   await fill(3);
   await willow.worker(name, () => sleep(60), { prefetch: 10 }).runUntilEmpty();
   assert.deepEqual(

@@ -70,7 +70,7 @@ func (r *recorder) killed(replica string) {
 	maps.DeleteFunc(r.running, func(_, other string) bool { return other == replica })
 }
 
-// behind returns objects whose newest version nobody has reconciled.
+// behind returns objects whose newest version no replica has reconciled.
 func (r *recorder) behind(versions map[string]int) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

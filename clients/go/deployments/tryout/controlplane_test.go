@@ -88,7 +88,7 @@ func (c *controlPlane) waitUntilReady(t testing.TB) {
 	}
 }
 
-// kubeconfig writes the file that lets somebody reach the API server, and returns its path.
+// kubeconfig writes the file that lets a client reach the API server, and returns its path.
 func (c *controlPlane) kubeconfig(t testing.TB, user, token string) string {
 	t.Helper()
 	text := fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: c, contexts: [{name: c, context: {cluster: c, user: %[1]s}}],

@@ -123,7 +123,7 @@ func (f *fakeNode) setStatus(ctx context.Context, pod *core.Pod, phase core.PodP
 	})
 }
 
-// retry repeats what fails because the API server is away, or because somebody else changes the pod at the same time.
+// retry retries what fails because the API server is away, or because another client changes the pod at the same time.
 func (f *fakeNode) retry(ctx context.Context, call func() error) {
 	for range 30 {
 		err := call()
@@ -134,7 +134,7 @@ func (f *fakeNode) retry(ctx context.Context, call func() error) {
 	}
 }
 
-// count notes whether a pod is on its way.
+// count notes whether a pod is in flight.
 func (f *fakeNode) count(pod *core.Pod, isOnItsWay bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -1,4 +1,4 @@
-// Command willow-deployments lets the rollouts of a Kubernetes cluster wait in line in Willow. See docs/kubernetes/rollouts.md.
+// Command willow-deployments lets the rollouts of a Kubernetes cluster wait in a Willow queue. See docs/kubernetes/rollouts.md.
 package main
 
 import (
@@ -56,7 +56,7 @@ func run() error {
 	}
 	manager, err := ctrl.NewManager(config, ctrl.Options{
 		HealthProbeBindAddress: *probes, Metrics: server.Options{BindAddress: *metrics}, Client: client.Options{Cache: &client.CacheOptions{Unstructured: true}},
-		// Nobody here looks at the managed fields, and they are more than half of an object.
+		// This controller never reads the managed fields, and they are more than half of an object.
 		Cache: cache.Options{DefaultTransform: cache.TransformStripManagedFields()},
 	})
 	if err != nil {

@@ -30,7 +30,7 @@ from .errors import (
 try:
     __version__ = metadata.version("willow-client")
 except metadata.PackageNotFoundError:
-    # Somebody has copied these files instead of installing them.
+    # These files were copied instead of installed.
     __version__ = "unknown"
 
 Lock: TypeAlias = _leases.Lock[Threads]

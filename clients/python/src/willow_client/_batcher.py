@@ -16,7 +16,7 @@ from ._runtime import Runtime, Work
 M = TypeVar("M")
 
 MAX_DELAY = 0.002
-"""How long a batch waits for requests that are on their way, in seconds."""
+"""How long a batch waits for requests that are in flight, in seconds."""
 
 
 @dataclass(frozen=True)
@@ -25,8 +25,8 @@ class Bounds:
     """The most members of a batch."""
     size: int
     """The most bytes of a batch."""
-    overlap: float
-    """If so many requests with its key are on their way, a batch waits for one of them, and collects more meanwhile."""
+    max_in_flight: float
+    """If so many requests with its key are in flight, a batch waits for one of them, and collects more meanwhile."""
     delay: float
     """How long it waits at most, in seconds."""
 
@@ -38,7 +38,7 @@ class Batch(Generic[M]):
     size: int = 0
 
 
-class Batches(Generic[M]):
+class Batcher(Generic[M]):
     """Gives `send` the members that have come together.
 
     A member that is alone is sent at once, by its caller. A batch is sent in the background, so that it does not depend
@@ -50,7 +50,7 @@ class Batches(Generic[M]):
         # A signal handler may make a call while its thread has the lock.
         self._lock = threading.RLock()
         self._open: dict[Hashable, Batch[M]] = {}
-        self._on_their_way: Counter[Hashable] = Counter()
+        self._in_flight: Counter[Hashable] = Counter()
         self._answered = Event()
 
     async def add(
@@ -86,16 +86,16 @@ class Batches(Generic[M]):
     def _close(self, batch: Batch[M], *, is_late: bool = False) -> bool:
         """Returns whether a batch may leave now. Then it takes no more members."""
         with self._lock:
-            if self._on_their_way[batch.key] >= self._bounds.overlap and not is_late:
+            if self._in_flight[batch.key] >= self._bounds.max_in_flight and not is_late:
                 return False
             if self._open.get(batch.key) is batch:
                 del self._open[batch.key]
-            self._on_their_way[batch.key] += 1
+            self._in_flight[batch.key] += 1
             return True
 
     async def _hand_over(self, batch: Batch[M]) -> None:
         # Without a bound, there is nothing to wait for. And a task that is cancelled before it begins closes nothing.
-        is_closed = self._bounds.overlap == math.inf and self._close(batch)
+        is_closed = self._bounds.max_in_flight == math.inf and self._close(batch)
         send = self._deliver if is_closed else self._deliver_soon
         try:
             self._runtime.start(send(batch), must_end=True)
@@ -117,8 +117,8 @@ class Batches(Generic[M]):
                 await self._send(batch.members)
         finally:
             with self._lock:
-                self._on_their_way[batch.key] -= 1
-                if not self._on_their_way[batch.key]:
-                    del self._on_their_way[batch.key]
+                self._in_flight[batch.key] -= 1
+                if not self._in_flight[batch.key]:
+                    del self._in_flight[batch.key]
                 answered, self._answered = self._answered, Event()
             answered.set()

@@ -1,6 +1,6 @@
 """Sends small calls that are ready at the same moment in one `POST /v1/calls`.
 
-This is below the retries: a bundle carries one attempt of each call, and each call gets what it would have got alone.
+This is below the retries: a batch carries one attempt of each call, and each call gets what it would have got alone.
 
 Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue
 can have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
@@ -16,33 +16,33 @@ from typing import Any
 
 import httpx
 
-from ._batches import MAX_DELAY, Batches, Bounds
+from ._batcher import MAX_DELAY, Batcher, Bounds
 from ._clock import now
 from ._event import Event
 from ._policy import BATCH_MAX_BYTES, BATCH_MAX_CALL_BYTES, BATCH_MAX_CALLS, BATCH_PAUSE
 from ._runtime import Reply, Request, Runtime
 
-BUNDLE_PATH = "/v1/calls"
-BUNDLE = f"POST {BUNDLE_PATH}"
+BATCH_PATH = "/v1/calls"
+BATCH = f"POST {BATCH_PATH}"
 
-OVERLAP = 2
-"""How many calls of threads can be on their way before the next ones are collected."""
+MAX_IN_FLIGHT = 2
+"""How many calls of threads can be in flight before the next ones are collected."""
 
 REFUSALS = (400, 403, 404, 405, 413)
 """With these statuses, a server or a proxy has rejected the whole batch and executed none of its calls."""
 
 
-class Lacks:
-    """Remembers which servers lack a call, because they are older, or because a proxy does not pass it on."""
+class ServerSupport:
+    """Remembers the routes and batch sizes that a server rejects, because it is older or because of a proxy."""
 
     def __init__(self) -> None:
         self._until: dict[tuple[str, str], float] = {}
         self._max_bytes: dict[str, int] = {}
 
-    def note(self, url: str, operation: str) -> None:
+    def note_unsupported(self, url: str, operation: str) -> None:
         self._until[url, operation] = now() + BATCH_PAUSE
 
-    def applies(self, url: str, operation: str) -> bool:
+    def is_unsupported(self, url: str, operation: str) -> bool:
         return now() < self._until.get((url, operation), 0)
 
     def max_bytes(self, url: str) -> int:
@@ -54,20 +54,20 @@ class Lacks:
         if reply.status == 413 and size > BATCH_MAX_CALL_BYTES:
             self._max_bytes[url] = min(self.max_bytes(url), max(size // 2, BATCH_MAX_CALL_BYTES))
         elif reply.status in (405, 413) or (reply.status in REFUSALS and code(reply) in (None, "ROUTE_NOT_FOUND")):
-            self.note(url, BUNDLE)
+            self.note_unsupported(url, BATCH)
 
 
 @dataclass(eq=False)
 class Attempt:
-    """One attempt of a call that may go in a bundle."""
+    """One attempt of a call that may go in a batch."""
 
     request: Request
     """How it goes alone."""
     part: bytes
-    """How it goes in a bundle."""
+    """How it goes in a batch."""
     server: str
     address: str
-    """Where bundles of its space go."""
+    """Where batches of its space go."""
     queue: str
     """It is empty if the call is about none."""
     end: float
@@ -77,24 +77,24 @@ class Attempt:
     ended: Event = field(default_factory=Event)
 
 
-class Bundles:
-    """The bundles of one client, in one process or event loop."""
+class CallBatcher:
+    """The batches of one client, in one process or event loop."""
 
-    def __init__(self, runtime: Runtime, lacks: Lacks) -> None:
-        self._runtime, self._lacks = runtime, lacks
-        bounds = Bounds(BATCH_MAX_CALLS, BATCH_MAX_BYTES, math.inf if runtime.has_turns else OVERLAP, MAX_DELAY)
-        self._batches: Batches[Attempt] = Batches(runtime, bounds, self._send)
+    def __init__(self, runtime: Runtime, support: ServerSupport) -> None:
+        self._runtime, self._support = runtime, support
+        bounds = Bounds(BATCH_MAX_CALLS, BATCH_MAX_BYTES, math.inf if runtime.has_turns else MAX_IN_FLIGHT, MAX_DELAY)
+        self._batcher: Batcher[Attempt] = Batcher(runtime, bounds, self._send)
 
     async def send(self, attempt: Attempt) -> Reply:
         """Like `Runtime.send`."""
         try:
             key = attempt.address, attempt.queue, attempt.request.headers.get("Willow-Client")
-            max_size = self._lacks.max_bytes(attempt.server) - len(b'{"calls":[]}')
-            await self._batches.add(attempt, len(attempt.part) + 1, key, max_size=max_size)
+            max_size = self._support.max_bytes(attempt.server) - len(b'{"calls":[]}')
+            await self._batcher.add(attempt, len(attempt.part) + 1, key, max_size=max_size)
             if not (attempt.ended.is_set() or await self._runtime.wait(attempt.ended, attempt.end - now())):
                 raise TimeoutError
         finally:
-            # If its bundle has not left yet, it leaves without this call.
+            # If its batch has not left yet, it leaves without this call.
             attempt.ended.set()
         if isinstance(attempt.outcome, Exception):
             raise attempt.outcome
@@ -125,8 +125,8 @@ class Bundles:
             return [alone(*answer) for answer in answers(reply.body, len(attempts))]
         if reply.status not in REFUSALS:
             return [reply] * len(attempts)
-        # Nothing was done. The cause may be the bundle, or one of its calls.
-        self._lacks.note_reply(newest.server, reply, len(body))
+        # Nothing was done. The cause may be the batch, or one of its calls.
+        self._support.note_reply(newest.server, reply, len(body))
         return [None] * len(attempts)
 
 
@@ -142,7 +142,7 @@ def part(path: str, body: bytes, request_id: str) -> bytes:
 
 
 def answers(body: bytes, count: int) -> list[tuple[int, Any]]:
-    """Returns status and body for each call of a bundle."""
+    """Returns status and body for each call of a batch."""
     try:
         found = [(int(answer["status"]), answer.get("body")) for answer in json.loads(body)["answers"]]
     except (ValueError, TypeError, KeyError):
@@ -153,7 +153,7 @@ def answers(body: bytes, count: int) -> list[tuple[int, Any]]:
 
 
 def alone(status: int, body: Any) -> Reply | None:
-    """Returns an answer as if it had come alone. There is none if the server does not allow the call in a bundle."""
+    """Returns a response as if it had come alone. There is none if the server does not allow the call in a batch."""
     if status == 400 and isinstance(body, dict) and body.get("field") == "calls":
         return None
     return Reply(status, {}, json.dumps(body).encode())

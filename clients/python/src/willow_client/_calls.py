@@ -114,7 +114,7 @@ class Results(Part[R], Generic[R, T]):
 
     async def _page(self, query: Any) -> Page[T]:
         if isinstance(query, dict) and isinstance(query.get("pick"), dict):
-            # A round robin moves a cursor, so a repeat would skip results.
+            # A round robin moves a cursor, so a retry would skip results.
             return cast(
                 Page[T],
                 await self._core.change(self._operation, *self._arguments, body=query, **cast(Any, self._parameters)),

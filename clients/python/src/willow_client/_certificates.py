@@ -35,7 +35,7 @@ class Certificates:
 
     @property
     def is_default(self) -> bool:
-        """Whether nobody has chosen anything."""
+        """Whether all settings are the defaults."""
         return self._is_default
 
     def context(self) -> ssl.SSLContext:

@@ -100,7 +100,7 @@ class Calls(Part[R]):
         """Acquires a lock, or several at once: all or none. Times are in seconds.
 
         The client renews the lease until the end of the `with` block, or until you release the lock. If others hold it,
-        even after you have waited in line for `wait`, the error is a `LockHeldError`. Both times can be up to 30 days.
+        even after you have waited for `wait`, the error is a `LockHeldError`. Both times can be up to 30 days.
 
         `owner` is a name for people who look at the lock. By default, it names this process, such as ann@build-7:4711.
         With `shared`, others can share it. With `permits`, it is a semaphore: how many permits to take, and how many
@@ -120,7 +120,7 @@ class Calls(Part[R]):
             return lock
 
         with with_own_arguments():
-            # The server would repeat its old answer if it got the same id again.
+            # The server would return its recorded response if it got the same id again.
             return await (take(wait) if request_id else wait_for(wait, "SESSION_EXPIRED", take))
 
     @opening
@@ -136,7 +136,7 @@ class Calls(Part[R]):
         """Counts something under all limits that apply to the key values. Times are in seconds.
 
         The client renews the lease until the end of the `with` block, or until you release the hold. If there is no
-        room, even after you have waited in line for `wait`, the error is a `LimitReachedError`.
+        capacity, even after you have waited for `wait`, the error is a `LimitReachedError`.
 
         `owner` is a name for people who look at the limit. By default, it names this process, such as ann@build-7:4711.
         """
@@ -257,7 +257,7 @@ class Client(Calls[Threads]):
     processes: each opens connections of its own.
 
     With several servers, it uses one until that one fails. Then it continues with the next one and the same request id.
-    So nothing is done twice, and a waiting call keeps its place in line.
+    So nothing is done twice, and a waiting call keeps its position in the wait queue.
 
     `ca_file` is a PEM file with the CA of the servers. `client_cert` and `client_key` are PEM files that prove who you
     are. Or `http` is a client of yours, for example with a proxy. It must have no maximum of connections.
@@ -265,10 +265,10 @@ class Client(Calls[Threads]):
     Arguments:
         token (str): Proves who you are. It needs https, except on this machine.
         token_file (str | Path): A file with the token. If it changes, new calls use the new token.
-        name (str): Only for clients that repeat each other's requests: the server keeps their request ids apart.
+        name (str): Only for clients that retry each other's requests: the server keeps their request ids apart.
         timeout (float): How long a call may take in all, in seconds, besides its wait. The default is 30.
         attempt_timeout (float): How long one of several servers may take. The default is 10 seconds.
-        retry (RetryPolicy): When calls are repeated.
+        retry (RetryPolicy): When calls are retried.
     """
 
     @with_fields

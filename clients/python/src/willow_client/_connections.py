@@ -1,6 +1,6 @@
 """Lets a client of httpx go on without the connections of another process or event loop.
 
-If two processes use one connection, each may read the answer to the other one. httpx has no calls for this, so a new
+If two processes use one connection, each may read the response to the other one. httpx has no calls for this, so a new
 version may not allow it. Then, these functions say so.
 """
 

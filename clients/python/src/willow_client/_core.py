@@ -20,7 +20,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import httpx
 
 from . import _within
-from ._bundles import BUNDLE, BUNDLE_PATH, Attempt, Bundles, Lacks, part, queue_of
+from ._batching import BATCH, BATCH_PATH, Attempt, CallBatcher, ServerSupport, part, queue_of
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
@@ -40,12 +40,12 @@ READ_TOKEN_AGAIN = 1.0
 """How long a token from a file is used before the file is read again, in seconds."""
 
 WAIT_PART = 25
-"""How long a call waits in line until the server says that it still waits, in seconds. Then the client sends it again.
-Many proxies end a call that has no answer after 30 s or 60 s.
+"""How long a call waits until the server says that it still waits, in seconds. Then the client sends it again.
+Many proxies end a call that has no response after 30 s or 60 s.
 """
 
 STILL_WAITS = 202
-"""The status of this answer."""
+"""The status of this response."""
 
 
 UNKNOWN_CA = re.compile("local issuer|self.signed")
@@ -63,14 +63,14 @@ class Options(TypedDict, total=False):
     token_file: str | Path
     """A file with the token. If it changes, new calls use the new token."""
     name: str
-    """Only for clients that repeat each other's requests: the server keeps the request ids of each name apart."""
+    """Only for clients that retry each other's requests: the server keeps the request ids of each name apart."""
     timeout: float
     """How long a call may take in all, in seconds, besides the time that it asks the server to wait. The default is 30.
     """
     attempt_timeout: float
     """How long one of several servers may take, before the client asks the next one. The default is 10."""
     retry: RetryPolicy
-    """When calls are repeated."""
+    """When calls are retried."""
 
 
 @dataclass
@@ -86,12 +86,12 @@ class Call:
     key: str = ""
     """The request id that the client has made."""
     has_own_id: bool = False
-    """The caller chose the request id, and may repeat the call from elsewhere."""
+    """The caller chose the request id, and may retry the call from elsewhere."""
     if_revision: int | None = None
     is_grant: bool = False
-    """The call may be granted something, which must be given back if the answer is lost."""
+    """The call may be granted something, which must be given back if the response is lost."""
     has_lost_answer: bool = False
-    """Nobody knows what became of an attempt. A later refusal does not tell, for example that of a quota."""
+    """The outcome of an attempt is unknown. A later refusal does not tell, for example that of a quota."""
     is_stream: bool = False
     last_event_id: str = ""
     sent: float = 0
@@ -111,8 +111,8 @@ class Call:
             path = before + quote(str(argument), safe="") + rest.split("}", 1)[1]
         return path
 
-    def fits_bundle(self, body: bytes) -> bool:
-        """Whether it is small, never waits, and has nothing that a bundle cannot carry."""
+    def fits_batch(self, body: bytes) -> bool:
+        """Whether it is small, never waits, and has nothing that a batch cannot carry."""
         is_plain = self.if_revision is None and all(value is None for value in self.parameters.values())
         return self.operation in BATCHED and 0 < len(body) <= BATCH_MAX_CALL_BYTES and is_plain and not self.wait
 
@@ -139,7 +139,7 @@ class Token:
     def header(self) -> str:
         if self._file and now() - self._made >= READ_TOKEN_AGAIN:
             self._made = now()
-            # If this fails, somebody may just be replacing the file.
+            # If this fails, another process may be replacing the file.
             with contextlib.suppress(OSError, ValueError):
                 self._header = bearer(self._file.read_text("utf-8-sig"))
         return self._header
@@ -217,7 +217,7 @@ class Core:
         self.is_stale = False
         self.texts: dict[str, Query] = {}
         self.noted: set[str] = set()
-        self.lacks = Lacks()
+        self.support = ServerSupport()
 
     def changed(self, **fields: Any) -> Core:
         """Returns a copy with other fields, and with the same connections."""
@@ -231,7 +231,7 @@ class Core:
         return await self.call(Call(operation, arguments, body, parameters))
 
     async def repeatable(self, operation: str, *arguments: object, body: Any = None) -> Any:
-        """Sends a call that does no harm if it is repeated, so it needs no request id."""
+        """Sends a call that is safe to retry, so it needs no request id."""
         return await self.call(Call(operation, arguments, body))
 
     async def change(
@@ -242,14 +242,14 @@ class Core:
         if_revision: int | None = None,
         **parameters: str | None,
     ) -> Any:
-        """Makes a change. The server recognizes a repeat by its request id, and gives the recorded answer."""
+        """Makes a change. The server recognizes a retry by its request id, and gives the recorded response."""
         return await self.call(
             Call(operation, arguments, body, parameters, new_id(body), "request_id" in (body or {}), if_revision)
         )
 
     async def grant(self, operation: str, *arguments: object, body: Any) -> Any:
         """Makes a change that the server may grant, perhaps after a wait."""
-        # Another process may repeat a request id of the caller, but only with the same body.
+        # Another process may retry a request id of the caller, but only with the same body.
         if operation in OWNED and not {"owner", "session", "request_id"} & body.keys():
             body = body | {"owner": process()}
         return (await self.lease(operation, *arguments, body=body))[0]
@@ -257,7 +257,7 @@ class Core:
     async def lease(
         self, operation: str, *arguments: object, body: Any, stopping: Event | None = None
     ) -> tuple[Any, float]:
-        """Like `grant`. It also returns when the request was sent that got the answer: a lease is counted from then.
+        """Like `grant`. It also returns when the request was sent that got the response: a lease is counted from then.
         After `stopping`, it is not sent again.
         """
         own = "request_id" in (body or {})
@@ -281,7 +281,7 @@ class Core:
             raise
 
     def give_back(self, key: str, *, has_own_id: bool = False) -> None:
-        """Ends a call that nobody repeats any more, and gives back what it was granted."""
+        """Ends a call that will not be retried, and gives back what it was granted."""
         self.in_background(self.send(Call("POST /v1/requests/cancel", body={"request_id": key}, has_own_id=has_own_id)))
 
     def in_background(self, work: Any) -> None:
@@ -322,9 +322,9 @@ class Core:
                 log.warning("%s", text)
 
     async def send(self, call: Call) -> Reply:
-        """Sends a call until it succeeds, fails with an error that a repeat cannot fix, or has used all attempts.
+        """Sends a call until it succeeds, fails with an error that a retry cannot fix, or has used all attempts.
 
-        A call can wait in line for days. It is then sent again and again, and keeps its place. The cluster recognizes
+        A call can wait for days. It is then sent again and again, and keeps its position. The cluster recognizes
         it by its request id and its body, also at another server.
         """
         began, total = now(), self.timeout + call.wait
@@ -351,7 +351,7 @@ class Core:
                     raise (received if received and failure.is_unsent else failure.error) from None
                 if not failure.is_unsent:
                     received = failure.error
-                if attempts.is_news():
+                if attempts.should_warn():
                     log.warning("a waiting request keeps failing; retrying: %s", failure.error)
 
     def limit(self, call: Call) -> float:
@@ -380,20 +380,21 @@ class Core:
             failure.error._asked = call.asked()
         raise failure
 
-    def can_bundle(self) -> bool:
-        return not self.lacks.applies(self.servers.current, BUNDLE) and self.runtime.hides_requests()
+    def can_batch(self) -> bool:
+        return not self.support.is_unsupported(self.servers.current, BATCH) and self.runtime.hides_requests()
 
     async def transmit(self, url: str, call: Call, body: bytes, limit: float) -> Reply:
         """Sends a call alone, or with others that are ready at the same moment."""
         request = self.request(url, call, body)
-        if not (call.fits_bundle(body) and self.can_bundle()):
+        if not (call.fits_batch(body) and self.can_batch()):
             reply = await self.runtime.send(request, limit)
-            if call.operation == BUNDLE:
-                self.lacks.note_reply(url, reply, len(body))
+            if call.operation == BATCH:
+                # A round of heartbeats.
+                self.support.note_reply(url, reply, len(body))
             return reply
-        address, path = url + self.in_space(BUNDLE_PATH), call.path()
+        address, path = url + self.in_space(BATCH_PATH), call.path()
         attempt = Attempt(request, part(path, body, call.key), url, address, queue_of(path), now() + limit)
-        return await self.runtime.local(Bundles, self.runtime, self.lacks).send(attempt)
+        return await self.runtime.local(CallBatcher, self.runtime, self.support).send(attempt)
 
     def in_space(self, path: str) -> str:
         if self.space and path.startswith(IN_SPACE):

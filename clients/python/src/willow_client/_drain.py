@@ -7,21 +7,21 @@ import threading
 from ._event import Event
 from ._runtime import Runtime
 
-LOOK_PAUSE = 0.5
+POLL_PAUSE = 0.5
 """How often to look for items of a queue while others work, in seconds."""
 
 NOT_YET = -1
 """Stands for the look of those that leave the first one to another."""
 
 
-class Turns:
+class DrainTracker:
     """Everything that can take an item at the same time, of one worker or of several.
 
         look ──► an item: another one looks, too, and this one works
           └────► nothing: idle ──► all are idle, and each queue was empty after the last work: the end
-                            └────► others still work, which may add items or make room under a limit: look again
+                            └────► others still work, which may add items or free capacity under a limit: look again
 
-    While nobody works, those that are idle stay so. Otherwise, many of them would never be idle at the same time.
+    While no slot is busy, those that are idle stay so. Otherwise, many of them would never be idle at the same time.
     """
 
     def __init__(self, count: int) -> None:
@@ -75,7 +75,7 @@ class Turns:
             idle.append(woken)
             self._decide()
             # All together look once in each pause.
-            pause = LOOK_PAUSE * len(idle)
+            pause = POLL_PAUSE * len(idle)
         try:
             while not (stopping.is_set() or await runtime.wait(woken, pause) or self._working):
                 pass

@@ -11,7 +11,7 @@ from . import _core
 from ._calls import Part, both, milliseconds
 from ._clock import now
 from ._core import Call, Core, log
-from ._retries import LINE_PAUSE, WAIT_PAUSE
+from ._retries import QUEUED_PAUSE, WAIT_PAUSE
 from ._runtime import run
 from ._tasks import Tasks
 from ._threads import Threads
@@ -118,7 +118,7 @@ async def result(core: Core, queue: str, item: Id, timeout: float | None, *, is_
         is_in_trouble = trouble is not None
         if now() >= end:
             raise UnfinishedError(so_far(item, known)) from trouble
-        await core.runtime.sleep(min(LINE_PAUSE if trouble else WAIT_PAUSE - (now() - sent), end - now()))
+        await core.runtime.sleep(min(QUEUED_PAUSE if trouble else WAIT_PAUSE - (now() - sent), end - now()))
 
 
 def output(item: Id, ended: ItemResult) -> Any:

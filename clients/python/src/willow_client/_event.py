@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 class Event:
     """Something that happens once. Any thread can say so, and also a signal handler.
 
-    It has no lock, because a signal can interrupt whoever has the lock, and a fork can copy it while it is locked.
+    It has no lock, because a signal can interrupt the holder of a lock, and a fork can copy one while it is locked.
     """
 
     def __init__(self) -> None:
@@ -18,7 +18,7 @@ class Event:
         return self._is_set
 
     def set(self) -> None:
-        # Those who wait add their function before they look at this. So nobody is missed.
+        # Those who wait add their function before they look at this. So no waiter is missed.
         self._is_set = True
         for wake in list(self._wakers):
             wake()

@@ -45,7 +45,7 @@ def explain(problem: Problem, arguments: Mapping[str, str], asked: Asked) -> str
         return known or (f"{arguments.get(name, name)}=…" if name.replace(".", "").isidentifier() else name)
 
     if "circle" in problem:
-        # To wait longer would not help, and the server names everybody in the circle.
+        # To wait longer would not help, and the server names every party to the deadlock.
         return shown(problem.get("detail", ""))
     wait = f"wait {'longer ' if asked.has_waited else ''}with {named('wait_ms')}"
     # A newer server may leave out some facts.
@@ -63,7 +63,7 @@ def explain(problem: Problem, arguments: Mapping[str, str], asked: Asked) -> str
     reason, advice = problem.get("reason", detail), problem.get("advice", "")
     reason = re.sub(r"^no such (\w+)$", lambda kind: missing(kind[1], asked), reason)
     if problem["code"] == "OUTCOME_UNKNOWN" and not asked.has_own_id:
-        # The client has already repeated it with the same id, which nobody else knows.
+        # The client has already retried it with the same id, which no other client knows.
         return f"{reason}; check whether the change was applied before you retry"
     return f"{reason}; {re.sub('`(.*?)`', lambda name: named(name[1]), advice)}" if advice else reason
 
@@ -77,7 +77,7 @@ def held(problem: Problem, asked: Asked) -> str:
 
 
 def reached(problem: Problem, wait: str) -> str:
-    """Says which limits have no room."""
+    """Says which limits have no capacity."""
     limits = problem["denied_by"]
     text = listed([full(limit) for limit in limits], "other limits")
     if any(limit["requested"] > limit["limit"] for limit in limits):

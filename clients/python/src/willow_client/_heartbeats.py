@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Any
 
-from ._bundles import BUNDLE, answers
+from ._batching import BATCH, answers
 from ._clock import now
 from ._core import Call
 from ._policy import BATCH_MAX_CALLS
@@ -18,7 +18,7 @@ Round = dict["Lease[Any]", list[Call]]
 """Leases that are renewed together, with their heartbeats."""
 
 CALL_BYTES = 256
-"""A heartbeat in a bundle has fewer bytes than this, besides its path."""
+"""A heartbeat in a batch has fewer bytes than this, besides its path."""
 
 
 class Heartbeats:
@@ -37,7 +37,7 @@ class Heartbeats:
 
     async def renew(self, due: Lease[Any]) -> bool:
         """Renews a lease together with others. Returns false if it has to send its own heartbeat."""
-        if not due._can_join_round() or not due._core.can_bundle():
+        if not due._can_join_round() or not due._core.can_batch():
             return False
         with self._lock:
             sent = now()
@@ -55,11 +55,11 @@ class Heartbeats:
     def _collect(self, due: Lease[Any], sent: float) -> Round:
         round: Round = {}
         count = size = 0
-        max_bytes = due._core.lacks.max_bytes(due._core.servers.current)
+        max_bytes = due._core.support.max_bytes(due._core.servers.current)
         for lease in [due, *(self.leases - {due})]:
-            is_ripe = lease._due - lease._interval / 2 <= sent < lease._until
+            is_eligible = lease._due - lease._interval / 2 <= sent < lease._until
             fits = lease._queue == due._queue and lease._core.space == due._core.space
-            if is_ripe and fits and lease._can_join_round():
+            if is_eligible and fits and lease._can_join_round():
                 calls = lease._heartbeats()
                 count, size = count + len(calls), size + sum(len(call.path()) + CALL_BYTES for call in calls)
                 if count > BATCH_MAX_CALLS or size > max_bytes:
@@ -70,18 +70,14 @@ class Heartbeats:
 
 
 async def send(due: Lease[Any], round: Round, sent: float) -> None:
-    core = due._hurried(sent, min(lease._interval for lease in round))
+    core = due._heartbeat_core(sent, min(lease._interval for lease in round))
     calls = [{"path": call.path(), "body": call.body} for calls in round.values() for call in calls]
-    max_bytes = core.lacks.max_bytes(core.servers.current)
     try:
-        reply = await core.send(Call(BUNDLE, body={"calls": calls}))
+        reply = await core.send(Call(BATCH, body={"calls": calls}))
         found = iter(answers(reply.body, len(calls)))
     except Exception as error:
+        # `Core.transmit` has applied the batching policy to the response.
         is_temporary = may_renew_later(error)
-        # `Core.transmit` has already applied the policy to a refusal by Willow, and to a batch that was too large.
-        is_noted = isinstance(error, RefusedError) or core.lacks.max_bytes(core.servers.current) < max_bytes
-        if not (is_temporary or is_noted):
-            core.lacks.note(core.servers.current, BUNDLE)
         for lease in round:
             if is_temporary:
                 lease._note_failure(error)
@@ -99,7 +95,7 @@ async def send(due: Lease[Any], round: Round, sent: float) -> None:
 
 
 def may_renew_later(error: Exception) -> bool:
-    """Returns whether to repeat a heartbeat. This does no harm, so it is repeated if it is unknown whether this one
+    """Returns whether to retry a heartbeat. This does no harm, so it is retried if it is unknown whether this one
     worked.
     """
     if isinstance(error, RefusedError) and error.code in ("OUTCOME_UNKNOWN", "UNAUTHENTICATED"):

@@ -15,7 +15,7 @@ from ._clock import now
 from ._core import Call, Core
 from ._event import Event
 from ._heartbeats import Heartbeats, may_renew_later
-from ._retries import LINE_PAUSE
+from ._retries import QUEUED_PAUSE
 from ._runtime import GIVE_BACK_TIMEOUT, run
 from ._tasks import Tasks
 from ._threads import Threads
@@ -35,7 +35,7 @@ of the lease. So if two servers hang, there is still time to ask a third one.
 PACE = 180.0
 """A longer lease is renewed as often as one of this many seconds. So you hear within a minute if it was taken away."""
 
-LOOK_PAUSE = 1.0
+POLL_PAUSE = 1.0
 """How often to look at the clock, in seconds. A timer would not count the time during which the computer slept."""
 
 STOOD_STILL = "this program did not renew it in time, because it was suspended. The machine may have slept"
@@ -48,9 +48,9 @@ class Lease(Part[R]):
 
         acquire ──► valid until sent + lease, by the clock of this computer
                       │ every lease/3: heartbeat ──► valid until sent + lease again
-                      │ refused (it ended, or was taken away by force), or no answer until then
+                      │ refused (it ended, or was taken away by force), or no response until then
                       ▼
-                    lost, at the latest when the server may give it to somebody else
+                    lost, at the latest when the server may give it to another client
 
     The time is counted from before a request is sent. So this side never believes in a lease for longer than the server
     does.
@@ -79,10 +79,10 @@ class Lease(Part[R]):
         self._cause: WillowError | None = None
         self._interrupts: list[Callable[[], object]] = []
         self._has_news = False
-        """Whether the next heartbeat has something to say. Then it is sent within `LOOK_PAUSE`."""
+        """Whether the next heartbeat has something to say. Then it is sent within `POLL_PAUSE`."""
         self._is_wanted_back = False
         self._is_cancelled = False
-        """Whether somebody has cancelled the work."""
+        """Whether the work was cancelled."""
 
     @abstractmethod
     def _heartbeats(self) -> list[Call]:
@@ -108,12 +108,12 @@ class Lease(Part[R]):
         return None
 
     def _note_renewal(self, reply: Mapping[str, Any]) -> float:
-        """Returns how long the lease lasts after this answer, in seconds."""
+        """Returns how long the lease lasts after this response, in seconds."""
         self._is_wanted_back = reply.get("wanted_back", False)
         return float(reply["expires_in_ms"]) / 1000
 
     async def _begin(self, sent: float, left: float) -> None:
-        """Notes a lease that an answer has given for this time. `sent` is when its request was sent."""
+        """Notes a lease that a response has given for this time. `sent` is when its request was sent."""
         if now() - sent > left / 3:
             # After a long wait, it is unknown when the lease began. A heartbeat gives it a known start.
             sent, left = await self._renew_first(left)
@@ -138,7 +138,7 @@ class Lease(Part[R]):
             except WillowError as error:
                 # The server may just restart.
                 may_try_again = may_renew_later(error) and now() < until
-                if not may_try_again or await self._core.runtime.wait(self._lost, min(left / 10, LINE_PAUSE)):
+                if not may_try_again or await self._core.runtime.wait(self._lost, min(left / 10, QUEUED_PAUSE)):
                     raise
 
     async def _keep(self) -> None:
@@ -157,7 +157,7 @@ class Lease(Part[R]):
         while True:
             woken = self._woken = Event()
             if not (self._is_urgent or self._has_no_heartbeats()):
-                await self._core.runtime.wait(woken, min(min(self._due, self._until) - now(), LOOK_PAUSE))
+                await self._core.runtime.wait(woken, min(min(self._due, self._until) - now(), POLL_PAUSE))
             if self._has_no_heartbeats():
                 return ""
             sent = now()
@@ -168,7 +168,7 @@ class Lease(Part[R]):
             self._has_news = self._is_urgent = False
             self._due = sent + self._interval
             try:
-                self._prolong(sent, await self._renew(self._hurried(sent, self._interval)))
+                self._prolong(sent, await self._renew(self._heartbeat_core(sent, self._interval)))
             except Exception as error:
                 if isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED":
                     self._note_cancelled()
@@ -176,7 +176,7 @@ class Lease(Part[R]):
                     return str(error)
                 self._note_failure(error)
 
-    def _hurried(self, sent: float, interval: float) -> Core:
+    def _heartbeat_core(self, sent: float, interval: float) -> Core:
         """Returns the client for a heartbeat. A connection can hang for ever, so there must be time for another one."""
         limit = max(min(self._interval, self._until - sent), 0.001)
         return self._core.changed(timeout=limit, attempt_timeout=min(3 * interval / TRIES, self._core.attempt_timeout))
@@ -185,7 +185,7 @@ class Lease(Part[R]):
         if now() < self._until:
             self._note_lease(sent, left)
         else:
-            # The answer was late, so `is_lost` was true for a moment.
+            # The response was late, so `is_lost` was true for a moment.
             self._why = STOOD_STILL
 
     def _note_failure(self, error: Exception) -> None:
@@ -231,13 +231,13 @@ class Lease(Part[R]):
 
     @property
     def is_lost(self) -> bool:
-        """Whether you must stop, because somebody else may have it now, or has cancelled the item."""
+        """Whether you must stop, because another client may have it now, or has cancelled the item."""
         return self._loss() is not None
 
     @property
     def is_wanted_back(self) -> bool:
-        """Whether others need the room that this has borrowed. Then save your work and end it, because the lease is not
-        renewed any longer.
+        """Whether others need the capacity that this has borrowed. Then save your work and end it, because the lease is
+        not renewed any longer.
         """
         return self._is_wanted_back
 
@@ -342,7 +342,7 @@ class Held(Lease[R]):
                 # The block has ended before it was cancelled.
                 with contextlib.suppress(asyncio.CancelledError):
                     await asyncio.sleep(0)
-            # If somebody else has cancelled the task, too, it stays cancelled.
+            # If other code has cancelled the task, too, it stays cancelled.
             is_cancelled = self._task.uncancel() > self._cancellings
         loss = await self._leave()
         if loss and not is_cancelled and (kind is None or (is_interrupted and kind is asyncio.CancelledError)):
@@ -399,8 +399,8 @@ async def wait_for(wait: float, ended: ErrorCode, take: Callable[[float], Awaita
     """Takes something, and waits for it for at most this time, in seconds. `ended` is the error if it is taken, but its
     lease has ended.
 
-    This happens if the program stood still while it was first in line, for example because its computer slept. Then it
-    gets in line again for the rest of the time.
+    This happens if the program stood still while it was first in the wait queue, for example because its computer
+    slept. Then it waits again for the rest of the time.
     """
     end, left = now() + wait, wait
     while True:

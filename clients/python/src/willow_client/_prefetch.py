@@ -1,17 +1,13 @@
-"""Settles the items of a worker, and takes the next ones with the same calls."""
+"""Gives the slots of a worker their next items, and holds the prefetched ones."""
 
 from __future__ import annotations
 
-import json
 import math
 import threading
-import uuid
 from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import TYPE_CHECKING, Any
 
-from ._batches import MAX_DELAY, Batches, Bounds
+from ._batcher import MAX_DELAY, Batcher, Bounds
 from ._clock import now
 from ._core import Core, log
 from ._event import Event
@@ -23,84 +19,57 @@ from ._policy import (
     SETTLE_MAX_BYTES,
     SETTLE_MAX_ITEMS,
 )
-from ._retries import is_answer
-from .errors import RefusedError, WillowError, refusal
-from .types import Delivery, Settlement
+from ._settling import Ending, Owner, Settler, Taken, size
+from .errors import WillowError
+from .types import Settlement
 
 if TYPE_CHECKING:
     from ._worker import Item
 
-Taken = tuple[Delivery, float]
-"""An item that nobody has begun to work on, and when its request was sent."""
-
-SETTLE_PAUSE = 0.5
-"""The pause between two tries to settle an item, in seconds."""
-
-NEWER = {"output", "give_up"}
-"""Parts of a settlement that older servers refuse."""
-
-OVERLAP = 2
-"""How many calls can be on their way before the next settlements are collected."""
+MAX_IN_FLIGHT = 2
+"""How many calls can be in flight before the next settlements are collected."""
 
 
-class Owner(Protocol):
-    """The run of a worker."""
+class Prefetcher:
+    """Slots that end their items at the same moment share a call, which asks for as many items as they are.
 
-    def forget(self, item: Item[Any]) -> None: ...
-    def complain(self, error: Exception) -> None: ...
-    def fail(self, error: Exception) -> None: ...
-
-
-@dataclass(eq=False)
-class Ending:
-    """A settlement that has no answer yet."""
-
-    settlement: Settlement
-    item: Item[Any] | None
-    """There is none if the work has never begun."""
-    next: Taken | None = None
-    answered: Event = field(default_factory=Event)
-
-
-class Settling:
-    """Places that end their items at the same moment share a call, which asks for as many items as they are.
-
-    With `prefetch`, it asks for more, and these are ready for the next places that become free. Such a place does not
-    wait for the answer to its settlement. The worker never holds more than `prefetch` items besides those of its
-    places: the ready ones, those of settlements that no place waits for, and those that it has asked for.
+    With `prefetch`, it asks for more, and these are ready for the next slots that become free. Such a slot does not
+    wait for the response to its settlement. The worker never holds more than `prefetch` items besides those of its
+    slots: the ready ones, those of settlements that no slot waits for, and those that it has asked for.
     """
 
     def __init__(
-        self, core: Core, queue: str, request: dict[str, Any], stopping: Event, owner: Owner, places: int, prefetch: int
+        self, core: Core, queue: str, request: dict[str, Any], stopping: Event, owner: Owner, slots: int, prefetch: int
     ) -> None:
-        self._core, self._queue, self._request, self._stopping, self._owner = core, queue, request, stopping, owner
-        self._places, self._prefetch = places, prefetch
-        # Answers to calls that overlap can overtake each other, and a single place gets its items in order.
-        overlap, delay = (1, math.inf) if places == 1 else (OVERLAP, MAX_DELAY)
-        bounds = Bounds(SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES, overlap, delay)
-        self._batches: Batches[Ending] = Batches(core.runtime, bounds, self._send)
+        self._core, self._stopping, self._owner = core, stopping, owner
+        self._settler = Settler(core, queue, request, owner)
+        self._slots, self._prefetch = slots, prefetch
+        # Responses to calls that overlap can overtake each other, and a single slot gets its items in order.
+        max_in_flight, delay = (1, math.inf) if slots == 1 else (MAX_IN_FLIGHT, MAX_DELAY)
+        bounds = Bounds(SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES, max_in_flight, delay)
+        self._batcher: Batcher[Ending] = Batcher(core.runtime, bounds, self._send)
         self._lock = threading.Lock()
         self._ready: deque[tuple[Taken, float]] = deque()
-        """Items that wait for a place, and since when."""
+        """Items that wait for a slot, and since when."""
         self._unattended: set[Ending] = set()
-        """Settlements that no place waits for."""
-        self._asked_ahead = 0
-        """How many items the calls on their way ask for, besides one for each settlement."""
+        """Settlements that no slot waits for."""
+        self._prefetching = 0
+        """How many items the calls in flight ask for, besides one for each settlement."""
         self._work_time = 0.0
         """How long work has taken lately, in seconds. It rises at once, and falls slowly."""
         self._answered = Event()
-        """Wakes the places that rest."""
+        """Wakes the slots that rest."""
         self._woken = Event()
         """Wakes `release_late_items`."""
 
-    async def settle(self, item: Item[Any], settlement: Settlement, took: float) -> Taken | None:
+    async def finish(self, item: Item[Any], settlement: Settlement, took: float) -> Taken | None:
         """Ends the work on an item, which took so many seconds. Returns the next one, if there is one already."""
         ending = Ending(settlement, item)
         with self._lock:
             self._work_time = min(max(took, (3 * self._work_time + took) / 4), PREFETCH_HOLD)
             if next := self._take_ready():
                 self._unattended.add(ending)
-        await self._batches.add(ending, size(settlement), in_background=next is not None)
+        await self._batcher.add(ending, size(settlement), in_background=next is not None)
         if next:
             # Otherwise, work that never waits would keep the settlement from leaving.
             await self._core.runtime.let_others_run()
@@ -110,7 +79,7 @@ class Settling:
         return ending.next
 
     async def rest(self) -> Taken | None:
-        """Returns an item that was taken ahead. If there is none, no settlement is left that could bring one."""
+        """Returns an item that was prefetched. If there is none, no settlement is left that could bring one."""
         while True:
             answered = self._answered
             if self._stopping.is_set():
@@ -124,7 +93,7 @@ class Settling:
             await self._core.runtime.wait(answered, None)
 
     async def release_late_items(self, done: Event) -> None:
-        """Gives back what no place begins in time, so that other workers can have it."""
+        """Gives back what no slot starts in time, so that other workers can have it."""
         runtime = self._core.runtime
         with done.waking(lambda: self._woken.set()):
             while True:
@@ -157,20 +126,20 @@ class Settling:
                 self._work_time = PREFETCH_HOLD
             self._unattended.update(endings)
         for ending in endings:
-            await self._batches.add(ending, SETTLE_ITEM_BYTES, in_background=True)
+            await self._batcher.add(ending, SETTLE_ITEM_BYTES, in_background=True)
 
     def _plan(self, endings: list[Ending]) -> tuple[int, int]:
         """Returns how many items to ask for, and how many more these are than the settlements."""
         if self._stopping.is_set():
             return 0, 0
         rounds = PREFETCH_WINDOW / max(self._work_time, 1e-6)
-        allowed = min(self._prefetch, int(rounds * self._places)) if rounds >= 1 else 0
+        allowed = min(self._prefetch, int(rounds * self._slots)) if rounds >= 1 else 0
         with self._lock:
             own = len(self._unattended.intersection(endings))
-            held = len(self._ready) + len(self._unattended) - own + self._asked_ahead
+            held = len(self._ready) + len(self._unattended) - own + self._prefetching
             wanted = min(len(endings) - own + max(allowed - held, 0), PREFETCH_MAX_ITEMS)
             more = max(wanted - len(endings), 0)
-            self._asked_ahead += more
+            self._prefetching += more
         return wanted, more
 
     async def _send(self, endings: list[Ending]) -> None:
@@ -178,7 +147,7 @@ class Settling:
         taken: list[Taken] = []
         is_refused = False
         try:
-            taken = await self._insist(endings, wanted)
+            taken = await self._settler.settle(endings, wanted)
         except WillowError as error:
             # The cause may be one of the settlements, which must not fail the others.
             is_refused = len(endings) > 1 and not error.is_retryable
@@ -198,7 +167,7 @@ class Settling:
             if ending.item:
                 self._owner.forget(ending.item)
         with self._lock:
-            self._asked_ahead -= more
+            self._prefetching -= more
             time = now()
             self._ready.extend((next, time) for next in taken)
             for ending in endings:
@@ -212,52 +181,3 @@ class Settling:
         answered.set()
         if self._ready:
             self._woken.set()
-
-    async def _insist(self, endings: list[Ending], wanted: int) -> list[Taken]:
-        """Sends settlements until a server answers, or until they no longer count. Returns the next items."""
-        # With a request id of our own, a repeat gets the recorded answer, however late it comes.
-        body: dict[str, Any] = {"items": [ending.settlement for ending in endings], "request_id": str(uuid.uuid4())}
-        if wanted:
-            body["next"] = self._request | ({"max_items": wanted} if wanted > 1 else {})
-        while True:
-            try:
-                reply, sent = await self._core.lease("POST /v1/queues/{queue}/settle", self._queue, body=body)
-                break
-            except WillowError as error:
-                if len(endings) == 1 and (plain := without_newer(body["items"][0], error, self._owner.complain)):
-                    body |= {"items": [plain], "request_id": str(uuid.uuid4())}
-                elif not error.is_retryable or not await self._pause(endings):
-                    if wanted and not is_answer(error):
-                        self._core.give_back(body["request_id"], has_own_id=True)
-                    raise
-        for ending, result in zip(endings, reply["results"], strict=False):
-            # Nobody waits for the result of a cancelled item, and its delivery may have ended already.
-            if ending.item and "error" in result and not ending.item._is_cancelled:
-                log.warning("the result of the item %s came too late: %s", ending.item.id, refusal(result["error"]))
-        return [(delivery, sent) for delivery in reply.get("next", [])]
-
-    async def _pause(self, endings: list[Ending]) -> bool:
-        """Waits before the next try. Returns whether there is one: a result counts as long as its lease lasts."""
-        end = now() + SETTLE_PAUSE
-        for item in (ending.item for ending in endings):
-            if item and not (item.is_lost or await self._core.runtime.wait(item._lost, end - now()) or item.is_lost):
-                return True
-        return False
-
-
-def size(settlement: Settlement) -> int:
-    """Returns at least the bytes of a settlement in a request."""
-    return len(json.dumps(settlement)) + 2 if "output" in settlement or "reason" in settlement else SETTLE_ITEM_BYTES
-
-
-def without_newer(
-    settlement: Settlement, error: WillowError, complain: Callable[[Exception], None]
-) -> Settlement | None:
-    """Returns what to send after a refusal, if the server does not know a part, or the output is nested too deeply. The
-    work still counts.
-    """
-    if not isinstance(error, RefusedError) or error.is_retryable or not settlement.keys() & NEWER:
-        return None
-    if "output" in settlement:
-        complain(error)
-    return cast(Settlement, {name: value for name, value in settlement.items() if name not in NEWER})

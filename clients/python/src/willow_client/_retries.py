@@ -21,9 +21,9 @@ QUIET_TIME = 9.0
 calls. Servers without a leader answer within 8 s.
 """
 
-LINE_PAUSE = 2.0
-"""The longest pause between two attempts of a call in line, in seconds. Servers keep its place for 15 s, but others go
-first in the meantime.
+QUEUED_PAUSE = 2.0
+"""The longest pause between two attempts of a waiting call, in seconds. Servers keep its position for 15 s, but
+others go first in the meantime.
 """
 
 LONG_TROUBLE = 15.0
@@ -32,25 +32,25 @@ LONG_TROUBLE = 15.0
 
 @dataclass(frozen=True)
 class RetryPolicy:
-    """Says when a call is repeated: only if the error may be temporary, and never if the repeat could do the work
+    """Says when a call is retried: only if the error may be temporary, and never if the retry could do the work
     twice.
 
-    Before each repeat, the client waits a random time up to a bound that doubles, or as long as the server asks for.
+    Before each retry, the client waits a random time up to a bound that doubles, or as long as the server asks for.
     With several servers, it tries each once before it waits. Then the shortest time counts that one of them has asked
     for.
     """
 
     attempts: int = 5
-    """How often to send a call. With 1, the client never repeats one."""
+    """How often to send a call. With 1, the client never retries one."""
     first_delay: float = 0.05
     """Longest first delay, in seconds."""
     max_delay: float = 2.0
     """Longest delay, in seconds. If all servers ask for a longer one, the call fails."""
     patience: float = 15.0
-    """How long a call is repeated while the cluster has no leader, or while one of several servers cannot be reached,
+    """How long a call is retried while the cluster has no leader, or while one of several servers cannot be reached,
     in seconds. The number of attempts does not matter then.
 
-    A call that waits in line is repeated until its wait ends.
+    A waiting call is retried until its wait ends.
     """
 
 
@@ -74,24 +74,24 @@ class Failure(Exception):
 class Attempts:
     """Counts the attempts of one call, and says when there is another one.
 
-    If a call waits, and a server has had it, it has a place in line. To give up would lose this place, so only the end
-    of the wait ends the attempts.
+    If a call waits, and a server has had it, it has a position in the wait queue. To give up would lose this
+    position, so only the end of the wait ends the attempts.
     """
 
     def __init__(self, policy: RetryPolicy, servers: int, wait: float) -> None:
         self._policy, self._servers = policy, servers
-        self._may_wait, self._is_in_line = wait > 0, False
+        self._may_wait, self._is_queued = wait > 0, False
         self._count = 0
-        """The attempts since the call was last in line without trouble."""
+        """The attempts since the call was last waiting without errors."""
         self._trouble_since = now()
         self._is_reported = False
-        """Whether somebody has been told that the trouble lasts."""
+        """Whether the client has warned that the failures continue."""
         self._shortest = 0.0
         """The shortest time that a server of this round has asked for."""
 
     def still_waits(self, took: float) -> float:
-        """Returns the pause before a call that is in line is sent again. `took` is the time until this answer."""
-        self._is_in_line = True
+        """Returns the pause before a waiting call is sent again. `took` is the time until this response."""
+        self._is_queued = True
         self._end_trouble()
         return max(WAIT_PAUSE - took, 0)
 
@@ -100,12 +100,12 @@ class Attempts:
 
     def failed(self, failure: Failure, took: float, goes_elsewhere: bool) -> float | None:
         """Returns the pause before the next attempt, or None if there should be none."""
-        self._is_in_line = self._is_in_line or (self._may_wait and not failure.is_unsent)
-        if self._is_in_line and took >= QUIET_TIME:
+        self._is_queued = self._is_queued or (self._may_wait and not failure.is_unsent)
+        if self._is_queued and took >= QUIET_TIME:
             self._end_trouble()
         self._count += 1
         is_useless = failure.repeats in ("Never", "ByCaller") or (failure.repeats == "Elsewhere" and not goes_elsewhere)
-        if is_useless or not self._may_repeat(failure, goes_elsewhere):
+        if is_useless or not self._may_retry(failure, goes_elsewhere):
             return None
         asked, longest = failure.retry_after, self._policy.max_delay
         if goes_elsewhere:
@@ -113,8 +113,8 @@ class Attempts:
             self._shortest = asked = asked if self._count % self._servers == 1 else min(asked, self._shortest)
             if self._count % self._servers:
                 return 0
-        if self._is_in_line:
-            longest = min(longest, LINE_PAUSE)
+        if self._is_queued:
+            longest = min(longest, QUEUED_PAUSE)
             asked = min(asked, longest)
         if asked > longest:
             return None
@@ -126,10 +126,10 @@ class Attempts:
         """How often each server was tried."""
         return -(-self._count // self._servers)
 
-    def _may_repeat(self, failure: Failure, goes_elsewhere: bool) -> bool:
+    def _may_retry(self, failure: Failure, goes_elsewhere: bool) -> bool:
         policy, is_silent = self._policy, isinstance(failure.error, NoAnswerError)
-        if self._is_in_line:
-            # Older servers say nothing until the wait ends, which is no failure.
+        if self._is_queued:
+            # Older servers say nothing until the wait ends, which is not a failure.
             return policy.attempts > 1 or is_silent
         if is_silent and not goes_elsewhere:
             # The caller's own time limit has passed.
@@ -140,11 +140,11 @@ class Attempts:
             return policy.attempts > 1 and now() - self._trouble_since < policy.patience
         return self._rounds < policy.attempts
 
-    def is_news(self) -> bool:
-        """Returns whether to say that a call waits in line although it keeps failing."""
-        is_news = self._is_in_line and not self._is_reported and now() - self._trouble_since > LONG_TROUBLE
-        self._is_reported = self._is_reported or is_news
-        return is_news
+    def should_warn(self) -> bool:
+        """Returns whether to say that a call waits although it keeps failing."""
+        should_warn = self._is_queued and not self._is_reported and now() - self._trouble_since > LONG_TROUBLE
+        self._is_reported = self._is_reported or should_warn
+        return should_warn
 
 
 def is_servers_fault(failure: Failure) -> bool:
@@ -158,7 +158,7 @@ def is_answer(error: BaseException) -> bool:
 
 
 def refused(url: str, reply: Reply) -> Failure:
-    """Describes an answer that is no success."""
+    """Describes a response that is not a success."""
     with contextlib.suppress(ValueError, TypeError, KeyError):
         problem = json.loads(reply.body)
         return Failure(refusal(problem), retry_after=problem.get("retry_after_ms", 0) / 1000)

@@ -88,7 +88,7 @@ class Runtime(ABC):
 
     @abstractmethod
     async def send(self, request: Request, limit: float) -> Reply:
-        """Sends a request once. The answer must arrive in this time, in seconds."""
+        """Sends a request once. The response must arrive in this time, in seconds."""
 
     @abstractmethod
     def hides_requests(self) -> bool:

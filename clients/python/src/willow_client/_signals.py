@@ -31,7 +31,7 @@ class Handler:
         signal.signal(number, self)
 
     def put_back(self) -> None:
-        # If somebody else has replaced it in the meantime, theirs stays.
+        # If other code has replaced it in the meantime, that handler stays.
         present: object = signal.getsignal(self._number)
         if present is self:
             signal.signal(self._number, self._before)

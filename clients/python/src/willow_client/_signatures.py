@@ -21,7 +21,7 @@ class Words(str):
 
 
 class LeftOut:
-    """Stands for the value of an argument that nobody gives."""
+    """Stands for the value of an argument that the caller omits."""
 
     def __repr__(self) -> str:
         return "..."

@@ -40,7 +40,7 @@ MAX_ITEMS = 1000
 class Watch:
     """When more items must be watched, a new call replaces the old one.
 
-    A thread cannot be interrupted while it waits for an answer. There, the new call has only the new items, and ends
+    A thread cannot be interrupted while it waits for a response. There, the new call has only the new items, and ends
     together with the old one. Then one call takes over for both.
     """
 
@@ -70,7 +70,7 @@ class Watch:
             self._changed.set()
 
     def end_work(self, item: Item[Any]) -> None:
-        """Its function has returned. From now on, the end of the delivery is no news."""
+        """Its function has returned. From now on, the end of the delivery is expected."""
         with self._lock:
             self._running.discard(item)
             self._unwatched.discard(item)
@@ -126,7 +126,7 @@ class Watch:
 
     def _begin_calls(self) -> None:
         url, time = self._core.servers.current, now()
-        if self._core.lacks.applies(url, WATCH):
+        if self._core.support.is_unsupported(url, WATCH):
             self._next_call = time + FAILURE_PAUSE
             return
         self._next_call = time + PAUSE
@@ -158,7 +158,7 @@ class Watch:
             log.debug("could not watch the items of the queue %s: %s", self._queue, error)
             self._next_call = now() + FAILURE_PAUSE
             if isinstance(error, RefusedError) and error.problem.get("status") in (404, 405):
-                self._core.lacks.note(url, WATCH)
+                self._core.support.note_unsupported(url, WATCH)
         with self._lock:
             ended = [item for item in ended if item in self._running]
             self._running.difference_update(ended)
@@ -167,7 +167,7 @@ class Watch:
             if item.id in cancelled:
                 item._note_cancelled()
             else:
-                # The answer to the heartbeat says what has happened.
+                # The response to the heartbeat says what has happened.
                 item._renew_now()
         self._changed.set()
 

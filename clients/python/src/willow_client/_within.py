@@ -1,4 +1,4 @@
-"""Tells the server within which work a call waits, so that it can follow chains and refuse circles.
+"""Tells the server within which work a call waits, so that it can follow chains and refuse deadlocks.
 
 A wrong claim would let the server refuse a call that could succeed. So whatever is in doubt is left out.
 """
@@ -43,10 +43,10 @@ class Scope:
         return self.is_open and not self.lease._stopped.is_set() and not self.lease.is_lost
 
     def counts(self, wanted: KeyValues) -> bool:
-        """Whether the running code is within this block, if it waits for room for these key values."""
+        """Whether the running code is within this block, if it waits for capacity for these key values."""
         if self.runner is runner():
             return self.is_live
-        # Perhaps nobody waits for this task. If it needs the room of the item, it is meant to run after the item.
+        # Perhaps nothing awaits this task. If it needs the capacity of the item, it is meant to run after the item.
         inherited = self.lease._inherited_key_values()
         return inherited is not None and self.is_live and not have_a_pair_in_common(inherited, wanted)
 
@@ -119,7 +119,7 @@ def working_on(item: Lease[Any]) -> Iterator[None]:
 @contextlib.contextmanager
 def within(held: Lease[Any]) -> Iterator[None]:
     """Says that you do not give back this lock, hold or item before the end of the block. If the block waits for a lock
-    or a limit, the server shows this in chains, and refuses a wait that would close a circle.
+    or a limit, the server shows this in chains, and refuses a wait that would deadlock.
 
     The function of a worker, and the `with` block of a lock or a hold, are within theirs already. Use this for a lock
     without such a block, or in a thread or task that the block waits for.

@@ -15,19 +15,20 @@ from typing import Any, cast
 from ._calls import Part, R, both, milliseconds
 from ._clock import now
 from ._core import Call, Core, log
+from ._drain import NOT_YET, DrainTracker
 from ._event import Event
 from ._leases import CANCELLED, Lease
-from ._settling import SETTLE_PAUSE, Settling, Taken
+from ._prefetch import Prefetcher
+from ._settling import SETTLE_PAUSE, Taken
 from ._signals import WORKERS
 from ._tasks import Tasks
-from ._turns import NOT_YET, Turns
 from ._watch import Watch
 from ._within import working_on
 from .errors import LeaseLostError, RefusedError, StoppingError, WillowError, with_own_arguments
 from .types import Delivery, Id, KeyValues, Settlement
 
 WAIT_MS = 300_000
-"""How long a worker waits for an item in the same place in line. Servers of all versions allow this."""
+"""How long a worker waits for an item in the same position in the wait queue. Servers of all versions allow this."""
 
 FIRST_WAIT_MS = 20_000
 """The first wait is shorter, because only its end says whether the query has misspelt keys."""
@@ -39,7 +40,7 @@ MAX_REASON = 256
 """How many bytes of an error or of a progress the server keeps."""
 
 MAX_OUTPUT = 16 * 1024
-"""How many bytes of JSON a function can return for whoever has added the item."""
+"""How many bytes of JSON a function can return for the producer."""
 
 
 class Again:
@@ -209,9 +210,9 @@ class Worker(Part[R]):
         """
         await run_together([self], self.stop, signals, until_empty)
 
-    async def _work(self, turns: Turns | None) -> None:
+    async def _work(self, drain: DrainTracker | None) -> None:
         request = await self._core.with_queries(self._request)
-        await Run(self, request, turns).work()
+        await Run(self, request, drain).work()
 
 
 class Workers(Part[R]):
@@ -246,7 +247,7 @@ async def run_together(
 
     async def work(worker: Worker[Any]) -> None:
         try:
-            await worker._work(turns)
+            await worker._work(drain)
         except Exception as error:
             failures.append(error)
             stop()
@@ -255,7 +256,7 @@ async def run_together(
         if worker._process != os.getpid():
             # The parent of this process may have stopped.
             worker._stopping, worker._process = Event(), os.getpid()
-    turns = Turns(sum(worker._concurrency for worker in workers)) if until_empty else None
+    drain = DrainTracker(sum(worker._concurrency for worker in workers)) if until_empty else None
     try:
         with WORKERS.ending(stop) if signals else contextlib.nullcontext():
             if len(workers) == 1:
@@ -275,15 +276,17 @@ async def run_together(
 class Run(Part[R]):
     """One run of a worker. If it is interrupted, its threads may outlive it, but they take nothing new."""
 
-    def __init__(self, worker: Worker[R], request: dict[str, Any], turns: Turns | None) -> None:
+    def __init__(self, worker: Worker[R], request: dict[str, Any], drain: DrainTracker | None) -> None:
         super().__init__(worker._core)
         self._queue, self._grace, self._request = worker._queue, worker._grace, request
         self._function: Callable[[Item[R]], object] = worker._function
-        self._places, self._prefetch = worker._concurrency, worker._prefetch
+        self._slots, self._prefetch = worker._concurrency, worker._prefetch
         self._stopping, self._done = worker._stopping, Event()
         self._watch = Watch(self._core, self._queue)
-        self._settling = Settling(self._core, self._queue, request, self._stopping, self, self._places, self._prefetch)
-        self._turns = turns
+        self._prefetcher = Prefetcher(
+            self._core, self._queue, request, self._stopping, self, self._slots, self._prefetch
+        )
+        self._drain = drain
         """Only if the work ends when there is nothing left."""
         self._is_connected = False
         self._waiting: set[str] = set()
@@ -292,16 +295,16 @@ class Run(Part[R]):
         """The items in work."""
         self._failure: Exception | None = None
         self._has_complained = False
-        """Whether the log says already that the function returns something that nobody can get."""
+        """Whether the log says already that the function returns something that cannot be stored."""
 
     async def work(self) -> None:
         runtime = self._core.runtime
         runtime.start(self._end(), must_end=False)
         runtime.start(self._watch.run(self._done), must_end=False)
         if self._prefetch:
-            runtime.start(self._settling.release_late_items(self._done), must_end=False)
+            runtime.start(self._prefetcher.release_late_items(self._done), must_end=False)
         try:
-            await runtime.all([self._take_turns(number == 0) for number in range(self._places)], self._stopping.set)
+            await runtime.all([self._run_slot(number == 0) for number in range(self._slots)], self._stopping.set)
         finally:
             self._stopping.set()
             self._done.set()
@@ -312,29 +315,29 @@ class Run(Part[R]):
         """Ends the work in steps after `stop`."""
         runtime = self._core.runtime
         await runtime.wait(self._stopping, None)
-        if self._turns:
-            self._turns.stop(self)
+        if self._drain:
+            self._drain.stop(self)
         while self._waiting:
             self._give_back(self._waiting.pop())
         if not await runtime.wait(self._done, self._grace):
             for item in list(self._items):
                 item._interrupt(StoppingError("the worker is stopping"))
 
-    async def _take_turns(self, is_first: bool) -> None:
+    async def _run_slot(self, is_first: bool) -> None:
         """Works on one item after the other."""
         try:
-            # There may be little to do. So one looks, and whoever finds an item wakes another one.
-            turns = None if is_first else self._turns
-            if turns and await turns.are_over(self, NOT_YET, self._core.runtime, self._stopping):
+            # There may be little to do. So one looks, and a slot that finds an item wakes another one.
+            drain = None if is_first else self._drain
+            if drain and await drain.are_over(self, NOT_YET, self._core.runtime, self._stopping):
                 return
             next = await self._take()
             while next:
-                next = await self._handle(*next) or await self._settling.rest() or await self._take()
+                next = await self._handle(*next) or await self._prefetcher.rest() or await self._take()
         except Exception as error:
             self.fail(error)
         finally:
-            if self._turns:
-                self._turns.leave()
+            if self._drain:
+                self._drain.leave()
 
     def fail(self, error: Exception) -> None:
         """Stops the worker, whose `run` then raises this error."""
@@ -344,10 +347,10 @@ class Run(Part[R]):
     async def _take(self) -> Taken | None:
         """Waits for an item. There is none if the worker was stopped."""
         while not self._stopping.is_set():
-            key, ended = str(uuid.uuid4()), self._turns.ended if self._turns else 0
+            key, ended = str(uuid.uuid4()), self._drain.ended if self._drain else 0
             self._waiting.add(key)
             try:
-                items, sent = await self._insist(key)
+                items, sent = await self._dequeue_with_retries(key)
             except BaseException as error:
                 # Otherwise, `_end` has done it.
                 if key in self._waiting:
@@ -360,19 +363,19 @@ class Run(Part[R]):
                 # was stopped.
                 self._waiting.discard(key)
             if items:
-                if self._turns:
-                    self._turns.find(self)
+                if self._drain:
+                    self._drain.find(self)
                 return await self._begin(items, sent)
-            if self._turns and await self._turns.are_over(self, ended, self._core.runtime, self._stopping):
+            if self._drain and await self._drain.are_over(self, ended, self._core.runtime, self._stopping):
                 return None
         return None
 
-    async def _insist(self, key: str) -> tuple[list[Delivery], float]:
+    async def _dequeue_with_retries(self, key: str) -> tuple[list[Delivery], float]:
         """Asks for an item until a server answers, and also returns when it asked last. The request id stays the same.
-        So if an answer got lost, the next one brings the same item.
+        So if a response got lost, the next one brings the same item.
         """
         wait_ms = WAIT_MS if self._is_connected else FIRST_WAIT_MS
-        body = self._request | {"wait_ms": 0 if self._turns else wait_ms, "request_id": key}
+        body = self._request | {"wait_ms": 0 if self._drain else wait_ms, "request_id": key}
         pause = SETTLE_PAUSE
         while True:
             try:
@@ -386,7 +389,7 @@ class Run(Part[R]):
                 return reply["items"], sent
             except WillowError as error:
                 # Without a server from the beginning, something is wrong with a job that has to end.
-                is_useless = self._turns is not None and not self._is_connected
+                is_useless = self._drain is not None and not self._is_connected
                 if self._stopping.is_set() or is_useless or not self._may_try_again(error):
                     raise
                 log.warning("a worker of the queue %s cannot dequeue; retrying: %s", self._queue, error)
@@ -395,7 +398,7 @@ class Run(Part[R]):
             pause = min(2 * pause, MAX_PAUSE)
 
     def _give_back(self, key: str) -> None:
-        """Returns an item that a lost answer may have brought."""
+        """Returns an item that a lost response may have brought."""
         self._core.give_back(key, has_own_id=True)
 
     def _may_try_again(self, error: WillowError) -> bool:
@@ -422,8 +425,8 @@ class Run(Part[R]):
         """Works on an item. Returns the next one, if there is one already."""
         item: Item[R] = Item(self._core, self._queue, delivery)
         self._items.add(item)
-        if self._turns:
-            self._turns.begin_work()
+        if self._drain:
+            self._drain.begin_work()
         try:
             await item._begin(sent, delivery["expires_in_ms"] / 1000)
             self._watch.add(item)
@@ -433,7 +436,7 @@ class Run(Part[R]):
                 # The function has forked, and this is the child. Only its parent knows how the work ends.
                 raise SystemExit
             self._watch.end_work(item)
-            return await self._settling.settle(item, end, now() - began)
+            return await self._prefetcher.finish(item, end, now() - began)
         except BaseException as error:
             # In a forked process, threads that no longer exist may have the locks.
             if not item._is_of_parent:
@@ -453,8 +456,8 @@ class Run(Part[R]):
         self._items.discard(item)
         self._watch.remove(item)
         item._stopped.set()
-        if self._turns:
-            self._turns.end_work()
+        if self._drain:
+            self._drain.end_work()
 
     async def _work_on(self, item: Item[R]) -> Settlement:
         """Calls the function, and says how to settle the item."""
@@ -474,7 +477,7 @@ class Run(Part[R]):
             end["action"] = "release"
         except (Exception, SystemExit) as error:
             if item.is_lost:
-                # It was interrupted, which is no failure.
+                # It was interrupted, which is not a failure.
                 end["action"] = "release"
                 return end
             end["action"], end["reason"] = "nack", shortened(str(error) or type(error).__name__)

@@ -26,7 +26,7 @@ class RefusedError(WillowError):
         self._arguments: dict[str, str] = {}
         self._asked = Asked()
         self.problem = problem
-        """The whole answer, with the facts that belong to the code."""
+        """The whole response, with the facts that belong to the code."""
         self.code: ErrorCode = problem["code"]
         """The stable code, to compare with."""
         self.is_retryable = problem.get("retryable", False)
@@ -64,7 +64,7 @@ class LockHeldError(RefusedError):
 
 
 class LimitReachedError(RefusedError):
-    """Some limits have no room."""
+    """Some limits have no capacity."""
 
     @property
     def denied_by(self) -> list[Blocking]:
@@ -80,7 +80,7 @@ class LimitReachedError(RefusedError):
 class ServerError(WillowError):
     """A server did not answer, or something between you and the server did. The call may have taken effect.
 
-    The client has repeated it already if that is safe.
+    The client has retried it already if that is safe.
     """
 
     is_retryable = True
@@ -91,7 +91,7 @@ class NoAnswerError(ServerError):
 
 
 class ReplyError(WillowError):
-    """The client does not understand an answer."""
+    """The client does not understand a response."""
 
 
 class QueryError(WillowError):
@@ -99,7 +99,7 @@ class QueryError(WillowError):
 
 
 class LeaseLostError(WillowError):
-    """Somebody else may have the lock, the hold or the item now, or has cancelled the item. Stop at once."""
+    """Another client may have the lock, the hold or the item now, or has cancelled the item. Stop at once."""
 
 
 class StoppingError(WillowError):

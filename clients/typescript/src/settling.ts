@@ -1,0 +1,85 @@
+// Sends the settle request that the slots of a worker share. The same request fetches their next items.
+
+import { type Core, isAnswer } from "./core.js";
+import { RefusedError, ReplyError, WillowError } from "./errors.js";
+import type { Item } from "./item.js";
+import { byteLength, stringify } from "./json.js";
+import { Moment } from "./moment.js";
+import { settleItemBytes, settleMaxBytes, settleMaxItems } from "./policy.js";
+import { sleep } from "./time.js";
+import type { DequeueRequest, Settlement, SettleReply } from "./types.js";
+
+/** The pause between two tries to settle an item, in ms. */
+export const settlePause = 500;
+
+/** What a settle request needs to know of its worker. */
+export interface Settling {
+  core: Core;
+  queue: string;
+  /** How to dequeue the next items. */
+  request: DequeueRequest;
+  /** Is called if the server has refused the output of an item. It never throws. */
+  complain: (error: unknown) => void;
+}
+
+/** How the work on an item has ended. */
+export interface Ending {
+  item: Item;
+  end: Settlement;
+}
+
+/** Sends a call until a server answers, and also returns when it was sent last. */
+export async function settle(
+  { core, queue, request }: Settling,
+  part: Ending[],
+  wanted: number,
+): Promise<{ reply: SettleReply; sent: Moment }> {
+  const next = wanted ? { ...request, max_items: wanted > 1 ? wanted : undefined } : undefined;
+  // With a request id of our own, a retry gets the recorded response, however late it comes.
+  const body = { items: part.map(({ end }) => end), request_id: crypto.randomUUID(), next };
+  const stillOurs = () => part.find(({ item }) => !item.signal.aborted)?.item;
+  for (;;) {
+    const sent = new Moment();
+    try {
+      const reply: SettleReply = await core.grant("POST /v1/queues/{queue}/settle", [queue], body, {});
+      if (Array.isArray(reply?.results)) return { reply, sent };
+      throw new ReplyError("unexpected answer; check that this is a Willow server of the same version");
+    } catch (error) {
+      // As long as a lease lasts, its result still counts when the server is back.
+      const item = error instanceof WillowError && error.isRetryable && stillOurs();
+      if (item) await sleep(settlePause, item.signal);
+      if (item && stillOurs()) continue;
+      if (next && !isAnswer(error)) core.giveBack(body.request_id, true);
+      throw error;
+    }
+  }
+}
+
+/** Returns what to send after a call has failed, each in a call of its own. */
+export function fallbacks<E extends Ending>({ complain }: Settling, part: E[], error: unknown): E[] {
+  const isRefused = error instanceof RefusedError && !error.isRetryable;
+  // One of them may be the cause, or their size, which a proxy refuses in its own words.
+  if (part.length > 1) return isRefused || error instanceof ReplyError ? part : [];
+  const { output, give_up, ...end } = part[0]!.end;
+  if (!isRefused || (output === undefined && !give_up)) return [];
+  // The server does not know this, or the output is nested too deeply. The work still counts.
+  if (output !== undefined) complain(error);
+  return [{ ...part[0]!, end }];
+}
+
+/** Divides settlements into calls. */
+export function split<E extends Ending>(ended: E[]): E[][] {
+  const parts: E[][] = [];
+  let bytes = Infinity;
+  for (const one of ended) {
+    const isPlain = one.end.output === undefined && one.end.reason === undefined;
+    const size = isPlain ? settleItemBytes : byteLength(stringify(one.end));
+    if (bytes + size > settleMaxBytes || parts.at(-1)!.length === settleMaxItems) {
+      parts.push([]);
+      bytes = 0;
+    }
+    parts.at(-1)!.push(one);
+    bytes += size;
+  }
+  return parts;
+}
