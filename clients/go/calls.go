@@ -2,7 +2,7 @@
 
 package willow
 
-// granting has the calls that may be granted something, which must be given back if the response is lost.
+// granting has the calls that may be granted something, which must be given back if the answer is lost.
 var granting = map[string]bool{
 	"POST /v1/limiter/counters/increment": true,
 	"POST /v1/locks":                      true,
