@@ -242,7 +242,7 @@ export class Worker<T> {
           return next;
         }
         drain.isOver = isLast;
-        // An item may have been in flight when the wait ended. Once it is back, look again.
+        // An item may have been on its way when the wait ended. Once it is back, look again.
         if (!isLast) await this.core.close();
       }
       return undefined;
