@@ -12,7 +12,7 @@
 mod cluster;
 mod damage;
 mod http;
-mod linux;
+mod os;
 mod postgres;
 pub mod promises;
 
@@ -124,7 +124,7 @@ impl Server {
     /// # Errors
     /// If the process is not running.
     pub fn resident_bytes(&self) -> anyhow::Result<u64> {
-        linux::resident_bytes(self.child.id())
+        os::resident_bytes(self.child.id())
     }
 
     /// The output so far, including that of earlier runs.
@@ -235,7 +235,7 @@ impl Server {
     /// If the process is not running.
     pub fn limit_file_size(&self, bytes: Option<u64>) -> anyhow::Result<()> {
         let pid = Pid::from_raw(self.child.id().cast_signed()).context("the process has no valid id")?;
-        linux::limit_file_size(pid, bytes)
+        os::limit_file_size(pid, bytes)
     }
 
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
