@@ -10,7 +10,7 @@ pub(crate) fn run(sh: &Shell, examples: u32) -> anyhow::Result<()> {
     let schemathesis = setup::schemathesis(sh)?;
     cmd!(sh, "cargo build --package willow").run()?;
     let target = target(sh);
-    let mut server = Server::willow(format!("{target}/debug/willow"))?;
+    let mut server = Server::willow_on_localhost(format!("{target}/debug/willow"))?;
     let examples = examples.to_string();
     let document = format!("{}/v1/openapi.json", server.url());
     // One check is excluded: a request that the schema allows may still be rejected because of the current data (404, 412, 422).

@@ -46,7 +46,8 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     let willow = std::path::absolute(arguments.willow.clone().map_or_else(|| demo::willow(sh), Ok)?)?;
     let (page, folder) = (sh.read_file(PAGE)?, sh.create_temp_dir()?);
     eprintln!("starting Keycloak");
-    let test = Test { keycloak: Keycloak::start(sh)?, server: Server::willow(&willow)?, sh: Shell::new()?, page };
+    let test =
+        Test { keycloak: Keycloak::start(sh)?, server: Server::willow_on_localhost(&willow)?, sh: Shell::new()?, page };
     test.sh.change_dir(folder.path());
     std::os::unix::fs::symlink(&willow, folder.path().join("willow"))?;
     test.set_up()?;

@@ -6,7 +6,7 @@
 //! ```
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
     process::Command,
     thread::sleep,
@@ -17,10 +17,13 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Server, free_address, http, scratch};
+use crate::{Server, http, private_address, scratch};
 
 /// Longest wait for anything, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout of one poll. The node asks the others for their state, for a second at most. If it is paused, the next poll
+/// asks another node.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// In larger clusters, the other nodes follow without a vote.
 const VOTERS: usize = 5;
 /// Pause between two checks.
@@ -98,7 +101,7 @@ impl Cluster {
         let mut cluster = Self { program: program.into(), nodes: Vec::new(), certs, options };
         // Every node gets all addresses before any node starts. So if the first one restarts on an empty disk, it asks
         // the others instead of creating a second cluster.
-        let peers = (0..cluster.options.nodes).map(|_| free_address()).collect::<anyhow::Result<Vec<_>>>()?;
+        let peers = (0..cluster.options.nodes).map(|_| private_address()).collect::<anyhow::Result<Vec<_>>>()?;
         for peer_addr in &peers {
             cluster.spawn_node(*peer_addr, &peers)?;
         }
@@ -148,7 +151,7 @@ impl Cluster {
     /// If the node does not start.
     pub fn add(&mut self) -> anyhow::Result<usize> {
         let others: Vec<SocketAddr> = self.nodes.iter().map(|node| node.peer_addr).collect();
-        let index = self.spawn_node(free_address()?, &others)?;
+        let index = self.spawn_node(private_address()?, &others)?;
         self.wait_until_ready(index)?;
         Ok(index)
     }
@@ -174,7 +177,7 @@ impl Cluster {
         loop {
             let server = self.node(index);
             ensure!(server.is_running()?, "node {index} ended:\n{}", server.log());
-            match http::get(server.address(), "/readyz") {
+            match http::get(server.address(), "/readyz", POLL_TIMEOUT) {
                 Ok((200, _)) => return Ok(()),
                 state if Instant::now() > deadline => bail!("node {index} is not ready: {state:?}\n{}", server.log()),
                 _ => sleep(POLL_INTERVAL),
@@ -240,7 +243,7 @@ impl Cluster {
     pub fn nodes(&self) -> anyhow::Result<Vec<NodeState>> {
         let mut error = anyhow::anyhow!("the cluster has no nodes");
         for index in 0..self.len() {
-            match self.nodes_seen_by(index) {
+            match self.report_of(index, POLL_TIMEOUT) {
                 Ok(nodes) => return Ok(nodes),
                 Err(failed) => error = failed,
             }
@@ -253,7 +256,11 @@ impl Cluster {
     /// # Errors
     /// If the node does not answer.
     pub fn nodes_seen_by(&self, index: usize) -> anyhow::Result<Vec<NodeState>> {
-        let (status, body) = http::get(self.nodes[index].server.address(), "/v1/cluster")?;
+        self.report_of(index, TIMEOUT)
+    }
+
+    fn report_of(&self, index: usize, timeout: Duration) -> anyhow::Result<Vec<NodeState>> {
+        let (status, body) = http::get(self.nodes[index].server.address(), "/v1/cluster", timeout)?;
         ensure!(status == 200, "status {status}");
         let cluster: Value = serde_json::from_slice(&body)?;
         let nodes = cluster["nodes"].as_array().context("nodes")?;
@@ -282,14 +289,14 @@ impl Cluster {
         let index = self.len();
         let others = peers.iter().filter(|peer| **peer != peer_addr).map(ToString::to_string).collect::<Vec<_>>();
         let mut more = vec!["--peer-listen".to_owned(), peer_addr.to_string()];
-        more.extend(self.security(index)?);
+        more.extend(self.security(index, peer_addr.ip())?);
         more.extend(["--join".to_owned(), others.join(",")]);
         match &self.options.restore {
             Some(backup) if index == 0 => more.extend(["--restore".to_owned(), backup.display().to_string()]),
             _ => more.extend((index == 0).then(|| "--bootstrap".to_owned())),
         }
         more.extend(self.options.arguments.iter().cloned());
-        let server = Server::launch(&self.program, |dir, address| {
+        let server = Server::launch_at(&self.program, private_address()?, |dir, address| {
             let data = dir.join("data").display().to_string();
             let mut arguments =
                 vec!["server".into(), "--data-dir".into(), data, "--listen".into(), address.to_string()];
@@ -300,17 +307,17 @@ impl Cluster {
         Ok(index)
     }
 
-    fn security(&self, index: usize) -> anyhow::Result<Vec<String>> {
+    fn security(&self, index: usize, host: IpAddr) -> anyhow::Result<Vec<String>> {
         let Some(certs) = &self.certs else { return Ok(vec!["--peer-insecure".to_owned()]) };
         let name = format!("n{index}");
-        let folder = make_certificate(&self.program, certs.path(), &name)?;
+        let folder = make_certificate(&self.program, certs.path(), &name, host)?;
         Ok(vec!["--peer-certs".to_owned(), folder.display().to_string()])
     }
 }
 
-fn make_certificate(program: &Path, dir: &Path, name: &str) -> anyhow::Result<PathBuf> {
+fn make_certificate(program: &Path, dir: &Path, name: &str, host: IpAddr) -> anyhow::Result<PathBuf> {
     let mut command = Command::new(program);
-    command.args(["cluster", "certs", "--node", name, "--host", "127.0.0.1", "--dir"]).arg(dir);
+    command.args(["cluster", "certs", "--node", name, "--host", &host.to_string(), "--dir"]).arg(dir);
     let made = command.output().with_context(|| format!("start {}", program.display()))?;
     ensure!(made.status.success(), "certificates: {}", String::from_utf8_lossy(&made.stderr));
     Ok(dir.join(name))

@@ -8,13 +8,13 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 
-/// Longest wait for a node's report of its state. To answer, the node asks the others, for a second at most.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for a connection.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sends `GET path`, and returns the status and body of the answer.
-pub(crate) fn get(address: SocketAddr, path: &str) -> anyhow::Result<(u16, Vec<u8>)> {
+/// Sends `GET path`, and returns the status and body of the response.
+pub(crate) fn get(address: SocketAddr, path: &str, timeout: Duration) -> anyhow::Result<(u16, Vec<u8>)> {
     let mut body = Vec::new();
-    let status = Connection::open(address, TIMEOUT)?.call("GET", path, b"", &mut body)?;
+    let status = Connection::open(address, timeout)?.call("GET", path, b"", &mut body)?;
     Ok((status, body))
 }
 

@@ -7,8 +7,15 @@
 //! ```
 //! [`Server`] runs any program that listens on TCP, so benchmarks run Willow and other servers in the same way. A
 //! [`Cluster`] is several Willow nodes on loopback.
+//!
+//! | Server | Address |
+//! |---|---|
+//! | [`Server::willow`], [`Server::start_willow`] | port 0 on an IP address of its own; the log names the port |
+//! | [`Cluster`], [`Server::launch_at`] with [`private_address`] | a reserved port on an IP address of its own |
+//! | [`Server::start`], [`Server::launch`], [`Server::willow_on_localhost`] | a reserved port on 127.0.0.1 |
 #![warn(missing_docs)]
 
+mod address;
 mod cluster;
 mod damage;
 mod http;
@@ -16,6 +23,7 @@ mod os;
 mod postgres;
 pub mod promises;
 
+pub use address::{free_address, private_address, private_ip};
 pub use cluster::{Cluster, ClusterOptions, NodeState};
 pub use damage::Damage;
 pub use http::Connection;
@@ -24,11 +32,9 @@ pub use postgres::Postgres;
 use std::{
     fs::{File, OpenOptions},
     io::Write as _,
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
-    ops::Range,
+    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
-    process::{self, Child, Command, Stdio},
-    sync::{Mutex, PoisonError},
+    process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -39,7 +45,7 @@ use tempfile::TempDir;
 /// Longest wait until a server listens: the machine may be busy, or the log long.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest wait for a server to end after SIGTERM. Willow gives running requests 10 s.
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server process. Dropping it stops the process.
 #[derive(Debug)]
@@ -52,8 +58,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts `program` and waits until it listens. `arguments` makes its arguments from its folder and its address.
-    /// Its output goes to `log` in the folder.
+    /// Starts `program` on 127.0.0.1 and waits until it listens. `arguments` makes its arguments from its folder and its
+    /// address. Its output goes to `log` in the folder.
     ///
     /// # Errors
     /// If the program cannot be started, ends, or does not listen in time. The error names the program.
@@ -74,9 +80,20 @@ impl Server {
         program: impl Into<PathBuf>,
         arguments: impl FnOnce(&Path, SocketAddr) -> anyhow::Result<Vec<String>>,
     ) -> anyhow::Result<Self> {
+        Self::launch_at(program, free_address()?, arguments)
+    }
+
+    /// As [`Server::launch`], at this address.
+    ///
+    /// # Errors
+    /// If the program cannot be started.
+    pub fn launch_at(
+        program: impl Into<PathBuf>,
+        address: SocketAddr,
+        arguments: impl FnOnce(&Path, SocketAddr) -> anyhow::Result<Vec<String>>,
+    ) -> anyhow::Result<Self> {
         let program = program.into();
         let dir = tempfile::Builder::new().prefix("server-").tempdir_in(scratch()?)?;
-        let address = free_address()?;
         let arguments = arguments(dir.path(), address)?;
         let child = spawn(&program, &arguments, dir.path())?;
         Ok(Self { program, arguments, address, dir, child })
@@ -87,10 +104,35 @@ impl Server {
     /// # Errors
     /// As [`Server::start`].
     pub fn willow(program: impl Into<PathBuf>) -> anyhow::Result<Self> {
-        Self::start(program, |dir, address| {
-            let data = dir.join("data").display().to_string();
-            Ok(vec!["server".into(), "--data-dir".into(), data, "--listen".into(), address.to_string()])
-        })
+        Self::start_willow(program, default_arguments)
+    }
+
+    /// As [`Server::willow`], on 127.0.0.1, for clients that accept no other host.
+    ///
+    /// # Errors
+    /// As [`Server::start`].
+    pub fn willow_on_localhost(program: impl Into<PathBuf>) -> anyhow::Result<Self> {
+        Self::start(program, default_arguments)
+    }
+
+    /// As [`Server::start`], for a program that runs `willow server`. The server listens on port 0 of an IP address of
+    /// its own, and restarts on the port that it got.
+    ///
+    /// # Errors
+    /// As [`Server::start`].
+    pub fn start_willow(
+        program: impl Into<PathBuf>,
+        arguments: impl FnOnce(&Path, SocketAddr) -> anyhow::Result<Vec<String>>,
+    ) -> anyhow::Result<Self> {
+        // On an IP address that tests share, only a reserved port is still free at a restart.
+        let Some(ip) = private_ip() else { return Self::start(program, arguments) };
+        let any_port = SocketAddr::from((ip, 0));
+        let mut server = Self::launch_at(program, any_port, arguments)?;
+        server.address = server.wait_for_start(|server| announced_address(&server.log()))?;
+        for argument in &mut server.arguments {
+            *argument = argument.replace(&any_port.to_string(), &server.address.to_string());
+        }
+        Ok(server)
     }
 
     /// The address at which the server listens.
@@ -149,10 +191,10 @@ impl Server {
     /// # Errors
     /// As [`Server::start`].
     pub fn restart(&mut self) -> anyhow::Result<Duration> {
-        let began = Instant::now();
+        let start = Instant::now();
         self.relaunch()?;
         self.wait_until_it_listens()?;
-        Ok(began.elapsed())
+        Ok(start.elapsed())
     }
 
     /// As [`Server::restart`], but does not wait.
@@ -170,8 +212,8 @@ impl Server {
     /// # Errors
     /// If the server was started without this option.
     pub fn change_option(&mut self, option: &str, value: String) -> anyhow::Result<()> {
-        let place = self.arguments.iter().position(|argument| argument == option);
-        let argument = place.and_then(|place| self.arguments.get_mut(place + 1));
+        let position = self.arguments.iter().position(|argument| argument == option);
+        let argument = position.and_then(|position| self.arguments.get_mut(position + 1));
         *argument.with_context(|| format!("the server was started without {option}"))? = value;
         Ok(())
     }
@@ -256,7 +298,7 @@ impl Server {
             std::thread::sleep(Duration::from_millis(10));
         }
         if self.kill().is_err() {
-            // The terminal may be closed. Then there is no place to report this.
+            // The terminal may be closed. Then this cannot be reported.
             let _said = writeln!(std::io::stderr(), "process {} did not stop", self.child.id());
         }
     }
@@ -266,18 +308,21 @@ impl Server {
     /// # Errors
     /// If the server ends, or does not listen in time.
     pub fn wait_until_it_listens(&mut self) -> anyhow::Result<()> {
+        self.wait_for_start(|server| TcpStream::connect(server.address).ok().map(drop))
+    }
+
+    /// Waits until `check` returns a value, while the process runs.
+    fn wait_for_start<T>(&mut self, check: impl Fn(&Self) -> Option<T>) -> anyhow::Result<T> {
         let program = self.program.display();
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            let listens = TcpStream::connect(self.address).is_ok();
-            // Check the process after connecting: another program may have taken the address, and this server then
-            // ended.
+            let found = check(self);
+            // Check the process afterwards: another program may have taken the address, and this server then ended.
             if let Some(status) = self.child.try_wait()? {
-                let log = std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default();
-                bail!("{program} ended with {status}:\n{log}");
+                bail!("{program} ended with {status}:\n{}", self.log());
             }
-            if listens {
-                return Ok(());
+            if let Some(found) = found {
+                return Ok(found);
             }
             if Instant::now() > deadline {
                 bail!("{program} does not listen on {} within {START_TIMEOUT:?}", self.address);
@@ -300,29 +345,16 @@ fn spawn(program: &Path, arguments: &[String], dir: &Path) -> anyhow::Result<Chi
     command.spawn().with_context(|| format!("start {}", program.display()))
 }
 
-/// Reserves an address on loopback for as long as this process lives, so that a server can also return to it after it was killed.
-///
-/// The port is below the range from which systems assign port 0 and outgoing connections. The reservation is a UDP socket on the
-/// same port: it excludes every other process that calls this function, and leaves the TCP port free.
-///
-/// # Errors
-/// If no address is free.
-pub fn free_address() -> anyhow::Result<SocketAddr> {
-    const PORTS: Range<u32> = 10_000..32_768;
-    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
-    // Each process starts elsewhere, so that a port is not used again while connections to it are still closing.
-    let first = process::id().wrapping_mul(16);
-    let ports = (0..PORTS.end - PORTS.start).map(|at| PORTS.start + first.wrapping_add(at) % (PORTS.end - PORTS.start));
-    for port in ports {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, u16::try_from(port)?));
-        if let Ok(reservation) = UdpSocket::bind(address)
-            && TcpListener::bind(address).is_ok()
-        {
-            RESERVED.lock().unwrap_or_else(PoisonError::into_inner).push(reservation);
-            return Ok(address);
-        }
-    }
-    bail!("no port on loopback is free")
+#[expect(clippy::unnecessary_wraps, reason = "the signature that `Server::start` expects")]
+fn default_arguments(dir: &Path, address: SocketAddr) -> anyhow::Result<Vec<String>> {
+    let data = dir.join("data").display().to_string();
+    Ok(vec!["server".into(), "--data-dir".into(), data, "--listen".into(), address.to_string()])
+}
+
+/// The address in the line `willow listens on URL`, once the server has written the whole line.
+fn announced_address(log: &str) -> Option<SocketAddr> {
+    let (url, _) = log.split_once("willow listens on ")?.1.split_once('\n')?;
+    url.split_once("://")?.1.parse().ok()
 }
 
 /// A folder on the disk of the build, not in memory, so that fsync does real work.
@@ -338,10 +370,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reserved_address_is_not_given_out_again() {
-        let address = free_address().expect("a port");
-        assert!(UdpSocket::bind(address).is_err());
-        assert_ne!(free_address().expect("a port"), address);
+    fn the_address_is_read_only_from_a_whole_line() {
+        assert_eq!(announced_address("starting\nwillow listens on http://127.1.2.3:40"), None);
+        assert_eq!(
+            announced_address("starting\nwillow listens on http://127.1.2.3:4000\n"),
+            "127.1.2.3:4000".parse().ok()
+        );
     }
 
     #[test]

@@ -100,7 +100,7 @@ struct Folder(PathBuf);
 
 impl Reader {
     fn new(willow: &Path, has_server: bool) -> anyhow::Result<Self> {
-        let server = has_server.then(|| Server::willow(willow)).transpose()?;
+        let server = has_server.then(|| Server::willow_on_localhost(willow)).transpose()?;
         let free = || free_address().map(|address| address.port().to_string());
         let port = server.as_ref().map_or_else(free, |server| Ok(server.address().port().to_string()))?;
         let mut replaced =
