@@ -11,8 +11,9 @@ use willow_sim::{
 };
 
 use crate::{
-    cluster::{Cluster, NODES, once},
+    cluster::{Cluster, once},
     names::{Names, STAGE},
+    net::NODES,
     recorder::Recorder,
     wire::{self, Answers, CallError, Request},
 };

@@ -16,12 +16,10 @@ use willow_api::cluster::{Cluster as Status, HealthState, LeavingReply, Role};
 use willow_client::{Client, Options, RetryPolicy};
 use willow_harness::{Damage, Server, free_address};
 
-use crate::net::Net;
+use crate::net::{NODES, Net};
 
 /// Starts a server that is not ended when it reaches its limit for the size of files: see [`crate::disks`].
 const LAUNCH: &str = r#"trap "" XFSZ; exec "$0" "$@""#;
-/// Number of nodes.
-pub(crate) const NODES: usize = 3;
 /// The Raft group with all data.
 const DATA: u32 = 1;
 /// A node counts as caught up if it lags by at most this many entries.
@@ -119,6 +117,17 @@ impl Cluster {
     /// The URLs for clients.
     pub(crate) fn urls(&self) -> Vec<String> {
         self.0.nodes.iter().map(|node| node.url.clone()).collect()
+    }
+
+    /// A client with many retries, for the preparation and the final checks.
+    pub(crate) fn retrying_client(&self) -> anyhow::Result<Client> {
+        self.retrying_client_in(self.space())
+    }
+
+    /// As [`Cluster::retrying_client`], for another space.
+    pub(crate) fn retrying_client_in(&self, space: Option<&str>) -> anyhow::Result<Client> {
+        let (retry, space) = (RetryPolicy { attempts: 60, ..RetryPolicy::default() }, space.map(str::to_owned));
+        Ok(Client::with_options(&self.0.nodes[0].url, Options { retry, space, ..Options::default() })?)
     }
 
     /// How often a node was restarted.

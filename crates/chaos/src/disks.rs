@@ -20,10 +20,9 @@ use willow_client::Client;
 use willow_model::KeyValues;
 
 use crate::{
-    cluster::{Cluster, NODES, once},
-    faults::Kind,
+    cluster::{Cluster, once},
+    net::NODES,
     recorder::Recorder,
-    round::stubborn,
 };
 
 /// The longest time for a call while the disk of one node takes no writes.
@@ -41,12 +40,24 @@ const FILL_ITEM_BYTES: usize = 500_000;
 /// The queue that fills the log.
 const QUEUE: &str = "filler";
 
+/// Why a disk takes no writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    Full,
+    ReadOnly,
+}
+
 /// Keeps the disk of a node from taking writes. Each call must still get its answer soon, whichever node it is sent to. The
 /// caller restarts the node.
-pub(crate) async fn stop_writes(cluster: &Cluster, recorder: &Recorder, node: usize, kind: Kind) -> anyhow::Result<()> {
-    if kind == Kind::FullDisk {
+pub(crate) async fn stop_writes(
+    cluster: &Cluster,
+    recorder: &Recorder,
+    node: usize,
+    fault: DiskFault,
+) -> anyhow::Result<()> {
+    if fault == DiskFault::Full {
         cluster.limit_file_size(node, Some(NO_SEGMENT_BYTES))?;
-        fill(&stubborn(cluster)?).await.context("fill the log")?;
+        fill(&cluster.retrying_client()?).await.context("fill the log")?;
     } else {
         cluster.limit_file_size(node, Some(0))?;
     }
@@ -56,13 +67,15 @@ pub(crate) async fn stop_writes(cluster: &Cluster, recorder: &Recorder, node: us
             let began = Instant::now();
             if let Err(error) = take_lock(&client).await {
                 let took = began.elapsed();
-                recorder.stuck(format!("{kind:?} of node {node}: node {asked} gives no lock after {took:?}: {error}"));
+                recorder.stuck(format!(
+                    "{fault:?} disk of node {node}: node {asked} gives no lock after {took:?}: {error}"
+                ));
             }
         }
         sleep(PAUSE).await;
     }
-    if kind == Kind::FullDisk {
-        stubborn(cluster)?.queue(QUEUE).delete(None).await?;
+    if fault == DiskFault::Full {
+        cluster.retrying_client()?.queue(QUEUE).delete(None).await?;
     }
     Ok(())
 }

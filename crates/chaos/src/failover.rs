@@ -20,7 +20,10 @@ use willow_api::lock::{AcquireReply, AcquireRequest};
 use willow_client::{Client, Error};
 use willow_model::KeyValues;
 
-use crate::cluster::{Cluster, NODES, once};
+use crate::{
+    cluster::{Cluster, once},
+    net::NODES,
+};
 
 /// Shortest pause between two requests through a surviving node.
 const EVERY: Duration = Duration::from_millis(10);

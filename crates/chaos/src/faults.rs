@@ -10,10 +10,10 @@ use willow_harness::Damage;
 use willow_sim::history::Micros;
 
 use crate::{
-    cluster::{Cluster, NODES},
-    disks,
+    cluster::Cluster,
+    disks::{self, DiskFault},
     failover::{self, FailOver, Victim},
-    net::Link,
+    net::{Link, NODES},
     recorder::Recorder,
 };
 
@@ -214,7 +214,8 @@ impl Nemesis<'_> {
             Kind::FullDisk | Kind::ReadOnlyDisk => {
                 // With another node down, there would be no majority of disks.
                 self.cluster.await_whole(WHOLE).await?;
-                disks::stop_writes(self.cluster, self.recorder, node, kind).await?;
+                let fault = if kind == Kind::FullDisk { DiskFault::Full } else { DiskFault::ReadOnly };
+                disks::stop_writes(self.cluster, self.recorder, node, fault).await?;
                 self.cluster.limit_file_size(node, None)?;
                 // What could not be written is only trusted again after a restart.
                 self.kill(&[node], false).await?;

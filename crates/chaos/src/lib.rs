@@ -21,6 +21,7 @@ mod host;
 mod moves;
 mod names;
 mod net;
+mod os;
 mod plot;
 mod recorder;
 mod report;
@@ -139,7 +140,7 @@ pub async fn run(willow: &Path, options: &Options) -> anyhow::Result<Report> {
     if options.moves > 0 {
         moves::prepare(&cluster).await?;
     }
-    names::prepare(&round::stubborn(&cluster)?).await?;
+    names::prepare(&cluster.retrying_client()?).await?;
     let recorder = Recorder::new();
     let progress = ProgressBar::new_spinner();
     let shown = tokio::spawn(show(progress.clone(), recorder.clone()));
@@ -191,7 +192,7 @@ async fn rounds(
             // An incomplete round breaks promises that it would have kept at the end, so its history is only for
             // people.
             let file = keep(&options.folder, number, &history)?;
-            let logs = (0..cluster::NODES).map(|node| format!("node {node}:\n{}\n", cluster.log(node, 12)));
+            let logs = (0..net::NODES).map(|node| format!("node {node}:\n{}\n", cluster.log(node, 12)));
             let logs = logs.collect::<String>();
             report.add_failure(format!("round {number} could not go on ({}): {error:#}\n{logs}", file.display()));
             break;

@@ -20,7 +20,7 @@ use willow_client::{
 };
 use willow_model::KeyValues;
 
-use crate::{cluster::Cluster, recorder::Recorder, round::stubborn_in};
+use crate::{cluster::Cluster, recorder::Recorder};
 
 /// The space of the clients.
 pub(crate) const SPACE: &str = "clients";
@@ -34,7 +34,7 @@ const LOOK: Duration = Duration::from_millis(20);
 /// Creates the space of the clients.
 pub(crate) async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
     let space = CreateSpaceRequest { name: SPACE.to_owned(), request_id: None };
-    stubborn_in(cluster, None)?.create_space(&space).await?;
+    cluster.retrying_client_in(None)?.create_space(&space).await?;
     Ok(())
 }
 
@@ -47,7 +47,7 @@ pub(crate) async fn run(
     until: Instant,
     moves: &AtomicU64,
 ) -> anyhow::Result<()> {
-    let admin = stubborn_in(cluster, None)?;
+    let admin = cluster.retrying_client_in(None)?;
     let mut number = 0;
     while Instant::now() < until {
         sleep(Duration::from_millis(rng.random_range(0..PAUSE_MS))).await;
@@ -87,7 +87,7 @@ async fn isolate(admin: &Client, name: &str, nodes: Vec<u64>) -> anyhow::Result<
 /// Takes a lock in a new space, moves the space, and checks that the lock is still held. The next token must be greater.
 async fn short_lived(cluster: &Cluster, admin: &Client, name: &str, nodes: Vec<u64>) -> anyhow::Result<()> {
     admin.create_space(&CreateSpaceRequest { name: name.to_owned(), request_id: None }).await?;
-    let client = stubborn_in(cluster, Some(name))?;
+    let client = cluster.retrying_client_in(Some(name))?;
     let take = async |name: &str| {
         let key_values = Some(KeyValues::user([("name", name)])?.into());
         let request = AcquireRequest { key_values, ttl_ms: Some(300_000), ..AcquireRequest::default() };

@@ -18,7 +18,6 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -30,7 +29,10 @@ use tokio::{
     task::JoinHandle,
 };
 
-use crate::cluster::NODES;
+use crate::os;
+
+/// Number of nodes.
+pub(crate) const NODES: usize = 3;
 
 /// Number of bytes that are copied at once.
 const CHUNK: usize = 64 << 10;
@@ -159,8 +161,8 @@ impl Net {
 
     /// The node whose process has the socket `local`, which is connected to `remote`.
     fn whose(&self, local: SocketAddr, remote: SocketAddr) -> Option<usize> {
-        let inode = inode(local, remote).ok().flatten()?;
-        (0..NODES).find(|node| has_socket(self.0.pids[*node].load(Ordering::Relaxed), &inode))
+        let inode = os::socket_inode(local, remote).ok().flatten()?;
+        (0..NODES).find(|node| os::has_socket(self.0.pids[*node].load(Ordering::Relaxed), &inode))
     }
 }
 
@@ -189,29 +191,6 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut link: watch::
             return;
         }
     }
-}
-
-/// The inode of a TCP socket, from the system's table.
-fn inode(local: SocketAddr, remote: SocketAddr) -> anyhow::Result<Option<String>> {
-    let (local, remote) = (in_table(local)?, in_table(remote)?);
-    let table = std::fs::read_to_string("/proc/net/tcp")?;
-    let row = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let mut rows = row.filter(|row| row.get(1) == Some(&&*local) && row.get(2) == Some(&&*remote));
-    Ok(rows.next().and_then(|row| row.get(9).map(|inode| (*inode).to_owned())))
-}
-
-/// An address in the format of `/proc/net/tcp`.
-fn in_table(address: SocketAddr) -> anyhow::Result<String> {
-    let SocketAddr::V4(address) = address else { anyhow::bail!("{address} is not IPv4") };
-    let ip = u32::from_ne_bytes(address.ip().octets());
-    Ok(format!("{ip:08X}:{:04X}", address.port()))
-}
-
-fn has_socket(pid: u32, inode: &str) -> bool {
-    let wanted = format!("socket:[{inode}]");
-    let files = std::fs::read_dir(format!("/proc/{pid}/fd")).context("the process is gone");
-    let Ok(files) = files else { return false };
-    files.flatten().any(|file| std::fs::read_link(file.path()).is_ok_and(|link| link.as_os_str() == &*wanted))
 }
 
 #[cfg(test)]

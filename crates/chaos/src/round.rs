@@ -7,7 +7,7 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
-use willow_client::{Client, Options, RetryPolicy};
+use willow_client::{Client, Options};
 use willow_sim::{
     history::{Action, Answer, Delivery, Digest, Mode, Outcome},
     scripts::Actor,
@@ -16,10 +16,11 @@ use willow_sim::{
 use crate::{
     caller::{Caller, Shared},
     census::{self, Consistency},
-    cluster::{Cluster, NODES},
+    cluster::Cluster,
     faults::{Done, Kind, Nemesis},
     moves,
     names::{self, Names, STAGE},
+    net::NODES,
     recorder::Recorder,
     scripts::{self, LoadOptions},
     wire::Request,
@@ -59,8 +60,8 @@ pub(crate) async fn play(
 ) -> anyhow::Result<()> {
     let mut rng = StdRng::seed_from_u64(plan.seed ^ u64::from(plan.number) << 32);
     let names = Names::new(plan.number);
-    let stubborn = stubborn(cluster)?;
-    names.prepare(&stubborn).await?;
+    let client = cluster.retrying_client()?;
+    names.prepare(&client).await?;
     recorder.begin(names::setup());
     let (end, over) = tokio::sync::watch::channel(false);
     let shared = Arc::new(Shared { cluster: cluster.clone(), names: names.clone(), recorder: recorder.clone(), over });
@@ -98,23 +99,11 @@ pub(crate) async fn play(
     end.send_replace(true);
     clients.await??;
     let seed = rng.random();
-    settle(&shared, &stubborn, seed, plan.bound).await?;
+    settle(&shared, &client, seed, plan.bound).await?;
     let ended_us = recorder.now_us();
     recorder.facts(|facts| facts.ended_us = ended_us);
-    names.clear(&stubborn).await?;
+    names.clear(&client).await?;
     Ok(())
-}
-
-/// A client that does not give up soon, for the preparation and the final checks.
-pub(crate) fn stubborn(cluster: &Cluster) -> anyhow::Result<Client> {
-    stubborn_in(cluster, cluster.space())
-}
-
-/// As [`stubborn`], for another space.
-pub(crate) fn stubborn_in(cluster: &Cluster, space: Option<&str>) -> anyhow::Result<Client> {
-    let (retry, space) = (RetryPolicy { attempts: 60, ..RetryPolicy::default() }, space.map(str::to_owned));
-    let url = cluster.urls().swap_remove(0);
-    Ok(Client::with_options(&url, Options { retry, space, ..Options::default() })?)
 }
 
 /// Checks that everything works after all leases have ended, and counts what is stored.
