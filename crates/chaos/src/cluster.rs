@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use willow_api::cluster::{Cluster as Status, HealthState, LeavingReply, Role};
 use willow_client::{Client, Options, RetryPolicy};
-use willow_harness::{Damage, Server, free_address};
+use willow_harness::{Damage, Server, private_address};
 
 use crate::net::{NODES, Net};
 
@@ -64,11 +64,11 @@ pub(crate) fn once(timeout: Duration) -> Options {
 impl Cluster {
     /// Starts three nodes without data. Returns when all of them vote.
     pub(crate) async fn start(willow: &Path, space: Option<&'static str>) -> anyhow::Result<Self> {
-        let peers = [free_address()?, free_address()?, free_address()?];
+        let peers = [private_address()?, private_address()?, private_address()?];
         let net = Net::start(peers).await?;
         let mut nodes = Vec::new();
         for (place, peer_listen) in peers.into_iter().enumerate() {
-            let server = Server::launch("sh", |dir, address| {
+            let server = Server::launch_at("sh", private_address()?, |dir, address| {
                 let flags = [
                     ("--data-dir", dir.join("data").display().to_string()),
                     ("--listen", address.to_string()),

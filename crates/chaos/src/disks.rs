@@ -25,8 +25,6 @@ use crate::{
     recorder::Recorder,
 };
 
-/// The longest time for a call while the disk of one node takes no writes.
-const SOON: Duration = Duration::from_secs(2);
 /// How often each node is asked for a lock.
 const ROUNDS: u32 = 20;
 /// The pause between two rounds.
@@ -47,13 +45,14 @@ pub(crate) enum DiskFault {
     ReadOnly,
 }
 
-/// Keeps the disk of a node from taking writes. Each call must still get its answer soon, whichever node it is sent to. The
-/// caller restarts the node.
+/// Keeps the disk of a node from taking writes. Each call must still get its response within `bound`, whichever node it
+/// is sent to. The caller restarts the node.
 pub(crate) async fn stop_writes(
     cluster: &Cluster,
     recorder: &Recorder,
     node: usize,
     fault: DiskFault,
+    bound: Duration,
 ) -> anyhow::Result<()> {
     if fault == DiskFault::Full {
         cluster.limit_file_size(node, Some(NO_SEGMENT_BYTES))?;
@@ -63,9 +62,9 @@ pub(crate) async fn stop_writes(
     }
     for _ in 0..ROUNDS {
         for asked in 0..NODES {
-            let client = Client::with_options(&cluster.urls()[asked], once(SOON))?;
+            let client = Client::with_options(&cluster.urls()[asked], once(bound))?;
             let began = Instant::now();
-            if let Err(error) = take_lock(&client).await {
+            if let Err(error) = take_lock(&client, bound).await {
                 let took = began.elapsed();
                 recorder.stuck(format!(
                     "{fault:?} disk of node {node}: node {asked} gives no lock after {took:?}: {error}"
@@ -81,12 +80,12 @@ pub(crate) async fn stop_writes(
 }
 
 /// Takes a lock that nobody else uses, and releases it.
-async fn take_lock(client: &Client) -> Result<(), willow_client::Error> {
+async fn take_lock(client: &Client, ttl: Duration) -> Result<(), willow_client::Error> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let key_values = KeyValues::user([("disk", number.to_string())]).expect("a number is a valid value");
-    let request =
-        AcquireRequest { key_values: Some(key_values.into()), ttl_ms: Some(2_000), ..AcquireRequest::default() };
+    let ttl_ms = u64::try_from(ttl.as_millis()).ok();
+    let request = AcquireRequest { key_values: Some(key_values.into()), ttl_ms, ..AcquireRequest::default() };
     let reply = client.locks().acquire(&request).await?;
     client.sessions().end(reply.session).await.map(drop)
 }

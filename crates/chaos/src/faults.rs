@@ -124,6 +124,8 @@ pub(crate) struct Nemesis<'a> {
     pub(crate) rng: StdRng,
     /// If not empty, only these faults happen, one after the other. Otherwise, faults are chosen by their weights.
     pub(crate) only: &'a [Kind],
+    /// Longest time for a call while the disk of one node takes no writes.
+    pub(crate) disk_bound: Duration,
 }
 
 impl Nemesis<'_> {
@@ -215,7 +217,7 @@ impl Nemesis<'_> {
                 // With another node down, there would be no majority of disks.
                 self.cluster.await_whole(WHOLE).await?;
                 let fault = if kind == Kind::FullDisk { DiskFault::Full } else { DiskFault::ReadOnly };
-                disks::stop_writes(self.cluster, self.recorder, node, fault).await?;
+                disks::stop_writes(self.cluster, self.recorder, node, fault, self.disk_bound).await?;
                 self.cluster.limit_file_size(node, None)?;
                 // What could not be written is only trusted again after a restart.
                 self.kill(&[node], false).await?;

@@ -92,6 +92,9 @@ pub struct Options {
     /// Longest time for anything after all faults have ended, in seconds
     #[arg(long, default_value_t = 10)]
     pub bound_seconds: u64,
+    /// Longest time for a call while the disk of one node takes no writes, in seconds
+    #[arg(long, default_value_t = 2)]
+    pub disk_bound_seconds: u64,
     /// The clients
     #[command(flatten)]
     pub load: LoadOptions,
@@ -101,7 +104,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// A short run with few clients for tests. It has one round, with generous time limits for busy machines.
+    /// A short run with few clients for tests. Its time limits are generous, and a busy machine gets more rounds if
+    /// the first one has done too little.
     #[must_use]
     pub fn brief(seed: u64, seconds: u64) -> Self {
         let load = LoadOptions {
@@ -116,16 +120,30 @@ impl Options {
         Self {
             seed,
             seconds,
-            faults: 0,
-            acquisitions: 0,
-            items: 0,
-            most_seconds: seconds,
+            faults: 1,
+            acquisitions: 20,
+            items: 20,
+            most_seconds: 180,
             moves: 0,
             round_seconds: seconds,
             only: Vec::new(),
             bound_seconds: 120,
+            disk_bound_seconds: 30,
             load,
             folder: std::env::temp_dir().join("willow-chaos"),
+        }
+    }
+
+    fn plan<'a>(&self, number: u32, length: Duration, only: &'a [Kind], moves: &'a AtomicU64) -> round::Plan<'a> {
+        round::Plan {
+            number,
+            seed: self.seed,
+            length,
+            bound: Duration::from_secs(self.bound_seconds),
+            disk_bound: Duration::from_secs(self.disk_bound_seconds),
+            load: self.load,
+            only,
+            moves: (self.moves > 0).then_some(moves),
         }
     }
 }
@@ -178,10 +196,8 @@ async fn rounds(
         let length = Duration::from_secs(options.round_seconds);
         // The last round only takes the remaining time, unless another minimum is not reached.
         let length = if left.is_zero() { length } else { length.min(left) };
-        let bound = Duration::from_secs(options.bound_seconds);
-        let counted = (options.moves > 0).then_some(&moves);
-        let plan =
-            round::Plan { number, seed: options.seed, length, bound, load: options.load, only: &only, moves: counted };
+
+        let plan = options.plan(number, length, &only, &moves);
         let played = round::play(plan, cluster, recorder, &mut all).await;
         let history = recorder.take();
         load += length;

@@ -28,6 +28,7 @@ use tokio::{
     sync::watch,
     task::JoinHandle,
 };
+use willow_harness::private_ip;
 
 use crate::os;
 
@@ -83,9 +84,9 @@ impl Net {
         Ok(net)
     }
 
-    /// Starts a proxy at a free address.
+    /// Starts a proxy on an IP address of its own, so that no other server gets its address when it is closed.
     async fn listen(&self, to: usize, target: SocketAddr) -> anyhow::Result<Proxy> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let listener = TcpListener::bind((private_ip().unwrap_or(Ipv4Addr::LOCALHOST), 0)).await?;
         let addr = listener.local_addr()?;
         let accepting = tokio::spawn(self.clone().accept(listener, to, target));
         Ok(Proxy { addr, target, accepting })

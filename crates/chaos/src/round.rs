@@ -32,6 +32,8 @@ const LEASES: Duration = Duration::from_secs(4);
 const AFTER: Duration = Duration::from_secs(2);
 /// Pause between two checks.
 const LOOK: Duration = Duration::from_millis(100);
+/// Longest wait for an item in the final checks. A client would split a longer wait into several calls.
+const LONGEST_WAIT: Duration = Duration::from_secs(20);
 /// The number of the client that makes the final checks.
 const PROBER: u32 = 1000;
 
@@ -44,6 +46,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) length: Duration,
     /// Longest time for anything after the last fault.
     pub(crate) bound: Duration,
+    /// Longest time for a call while the disk of one node takes no writes.
+    pub(crate) disk_bound: Duration,
     pub(crate) load: LoadOptions,
     /// If not empty, only these faults happen.
     pub(crate) only: &'a [Kind],
@@ -70,7 +74,13 @@ pub(crate) async fn play(
         let shared = Arc::clone(&shared);
         tokio::spawn(async move { scripts::run(plan.load, &shared, seed).await })
     };
-    let mut nemesis = Nemesis { cluster, recorder, rng: StdRng::seed_from_u64(rng.random()), only: plan.only };
+    let mut nemesis = Nemesis {
+        cluster,
+        recorder,
+        rng: StdRng::seed_from_u64(rng.random()),
+        only: plan.only,
+        disk_bound: plan.disk_bound,
+    };
     let until = Instant::now() + plan.length;
     let moving = async {
         match plan.moves {
@@ -112,7 +122,7 @@ async fn settle(shared: &Arc<Shared>, client: &Client, seed: u64, bound: Duratio
     let mut prober = Caller::new(PROBER, Arc::clone(shared), seed)?;
     nothing_is_held(shared, client, bound).await?;
     locks_are_free(&mut prober).await;
-    work_is_handed_out(&mut prober).await;
+    work_is_handed_out(&mut prober, bound).await;
     let census = census::take(client, &shared.names, Consistency::Linearizable).await?;
     shared.recorder.facts(|facts| facts.census = Some(census));
     level(shared, bound).await
@@ -158,7 +168,7 @@ async fn locks_are_free(prober: &mut Caller) {
 }
 
 /// Takes all items, and checks that waiting consumers get new ones.
-async fn work_is_handed_out(prober: &mut Caller) {
+async fn work_is_handed_out(prober: &mut Caller, bound: Duration) {
     let queue = prober.shared.names.work.clone();
     for _ in 0..200 {
         let action = Action::Dequeue { queue: queue.clone(), max_items: 50, lease_ms: 5000, wait_ms: 0 };
@@ -171,7 +181,8 @@ async fn work_is_handed_out(prober: &mut Caller) {
         prober.batch(Request::Ack(queue.clone(), actions.clone()), actions, Duration::ZERO).await;
     }
     let mut other = prober.other();
-    let action = Action::Dequeue { queue: queue.clone(), max_items: 1, lease_ms: 60_000, wait_ms: 4000 };
+    let wait_ms = bound.min(LONGEST_WAIT).as_secs() * 1000;
+    let action = Action::Dequeue { queue: queue.clone(), max_items: 1, lease_ms: 60_000, wait_ms };
     let brings = async {
         sleep(Duration::from_millis(300)).await;
         let (channel, data) = (STAGE.updated[0].to_owned(), other.label());
