@@ -12,7 +12,7 @@ use std::{
 use tempfile::TempDir;
 use willow_api::access::CreateTokenRequest;
 use willow_client::{Client, Options, Pem, Token};
-use willow_harness::Server;
+use willow_harness::{Server, private_address};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 /// Long enough for anything that ends at all, on a busy machine.
@@ -160,9 +160,9 @@ fn an_operator_can_choose_the_token_of_the_first_administrator() {
 /// In Kubernetes, for example, all nodes start with the same settings, at the same time.
 #[test]
 fn nodes_with_the_same_settings_form_one_cluster_with_one_administrator() {
-    let peers: Vec<_> = (0..3).map(|_| willow_harness::free_address().expect("an address").to_string()).collect();
+    let peers: Vec<_> = (0..3).map(|_| private_address().expect("an address").to_string()).collect();
     let start = |peer: &String| {
-        Server::launch(PROGRAM, |dir, address| {
+        Server::launch_at(PROGRAM, private_address()?, |dir, address| {
             let (data, listen) = (dir.join("data").display().to_string(), address.to_string());
             let server = ["server", "--data-dir", &data, "--listen", &listen, "--tls-at-proxy", "--bootstrap"];
             let node = ["--peer-insecure", "--peer-listen", peer, "--join", &peers.join(",")];
@@ -279,17 +279,14 @@ fn a_context_has_a_server_and_keeps_its_token_from_others() {
     let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("an address");
     let url = format!("http://{}", other.local_addr().expect("an address"));
     let reached = std::thread::spawn(move || first_request(&other));
-    let done = user.run("queue list --timeout 1s", "", &[("WILLOW_SERVER", &url)]);
+    let done = user.run("queue list", "", &[("WILLOW_SERVER", &url)]);
     let request = reached.join().expect("a request");
     assert!(done.code == Some(5) && !request.contains("authorization"), "{done:?} {request}");
 
-    let elsewhere = [("WILLOW_SERVER", "http://127.0.0.1:1"), ("WILLOW_TOKEN", "wrong")];
+    let unused = format!("http://{}", private_address().expect("an address"));
+    let elsewhere = [("WILLOW_SERVER", &*unused), ("WILLOW_TOKEN", "wrong")];
     let name = user.server.address().to_string();
-    assert_eq!(
-        user.run("queue list --timeout 1s", "", &elsewhere).code,
-        Some(5),
-        "the environment overrides the context in use"
-    );
+    assert_eq!(user.run("queue list", "", &elsewhere).code, Some(5), "the environment overrides the context in use");
     let done = user.run(&format!("context use {name}"), "", &elsewhere);
     assert!(done.stderr.contains("WILLOW_SERVER is set") && done.stderr.contains("WILLOW_TOKEN is set"), "{done:?}");
     let done = user.run(&format!("queue list --context {name}"), "", &elsewhere);
@@ -323,7 +320,7 @@ async fn a_client_uses_the_new_token_as_soon_as_it_is_in_the_file() {
 // With one thread, the clients could not close their connections while the test waits for the server to stop.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_is_in_no_log_no_metric_no_help_and_no_argument() {
-    let server = Server::start("env", |dir, address| {
+    let server = Server::start_willow("env", |dir, address| {
         let (data, listen) = (dir.join("data").display().to_string(), address.to_string());
         let line = ["RUST_LOG=trace", PROGRAM, "server", "--data-dir", &data, "--listen", &listen, "--audit-log"];
         Ok(line.into_iter().map(str::to_owned).chain([dir.join("audit").display().to_string()]).collect())
@@ -363,9 +360,11 @@ async fn a_token_is_in_no_log_no_metric_no_help_and_no_argument() {
         "read${IFS}a${IFS}b${IFS}c${IFS}willow${IFS}d</proc/$PPID/stat;cat${IFS}/proc/{self,$PPID,$willow}/cmdline";
     let arguments = user.run(&format!("lock run a=b -- bash -c {show}"), "", &variables);
     assert!(["supervise", "lock"].iter().all(|word| arguments.stdout.contains(word)), "{arguments:?}");
-    let audit = std::fs::read_to_string(user.server.dir().join("audit")).expect("the audit log");
+    let read_audit = || std::fs::read_to_string(user.server.dir().join("audit")).expect("the audit log");
+    until(|| read_audit().contains("\"by\":\"ops\""));
+    let audit = read_audit();
     let (log, help) = (user.server.log(), help.concat());
-    assert!(log.contains("TRACE") && audit.contains("\"by\":\"ops\""));
+    assert!(log.contains("TRACE"));
     for (place, text) in
         [("log", log), ("metrics", metrics), ("help", help), ("arguments", arguments.stdout), ("audit", audit)]
     {

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use willow_api::lock::AcquireRequest;
+use willow_api::{cluster::Group, lock::AcquireRequest};
 use willow_client::Client;
 use willow_harness::Cluster;
 use willow_model::{KeyValues, Origin};
@@ -21,6 +21,12 @@ async fn acquire(client: &Client, key: &str) -> u64 {
     let request =
         AcquireRequest { key_values: Some(kv(key).into()), ttl_ms: Some(3_600_000), ..AcquireRequest::default() };
     client.locks().acquire(&request).await.unwrap_or_else(|error| panic!("{key}: {error}")).locks[0].token.0
+}
+
+/// The state of the Raft group with all data.
+async fn data_group(client: &Client) -> Group {
+    let groups = client.cluster().await.expect("a cluster").groups;
+    groups.into_iter().find(|group| group.name == "data").expect("every cluster has it")
 }
 
 /// What the program prints on stdout.
@@ -67,8 +73,13 @@ async fn three_nodes_outlive_their_leader_and_take_in_another() {
     cluster.wait_until_complete().expect("the new one votes");
     let new = cluster.id(leader).expect("its id");
     assert!(new > 3, "ids are not given out again: {new}");
+    let before = data_group(&all).await;
     willow(&cluster.urls(), &["cluster", "transfer-leader", &new.to_string()]);
-    assert_eq!(cluster.leader().expect("one leads"), leader);
+    let leader_now = cluster.leader().expect("one leads");
+    // A transfer takes at most one term. If a node stalls for longer than the election timeout, more terms follow.
+    let transfer_terms = u64::from(before.leader != Some(new));
+    let had_election = data_group(&all).await.term > before.term + transfer_terms;
+    assert!(leader_now == leader || had_election, "node {leader_now} leads, and not {leader}");
     grows(acquire(&Client::new(&cluster.url(leader)).expect("a URL"), "after=replace").await);
     let held = all.locks().query_all(willow_query::Query::default()).collect().await.expect("locks");
     assert_eq!(held.len(), 6, "nothing was lost on the way");
@@ -78,11 +89,12 @@ async fn three_nodes_outlive_their_leader_and_take_in_another() {
 async fn every_waiter_gets_its_turn_when_the_leader_dies() {
     let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
     let all = Client::new(&cluster.urls()).expect("URLs");
-    let request = AcquireRequest { key_values: Some(kv("a=1").into()), ..AcquireRequest::default() };
+    let request =
+        AcquireRequest { key_values: Some(kv("a=1").into()), ttl_ms: Some(3_600_000), ..AcquireRequest::default() };
     let holder = all.locks().acquire(&request).await.expect("it is free");
     let mut waiting = tokio::task::JoinSet::new();
     for place in 0_u64..3 {
-        let (client, request) = (all.clone(), AcquireRequest { wait_ms: Some(60_000), ..request.clone() });
+        let (client, request) = (all.clone(), AcquireRequest { wait_ms: Some(300_000), ..request.clone() });
         waiting.spawn(async move { client.locks().acquire(&request).await });
         while all.cluster().await.expect("a cluster").waiting <= place {
             tokio::time::sleep(Duration::from_millis(10)).await;

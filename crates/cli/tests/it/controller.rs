@@ -36,10 +36,11 @@ const TOLERANT: &str = "tolerant";
 /// Longest wait for anything, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Pause between two checks.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The system releases the lock on the file when this command ends, however that happens. So if the file is locked, work on
-/// the same object is running. There is no version if the worker was killed before it could write it.
+/// the same object is running. There is no version if the worker was killed before it could write it. No command ends
+/// while the file `$LOG.hold` exists.
 const WORK: &str = r#"
 version=$(cat)
 [ "$version" ] || exit 1
@@ -48,6 +49,7 @@ exec 9>>"$LOG.$WILLOW_KEY_object"
 flock --nonblock 9 || echo "beside $run" >>"$LOG"
 echo "start $run" >>"$LOG"
 sleep 0.1 9>&-
+while [ -e "$LOG.hold" ]; do sleep 0.1 9>&-; done
 echo "done $run" >>"$LOG"
 "#;
 
@@ -104,7 +106,16 @@ impl Workers {
         unfinished
     }
 
-    /// Kills a worker in the middle of its work, and starts another one.
+    /// Requests a version, kills a worker in the middle of its work, and starts another one.
+    async fn request_and_replace_one(&mut self, client: &Client, version: u32) {
+        // Otherwise, the workers could finish everything before one is killed.
+        let hold = self.log.with_extension("hold");
+        std::fs::write(&hold, "").expect("a file");
+        request_all(client, version).await;
+        self.replace_one().await;
+        std::fs::remove_file(hold).expect("a file");
+    }
+
     async fn replace_one(&mut self) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -192,14 +203,13 @@ async fn the_newest_version_of_each_object_wins_and_nothing_runs_beside_it() {
         workers.start();
     }
     for version in 1..=VERSIONS {
-        request_all(&client, version).await;
         match version {
-            8 | 16 | 24 => workers.replace_one().await,
-            12 => {
-                let leader = cluster.leader().expect("one leads");
-                cluster.node(leader).kill().expect("it runs");
-            }
-            _ => {}
+            8 | 16 | 24 => workers.request_and_replace_one(&client, version).await,
+            _ => request_all(&client, version).await,
+        }
+        if version == 12 {
+            let leader = cluster.leader().expect("one leads");
+            cluster.node(leader).kill().expect("it runs");
         }
     }
     let only_tainted = |items: &[Item]| matches!(items, [item] if item.key_values == key_values(TAINTED) && item.state == ItemState::Waiting);

@@ -1,6 +1,9 @@
 //! What the program says to somebody who does not know it yet: each of these has puzzled a newcomer.
 
-use std::process::{Command, Output, Stdio};
+use std::{
+    io::{BufRead as _, BufReader},
+    process::{Command, Output, Stdio},
+};
 
 use willow_harness::Server;
 
@@ -48,21 +51,24 @@ fn a_command_that_waits_says_for_whom() {
     willow.ok(&["queue", "create", "q"]);
     willow.ok(&["item", "enqueue", "q", "os=linux"]);
     let waits: [(&[&str], &[&str]); 3] = [
-        (&["lock", "run", "a=b", "--wait", "3s", "--", "true"], &["waiting for the lock, held by:", "ann"]),
+        (&["lock", "run", "a=b", "--wait", "2m", "--", "true"], &["waiting for the lock, held by:", "ann"]),
         (
-            &["hold", "run", "z=1", "--amount", "3", "--wait", "3s", "--", "true"],
+            &["hold", "run", "z=1", "--amount", "3", "--wait", "2m", "--", "true"],
             &["waiting for capacity under:", "few"],
         ),
-        (&["item", "dequeue", "q", "--query", "so = 1", "--wait", "3s"], &["no channel has the key \"so\""]),
+        (&["item", "dequeue", "q", "--query", "so = 1", "--wait", "2m"], &["no channel has the key \"so\""]),
     ];
     let programs = waits.map(|(arguments, _)| {
         let mut command = willow.command(arguments);
         command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the program runs")
     });
-    for (program, (arguments, said)) in programs.into_iter().zip(waits) {
-        let stderr = program.wait_with_output().expect("it ends").stderr;
-        let stderr = String::from_utf8(stderr).expect("text");
-        assert!(said.iter().all(|text| stderr.contains(text)), "{arguments:?}: {stderr}");
+    for (mut program, (arguments, said)) in programs.into_iter().zip(waits) {
+        let (mut lines, mut stderr) = (BufReader::new(program.stderr.take().expect("piped")), String::new());
+        while !said.iter().all(|text| stderr.contains(text)) {
+            assert!(lines.read_line(&mut stderr).expect("text") > 0, "{arguments:?}: {stderr}");
+        }
+        assert!(program.try_wait().expect("a state").is_none(), "{arguments:?} has stopped waiting: {stderr}");
+        program.kill().and_then(|()| program.wait()).expect("it ends");
     }
 }
 
@@ -107,7 +113,7 @@ fn a_waiting_item_says_who_has_the_slot_and_how_many_are_before_it() {
     for job in ["job=1", "job=2", "job=3"] {
         willow.ok(&["item", "enqueue", "q", "os=linux", job]);
     }
-    willow.ok(&["item", "dequeue", "q", "--consumer", "worker-1"]);
+    willow.ok(&["item", "dequeue", "q", "--consumer", "worker-1", "--lease", "1h"]);
     let (_, reasons, place) = willow.run(&["item", "explain", "q", "os=linux", "job=3"]);
     assert!(reasons.contains("one-per-os for os=linux: 1 used") && reasons.contains("at worker-1 for "), "{reasons}");
     assert!(place.contains("1 item is before it"), "{place}");
@@ -145,7 +151,7 @@ fn an_action_is_for_one_item_or_for_all_that_match() {
     assert_eq!(items(&["item", "run-now", "q", "--query", "", "--dry-run"]), 1);
     assert_eq!(items(&["item", "run-now", "q", "--query", "job > 0"]), 1);
     assert_eq!(items(&["item", "front", "q", "os=linux", "job=3"]), 1);
-    let taken = willow.ok(&["item", "dequeue", "q"]);
+    let taken = willow.ok(&["item", "dequeue", "q", "--lease", "1h"]);
     assert!(taken.contains("job=3"), "{taken}");
     // The item is found by its key values, and the token is that of the delivery.
     let token = taken.lines().nth(1).and_then(|line| line.split_whitespace().nth(1)).expect("a lease token");
@@ -177,7 +183,7 @@ fn actions_and_lists_take_the_same_fields() {
     for (job, priority) in [("job=1", "0"), ("job=2", "5"), ("job=3", "5"), ("job=4", "0")] {
         willow.ok(&["item", "enqueue", "q", job, "--priority", priority]);
     }
-    willow.ok(&["item", "dequeue", "q", "--consumer", "worker-3", "--query", "job = 3"]);
+    willow.ok(&["item", "dequeue", "q", "--consumer", "worker-3", "--lease", "2h", "--query", "job = 3"]);
     willow.ok(&["item", "enqueue", "q", "job=5", "--delay", "1h"]);
     let list = willow.ok(&["item", "list", "q"]);
     assert!(list.contains("due_in") && list.contains("59m") && list.contains("worker-3"), "{list}");

@@ -55,7 +55,7 @@ fn rotate(file: &Path) {
 
 #[test]
 fn failure_46_a_hangup_opens_the_logs_again_and_reads_the_settings() {
-    let server = Server::start(PROGRAM, |dir, address| {
+    let server = Server::start_willow(PROGRAM, |dir, address| {
         let file = |name: &str| dir.join(name).display().to_string();
         fs::write(dir.join("willow.toml"), "max_connections = 500\n")?;
         let (listen, data) = (address.to_string(), file("data"));
@@ -96,7 +96,7 @@ fn failure_46_a_hangup_opens_the_logs_again_and_reads_the_settings() {
 
 /// A server in a shell with this limit.
 fn limited(ulimit: &str) -> Server {
-    let server = Server::start("sh", |dir, address| {
+    let server = Server::start_willow("sh", |dir, address| {
         let data = dir.join("data").display().to_string();
         // Connections without a request stay open.
         let script = format!(

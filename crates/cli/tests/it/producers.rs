@@ -3,6 +3,7 @@
 use std::{
     process::{Child, Command, Output, Stdio},
     thread,
+    time::Duration,
 };
 
 use willow_harness::Server;
@@ -66,7 +67,7 @@ fn the_result_of_the_work_is_printed_and_is_the_exit_code() {
     ] {
         let waiting = willow.start_command(&["item", "enqueue", "q", "job=report", "--wait", "5m"]);
         while !willow.ok(&["item", "list", "q"]).contains("job=report") {
-            thread::yield_now();
+            thread::sleep(Duration::from_millis(100));
         }
         willow.work(script);
         let (exit, stdout, stderr) = said(waiting.wait_with_output().expect("it ends"));

@@ -118,7 +118,7 @@ fn what_earlier_versions_have_stored_opens_whole() {
         let release = release.expect("it can be read");
         let name = release.file_name().into_string().expect("text");
         let server = |source: &str| {
-            Server::start(PROGRAM, |dir, address| {
+            Server::start_willow(PROGRAM, |dir, address| {
                 let data = dir.join("data");
                 if source == "data" {
                     unpack(&release.path().join(source), &data)?;

@@ -17,8 +17,8 @@ use willow_query::Query;
 
 /// Number of due times, one second after the other.
 const DUE_TIMES: u64 = 3;
-/// The time to kill the server before the first one, in seconds.
-const LEAD: u64 = 5;
+/// The time to kill the server before the first one, in seconds. The schedules must exist by then, even on a busy machine.
+const LEAD: u64 = 12;
 /// Longest wait for anything, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -1,6 +1,7 @@
 //! A team gets back what others have borrowed from its share of a limit, and their work can save what it has done.
 
 use std::{
+    io::Read as _,
     process::{Child, Command, Stdio},
     thread::sleep,
     time::{Duration, Instant},
@@ -11,8 +12,10 @@ use willow_harness::Server;
 /// Commands get this long. On a busy machine, everything takes time.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The lease of borrowed work. It survives a stall of 6 s. The first heartbeat, after 5 s, tells the work to stop.
+const LEASE: &str = "15s";
 /// Work that goes on until it is asked to stop. It then says that it has saved its state.
-const WORK: &str = "trap 'echo saved; exit 3' TERM; echo began; while :; do sleep 0.1; done";
+const WORK: &str = "trap 'echo saved; exit 3' TERM; echo started; while :; do sleep 0.1; done";
 
 fn willow(server: &Server, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_willow"));
@@ -37,8 +40,15 @@ fn wait_for(server: &Server, arguments: &[&str], text: &str) {
     let end = Instant::now() + PATIENCE;
     while !ok(server, arguments).contains(text) {
         assert!(Instant::now() < end, "{arguments:?} never says {text:?}");
-        sleep(Duration::from_millis(50));
+        sleep(Duration::from_millis(200));
     }
+}
+
+/// Waits until [`WORK`] has set its signal handler.
+fn wait_until_started(program: &mut Child) {
+    let mut line = [0; 8];
+    program.stdout.as_mut().expect("piped").read_exact(&mut line).expect("the work starts");
+    assert_eq!(&line, b"started\n");
 }
 
 /// A worker goes on for ever, so it ends with the test, also if that fails.
@@ -59,12 +69,13 @@ fn limit_one(server: &Server) {
 fn a_command_that_has_borrowed_room_is_asked_to_stop() {
     let server = Server::willow(env!("CARGO_BIN_EXE_willow")).expect("the server starts");
     limit_one(&server);
-    let borrower = start(&server, &["hold", "run", "--ttl", "3s", "service=llm", "team=ads", "--", "sh", "-c", WORK]);
-    wait_for(&server, &["hold", "list"], "team=ads");
+    let mut borrower =
+        start(&server, &["hold", "run", "--ttl", LEASE, "service=llm", "team=ads", "--", "sh", "-c", WORK]);
+    wait_until_started(&mut borrower);
     let owner = ok(&server, &["hold", "run", "--wait", "2m", "service=llm", "team=search", "--", "echo", "begins"]);
     assert_eq!(owner, "begins\n");
     let ended = borrower.wait_with_output().expect("it ends");
-    assert_eq!((ended.status.code(), String::from_utf8_lossy(&ended.stdout).as_ref()), (Some(3), "began\nsaved\n"));
+    assert_eq!((ended.status.code(), String::from_utf8_lossy(&ended.stdout).as_ref()), (Some(3), "saved\n"));
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(said.contains("others need the capacity that this hold has borrowed"), "{said}");
     let shares = ok(&server, &["share", "list", "llm"]);
@@ -78,8 +89,8 @@ fn borrowed_items_go_back_and_the_owner_goes_first() {
     ok(&server, &["queue", "create", "jobs"]);
     ok(&server, &["item", "enqueue", "jobs", "service=llm", "team=ads"]);
     let work = format!("test $WILLOW_KEY_team = search && exit; {WORK}");
-    let _worker = Worker(start(&server, &["item", "work", "jobs", "--lease", "3s", "--", "sh", "-c", &work]));
-    wait_for(&server, &["item", "list", "jobs"], "in_flight");
+    let mut worker = Worker(start(&server, &["item", "work", "jobs", "--lease", LEASE, "--", "sh", "-c", &work]));
+    wait_until_started(&mut worker.0);
     ok(&server, &["item", "enqueue", "jobs", "service=llm", "team=search"]);
     // The older item has come back, and is not delivered before this one is done.
     wait_for(&server, &["history", "list", "jobs"], "team=search");

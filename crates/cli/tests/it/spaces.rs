@@ -112,7 +112,7 @@ fn chosen_spaces_are_backed_up_and_restored() {
     // The variable chooses the space of other commands, but not of a backup.
     assert_eq!(back_up("team-a", &[]).0, ["name", "default", "team-a", "team-b"]);
 
-    let restored = Server::start(env!("CARGO_BIN_EXE_willow"), |dir, address| {
+    let restored = Server::start_willow(env!("CARGO_BIN_EXE_willow"), |dir, address| {
         let (data, listen) = (dir.join("data").display().to_string(), address.to_string());
         let options = ["--data-dir", &data, "--listen", &listen, "--restore", &file, "--restore-space", "team-a"];
         Ok(std::iter::once("server").chain(options).map(str::to_owned).collect())

@@ -98,7 +98,8 @@ fn commands_use_tls_and_say_what_is_missing() {
     }
 }
 
-#[tokio::test]
+// With one thread, the clients could not close their connections while the test waits for the server to stop.
+#[tokio::test(flavor = "multi_thread")]
 async fn the_client_uses_tls_with_both_versions_of_http() {
     let server = Secured::start();
     for http2 in [false, true] {
@@ -114,8 +115,16 @@ async fn the_client_uses_tls_with_both_versions_of_http() {
         };
         let held = client.locks().acquire(&request).await.expect("a lock");
         // A second caller waits, and goes away.
-        let waiting = tokio::time::timeout(Duration::from_millis(300), client.locks().acquire(&request)).await;
-        assert!(waiting.is_err(), "{waiting:?}");
+        let locks = client.locks();
+        let is_waiting = async {
+            while locks.get(held.locks[0].lock).await.expect("the lock").waiting == 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::select! {
+            ended = locks.acquire(&request) => panic!("it does not wait: {ended:?}"),
+            () = is_waiting => {}
+        }
         client.settled().await;
         let lock = client.locks().get(held.locks[0].lock).await.expect("the lock");
         assert_eq!((lock.holders.len(), lock.waiting), (1, 0));

@@ -84,7 +84,7 @@ async fn with_one_server() {
 /// Starts a server with a configuration file from `clients/conformance`.
 fn configured_server(file: &str) -> Server {
     let config = format!("{}/../../clients/conformance/{file}", env!("CARGO_MANIFEST_DIR"));
-    let started = Server::start(env!("CARGO_BIN_EXE_willow"), |dir, address| {
+    let started = Server::start_willow(env!("CARGO_BIN_EXE_willow"), |dir, address| {
         let (data, address) = (dir.join("data").display().to_string(), address.to_string());
         Ok(vec!["server".into(), "--data-dir".into(), data, "--listen".into(), address, "--config".into(), config])
     });

@@ -74,15 +74,22 @@ fn borrowers_that_crash_lose_nothing() {
     let server = with_phones(&SAFE);
     // By default, an item would be a dead letter after five attempts.
     for _ in 0..6 {
-        let words = ["item", "borrow", "phones", "os = \"ios\"", "--lease", "1s", "--wait", "1m", "--"];
+        let words = ["item", "borrow", "phones", "os = \"ios\"", "--lease", "1h", "--wait", "1m", "--"];
         let mut borrower = willow(&server);
-        borrower.args(words).args(["sh", "-c", "echo $WILLOW_KEY_name; sleep 600"]).stdout(Stdio::piped());
+        borrower
+            .args(words)
+            .args(["sh", "-c", "echo $WILLOW_KEY_name $WILLOW_LEASE_TOKEN; sleep 600"])
+            .stdout(Stdio::piped());
         let mut borrower = borrower.spawn().expect("it starts");
-        let mut name = String::new();
-        BufReader::new(borrower.stdout.take().expect("stdout")).read_line(&mut name).expect("a line");
-        assert_eq!(name, "iphone\n");
+        let mut line = String::new();
+        BufReader::new(borrower.stdout.take().expect("stdout")).read_line(&mut line).expect("a line");
+        let token = line.trim_end().strip_prefix("iphone ").unwrap_or_else(|| panic!("not the iphone: {line:?}"));
         kill_process(Pid::from_child(&borrower), Signal::KILL).expect("it runs");
         assert_eq!(wait(&mut borrower), Some(137));
+        // The lease is shortened only now, so that it cannot expire while the borrower runs.
+        let (code, _, stderr) =
+            call(&server, &["item", "extend", "phones", "name=iphone", "os=ios", token, "--lease", "100ms"]);
+        assert_eq!(code, Some(0), "{stderr}");
     }
     let (code, _, stderr) = call(&server, &["item", "borrow", "phones", "os = \"ios\"", "--wait", "1m", "--", "true"]);
     assert_eq!(code, Some(0), "{stderr}");

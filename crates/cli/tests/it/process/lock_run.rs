@@ -13,6 +13,10 @@ use willow_query::Query;
 
 use super::{client, kv, start, wait, willow};
 
+/// The lease in tests that wait for a heartbeat or for the end of the lease. It is renewed after 5 s, and the command is
+/// stopped after 11 s, so it survives a stall of 6 s.
+const SHORT_TTL: &str = "15s";
+
 #[test]
 fn lock_run_gives_the_lock_back_when_its_command_does_not_start() {
     let server = start();
@@ -144,9 +148,9 @@ fn a_command_ends_with_lock_run_even_by_sigkill() {
 #[cfg(target_os = "linux")]
 #[test]
 fn failure_32_everything_ends_before_the_lease_when_willow_is_killed_or_stands_still() {
-    for signal in [Signal::KILL, Signal::STOP] {
+    let check = |signal| {
         let server = start();
-        let mut family = Family::start(&server, "3s", "trap '' TERM");
+        let mut family = Family::start(&server, SHORT_TTL, "trap '' TERM");
         family.signal(signal);
         next_has_the_lock(&server);
         assert_eq!(family.running(), 0, "{signal:?}");
@@ -154,7 +158,12 @@ fn failure_32_everything_ends_before_the_lease_when_willow_is_killed_or_stands_s
             family.signal(Signal::CONT);
             assert_eq!(wait(&mut family.willow), Some(6));
         }
-    }
+    };
+    // Both wait for the end of a lease.
+    std::thread::scope(|scope| {
+        scope.spawn(|| check(Signal::KILL));
+        check(Signal::STOP);
+    });
 }
 
 /// What is to run on its own has a session of its own.
@@ -191,7 +200,7 @@ fn lock_run_that_marks(server: &Server, mark: &Path) -> Child {
     let script =
         format!("trap '' TERM; (trap '' TERM; while :; do date +%s%N > {0}; sleep 0.05; done) & wait", mark.display());
     let run = willow(server)
-        .args(["lock", "run", "--key", "a=b", "--ttl", "3s", "--", "sh", "-c", &script])
+        .args(["lock", "run", "--key", "a=b", "--ttl", SHORT_TTL, "--", "sh", "-c", &script])
         .spawn()
         .expect("the program runs");
     let deadline = Instant::now() + Duration::from_secs(60);

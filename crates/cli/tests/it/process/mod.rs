@@ -94,7 +94,9 @@ async fn kill_dash_nine_loses_nothing_acknowledged() {
         server.restart().expect("it starts again");
         let writers: Vec<_> = (0..8).map(|writer| tokio::spawn(write(client(&server), life * 8 + writer))).collect();
         let asking = client(&server);
-        while asking.queue("q").get().await.expect("it is there").counts.waiting < items + 50 {}
+        while asking.queue("q").get().await.expect("it is there").counts.waiting < items + 50 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
         server.kill().expect("it runs");
         let before = token;
         for writer in writers {
@@ -353,7 +355,7 @@ fn dev_has_sample_data_at_once_and_leaves_nothing_behind() {
 async fn a_guard_is_lost_when_any_of_its_locks_is_taken_away_by_force() {
     let server = start();
     let client = client(&server);
-    let options = LockOptions { ttl: Duration::from_secs(3), ..LockOptions::default() };
+    let options = LockOptions { ttl: Duration::from_secs(15), ..LockOptions::default() };
     let guard = client.lock_all(vec![kv("a=1"), kv("a=2")], options).await.expect("free locks");
     let second = guard.grants()[1].lock;
     client.locks().force_release(second, None, None).await.expect("it is held");
@@ -494,9 +496,8 @@ fn a_call_that_waits_outlasts_a_restart_of_its_server() {
     until_one_waits(&server);
     server.kill().expect("it runs");
     // The client itself gives up before that.
-    let mut talk = String::new();
-    BufReader::new(dequeue.stderr.take().expect("piped")).read_line(&mut talk).expect("text");
-    assert!(talk.contains("retrying"), "{talk}");
+    let mut talk = BufReader::new(dequeue.stderr.take().expect("piped")).lines();
+    assert!(talk.any(|line| line.expect("text").contains("retrying")), "it has ended without a retry");
     server.restart().expect("it starts again");
     let added = willow(&server).args(["item", "enqueue", "q", "a=b"]).status().expect("the program runs");
     assert!(added.success());

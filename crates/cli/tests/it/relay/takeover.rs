@@ -1,10 +1,10 @@
 //! A relay that cannot work notices it, and lets another one work.
 
-use willow_harness::free_address;
+use willow_harness::private_address;
 
 use crate::relay::{
     proxy::Proxy,
-    world::{INSERT, World, metric, relay, until, until_metric, until_said},
+    world::{INSERT, World, metric, relay, relay_with, until, until_metric, until_said},
 };
 
 fn insert(world: &World) {
@@ -15,7 +15,8 @@ fn insert(world: &World) {
 fn a_silent_connection_is_replaced() {
     let world = World::with_tables();
     let proxy = Proxy::to(world.postgres.address());
-    let relay = relay(&format!("postgresql://willow@{}/postgres", proxy.address), &world.willow.url());
+    let database = format!("postgresql://willow@{}/postgres", proxy.address);
+    let relay = relay_with(&database, &world.willow.url(), &["--statement-timeout", "3s"]);
     until_metric(&relay, "active", 1);
     proxy.silence();
     insert(&world);
@@ -44,7 +45,7 @@ fn the_metrics_show_that_they_are_stale() {
 #[test]
 fn a_relay_that_cannot_reach_willow_hands_over() {
     let world = World::with_tables();
-    let cut_off = relay(&world.url, &format!("http://{}", free_address().expect("a port")));
+    let cut_off = relay(&world.url, &format!("http://{}", private_address().expect("an address")));
     until_metric(&cut_off, "active", 1);
     let healthy = world.relay();
     until_said(&healthy, "another relay is active");

@@ -8,7 +8,7 @@ use std::{
 
 use postgres::{Client, NoTls};
 use serde_json::{Value, json};
-use willow_harness::{Connection, Postgres, Server};
+use willow_harness::{Connection, Postgres, Server, private_address};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 /// For everything that happens at its own time. Usually, it takes a moment.
@@ -111,10 +111,18 @@ impl World {
 
 /// A relay that serves its metrics at its address.
 pub(crate) fn relay(database: &str, server: &str) -> Server {
-    let relay = Server::start(PROGRAM, |_, address| {
-        Ok(["relay", database, "--metrics", &address.to_string(), "--server", server].map(str::to_owned).into())
+    relay_with(database, server, &[])
+}
+
+/// As [`relay`], with more options.
+pub(crate) fn relay_with(database: &str, server: &str, options: &[&str]) -> Server {
+    let relay = Server::launch_at(PROGRAM, private_address().expect("an address"), |_, address| {
+        let arguments = ["relay", database, "--metrics", &address.to_string(), "--server", server];
+        Ok(arguments.iter().chain(options).map(ToString::to_string).collect())
     });
-    relay.expect("the relay starts")
+    let mut relay = relay.expect("the relay starts");
+    relay.wait_until_it_listens().expect("the relay listens");
+    relay
 }
 
 /// The value of a metric, without the prefix `willow_relay_`.

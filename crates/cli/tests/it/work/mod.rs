@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use willow_api::{
     item::{EnqueueRequest, Item, ItemState, NewItem, RawJson},
     limiter::Limit,
-    queue::CreateQueueRequest,
+    queue::{Backoff, CreateQueueRequest, ItemDefaults},
 };
 use willow_client::Client;
 use willow_harness::Server;
@@ -29,7 +29,10 @@ impl Jobs {
     async fn start() -> Self {
         let server = Server::willow(env!("CARGO_BIN_EXE_willow")).expect("the server starts");
         let client = Client::new(&server.url()).expect("a URL");
-        let create = CreateQueueRequest::new("jobs");
+        // A failed item is not retried during a test, however long the test takes.
+        let backoff = Backoff { initial_ms: Some(3_600_000), max_ms: Some(3_600_000), ..Backoff::default() };
+        let defaults = ItemDefaults { backoff: Some(backoff), ..ItemDefaults::default() };
+        let create = CreateQueueRequest { defaults: Some(defaults), ..CreateQueueRequest::new("jobs") };
         client.queues().create(&create).await.expect("a new queue");
         Self { server, client }
     }
@@ -205,8 +208,12 @@ async fn the_first_signal_finishes_what_runs_and_the_second_returns_it() {
     jobs.add("a=2", "2").await;
     let go_on = jobs.server.dir().join("go on");
     let script = format!("echo started; while ! test -e '{}'; do sleep 0.02; done", go_on.display());
-    let work = jobs.started(&[], &script);
+    let mut work = jobs.started(&[], &script);
     signal(&work, Signal::TERM);
+    // The worker writes nothing more until its command ends, so the reader takes only this line.
+    let mut note = String::new();
+    BufReader::new(work.stderr.as_mut().expect("piped")).read_line(&mut note).expect("a line");
+    assert!(note.contains("a second signal"), "{note}");
     std::fs::write(&go_on, "").expect("a file");
     let output = work.wait_with_output().expect("it runs");
     assert!(output.status.success() && errors(&output).contains("1 done, 0 failed"), "{}", errors(&output));

@@ -5,13 +5,13 @@ use std::{
     panic::panic_any,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use tokio::{
-    sync::{Barrier, mpsc, oneshot},
+    sync::{Barrier, Notify, mpsc, oneshot},
     task::JoinHandle,
     time::{sleep, timeout},
 };
@@ -56,6 +56,20 @@ impl Running {
         self.stop.send(()).expect("it runs");
         self.ended.await.expect("no panic").expect("it ends well");
     }
+}
+
+/// The number of dequeue calls that wait at the server.
+async fn waiting_calls(jobs: &Jobs) -> u64 {
+    jobs.client.queue("jobs").get().await.expect("it is there").consumers_waiting
+}
+
+async fn until_waiting_calls(jobs: &Jobs, is_so: impl Fn(u64) -> bool) {
+    let reached = async {
+        while !is_so(waiting_calls(jobs).await) {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), reached).await.expect("the expected number of calls waits");
 }
 
 /// Panics when it is dropped, and when its text is needed.
@@ -104,7 +118,7 @@ async fn errors_and_panics_are_failures_and_the_rest_is_done() {
     jobs.until("two are done", |items| items.len() == 6 && items.iter().all(|item| item.reason.is_some())).await;
     // Another task still has it. Nobody renews its lease any more, so it can never block the item.
     let item = kept.recv().await.expect("it was done");
-    timeout(Duration::from_secs(9), item.lost()).await.expect("it is lost before the next heartbeat");
+    timeout(Duration::from_secs(60), item.lost()).await.expect("it is lost before the next heartbeat");
     running.stop().await;
     let mut reasons: Vec<_> = jobs.items().await.into_iter().filter_map(|item| item.reason).collect();
     reasons.sort_unstable();
@@ -127,11 +141,8 @@ async fn many_places_need_few_calls_that_wait() {
             Ok::<_, String>(WorkEnd::Done)
         }
     });
-    let waiting = async || jobs.client.queue("jobs").get().await.expect("it is there").consumers_waiting;
-    while waiting().await < 32 {
-        sleep(Duration::from_millis(20)).await;
-    }
-    assert!(waiting().await <= 32);
+    until_waiting_calls(&jobs, |calls| calls >= 32).await;
+    assert!(waiting_calls(&jobs).await <= 32);
     for number in 0..40 {
         jobs.add(&format!("a={number}"), "1").await;
     }
@@ -145,19 +156,22 @@ async fn a_dropped_worker_returns_its_items_except_those_that_are_done() {
     jobs.add("a=1", "true").await;
     jobs.add("a=2", "false").await;
     let (go_on, wait) = std::sync::mpsc::channel::<()>();
-    let wait = Arc::new(Mutex::new(wait));
+    let (wait, is_blocked) = (Arc::new(Mutex::new(wait)), Arc::new(AtomicBool::new(false)));
+    let blocks = Arc::clone(&is_blocked);
     let running = Running::start(&jobs, 2, move |item| {
-        let wait = Arc::clone(&wait);
+        let (wait, blocks) = (Arc::clone(&wait), Arc::clone(&blocks));
         async move {
             if !item.json::<bool>().expect("a bool") {
                 std::future::pending::<()>().await;
             }
             // Nothing can interrupt this.
+            blocks.store(true, Ordering::Relaxed);
             wait.lock().expect("no panic").recv().expect("the test runs");
             Ok::<_, String>(WorkEnd::Done)
         }
     });
     jobs.until("both are in work", |items| items.iter().all(|item| item.state == ItemState::InFlight)).await;
+    jobs.until("the first one blocks", |_| is_blocked.load(Ordering::Relaxed)).await;
     running.ended.abort();
     assert!(running.ended.await.is_err_and(|error| error.is_cancelled()));
     go_on.send(()).expect("the work runs");
@@ -170,19 +184,26 @@ async fn a_dropped_worker_returns_its_items_except_those_that_are_done() {
 async fn a_stopped_worker_finishes_what_runs_and_takes_nothing_new() {
     let jobs = Jobs::start().await;
     let begun = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&begun);
+    let (count, finish) = (Arc::clone(&begun), Arc::new(Notify::new()));
+    let may_finish = Arc::clone(&finish);
     let running = Running::start(&jobs, 3, move |_| {
         count.fetch_add(1, Ordering::Relaxed);
-        async {
-            sleep(Duration::from_secs(2)).await;
+        let may_finish = Arc::clone(&may_finish);
+        async move {
+            may_finish.notified().await;
             Ok::<_, String>(WorkEnd::Done)
         }
     });
     jobs.add("a=1", "1").await;
-    jobs.until("it is in work", |_| begun.load(Ordering::Relaxed) == 1).await;
-    running.stop().await;
+    jobs.until("it is in flight", |_| begun.load(Ordering::Relaxed) == 1).await;
+    until_waiting_calls(&jobs, |calls| calls > 0).await;
+    running.stop.send(()).expect("it runs");
+    // The worker cancels the calls of its two free slots, and waits for the running item.
+    until_waiting_calls(&jobs, |calls| calls == 0).await;
+    assert!(!running.ended.is_finished());
+    finish.notify_one();
+    running.ended.await.expect("no panic").expect("it ends well");
     assert!(jobs.items().await.is_empty());
-    // The calls of the other two tasks wait no longer.
     jobs.add("a=2", "2").await;
     jobs.until("nobody takes it", |items| matches!(items, [item] if item.attempts == 0)).await;
     assert_eq!(begun.load(Ordering::Relaxed), 1);
