@@ -1,14 +1,16 @@
 //! Streams of events.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
 use tokio_util::task::AbortOnDropHandle;
 use willow_api::ErrorCode;
 
@@ -198,7 +200,7 @@ async fn a_stream_counts_as_a_call_until_it_ends() {
 
 #[tokio::test]
 async fn a_stream_ends_with_its_time_and_with_the_server() {
-    let mut server = Harness::with(|config| config.idle_timeout_ms = 1000).await;
+    let mut server = Harness::with(|config| config.idle_timeout_ms = 200).await;
     let mut short = Stream::open(&server, "/v1/locks/events?timeout_ms=100", "", "").await;
     assert_eq!(
         (short.what().await, short.what().await, short.what().await),
@@ -206,7 +208,10 @@ async fn a_stream_ends_with_its_time_and_with_the_server() {
     );
     let mut long = Stream::open(&server, LOCKS, "", "").await;
     assert_eq!((long.what().await, long.what().await), ("reset".into(), "ready".into()));
-    tokio::time::sleep(Duration::from_millis(1500)).await;
+    // When the server closes a younger connection, the idle timeout has passed for the stream, too.
+    let mut idle = TcpStream::connect(server.addr).await.unwrap();
+    idle.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await.unwrap();
+    timeout(PATIENCE, idle.read_to_end(&mut Vec::new())).await.expect("the server closes it").unwrap();
     acquire(&server, json!({"a": 1})).await;
     assert_eq!(long.what().await, "changed a=1", "a stream is not idle");
     let stopped = server.stop();

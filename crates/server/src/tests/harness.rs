@@ -27,13 +27,17 @@ use willow_node::{
 };
 
 use crate::{
-    Config, RunError, Server,
+    Config, Control, RunError, Server,
     backend::{Backend, BoxFuture},
     openapi,
 };
 
 /// Long enough for anything that ends at all, on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// A timeout in real time that must expire in a test, but not while the client stalls for a few seconds.
+pub(super) const TOLERANT_MS: u64 = 5000;
+/// The pause between two checks of a condition.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// When the clock starts, ms since the Unix epoch.
 pub(super) const EPOCH_MS: u64 = 1_800_000_000_000;
 
@@ -49,6 +53,8 @@ pub(super) struct Harness {
     pub(super) token: String,
     /// How calls begin TLS, if the server has a certificate.
     pub(super) tls: Option<TlsConnector>,
+    config: Config,
+    control: Control,
     stop: Option<oneshot::Sender<()>>,
     task: Option<JoinHandle<Result<(), RunError>>>,
     _dir: tempfile::TempDir,
@@ -78,13 +84,21 @@ impl Harness {
         let faults = Arc::new(Faults { node, propose, read, health, cluster });
         let mut config = Config { listen: "127.0.0.1:0".parse().unwrap(), ..Config::default() };
         change(&mut config);
-        let server = Server::with_backend(config, Arc::<Faults>::clone(&faults)).unwrap();
-        let addr = server.addr();
+        let server = Server::with_backend(config.clone(), Arc::<Faults>::clone(&faults)).unwrap();
+        let (addr, control) = (server.addr(), server.control());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(server.run(async move {
             let _stop = stopped.await;
         }));
-        Self { addr, clock, faults, token: String::new(), tls: None, stop: Some(stop), task: Some(task), _dir: dir }
+        let (stop, task) = (Some(stop), Some(task));
+        Self { addr, clock, faults, token: String::new(), tls: None, config, control, stop, task, _dir: dir }
+    }
+
+    /// Changes settings for new connections. So a test can end a short timeout before it makes calls that must succeed.
+    pub(super) fn reload(&mut self, change: impl FnOnce(&mut Config)) {
+        change(&mut self.config);
+        let need_restart = self.control.reload(&self.config).unwrap();
+        assert!(need_restart.is_empty(), "{need_restart:?}");
     }
 
     /// Begins the shutdown, and hands out what ends with it.
@@ -149,7 +163,7 @@ impl Harness {
     pub(super) async fn metric_is(&self, name: &str, value: u64) {
         let reached = async {
             while self.metric(name).await != value {
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         assert!(tokio::time::timeout(PATIENCE, reached).await.is_ok(), "{name} did not become {value}");
@@ -227,9 +241,10 @@ impl Reply {
 /// Whether the API has a call, a field or a header with this name.
 fn is_in_api(name: &str) -> bool {
     static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
+    static TEXT: LazyLock<String> = LazyLock::new(|| DOCUMENT.to_string());
     match name.split_once(" /") {
         Some((method, path)) => DOCUMENT["paths"][format!("/{path}")][method.to_lowercase()].is_object(),
-        None => name == "Authorization: Bearer" || DOCUMENT.to_string().contains(&format!("\"{name}\":")),
+        None => name == "Authorization: Bearer" || TEXT.contains(&format!("\"{name}\":")),
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::{
 };
 use willow_api::ErrorCode;
 
-use super::harness::{Harness, PATIENCE};
+use super::harness::{Harness, PATIENCE, TOLERANT_MS};
 
 const SHORT_MS: u64 = 150;
 
@@ -26,7 +26,7 @@ async fn rest(stream: &mut TcpStream) -> String {
 
 #[tokio::test]
 async fn a_head_that_does_not_come_in_time() {
-    let server = Harness::with(|config| config.header_timeout_ms = SHORT_MS).await;
+    let mut server = Harness::with(|config| config.header_timeout_ms = SHORT_MS).await;
     for sent in ["", "P", "GET /livez HT", "GET /livez HTTP/1.1\r\nhost: localhost\r\n", "PRI * HTTP/2.0\r\n"] {
         let began = Instant::now();
         let mut stream = TcpStream::connect(server.addr).await.unwrap();
@@ -34,6 +34,7 @@ async fn a_head_that_does_not_come_in_time() {
         assert_eq!(rest(&mut stream).await, "", "{sent:?}");
         assert!(began.elapsed().as_millis() >= u128::from(SHORT_MS), "{sent:?}");
     }
+    server.reload(|config| config.header_timeout_ms = 60_000);
     server.metric_is("willow_http_connections_timed_out_total", 5).await;
 }
 
@@ -60,25 +61,29 @@ async fn a_head_that_drips_in() {
 #[tokio::test]
 async fn a_second_head_that_does_not_come_in_time() {
     // A part of it that came with the first request counts as idling.
-    let short = |config: &mut crate::Config| (config.header_timeout_ms, config.idle_timeout_ms) = (SHORT_MS, SHORT_MS);
+    let short =
+        |config: &mut crate::Config| (config.header_timeout_ms, config.idle_timeout_ms) = (TOLERANT_MS, SHORT_MS);
     let server = Harness::with(short).await;
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\nGET /livez HT").await.unwrap();
-    stream.write_all(b"TP/1.1\r\n").await.unwrap();
+    // The server may have closed the connection already.
+    let _sent = stream.write_all(b"TP/1.1\r\n").await;
     let text = rest(&mut stream).await;
     assert_eq!(text.matches("HTTP/1.1 200 OK").count(), 1, "{text}");
 }
 
 #[tokio::test]
 async fn a_second_head_on_the_short_way_has_the_time_of_a_head() {
-    let short = |config: &mut crate::Config| (config.header_timeout_ms, config.idle_timeout_ms) = (2000, 3_600_000);
-    let server = Harness::with(short).await;
+    let short =
+        |config: &mut crate::Config| (config.header_timeout_ms, config.idle_timeout_ms) = (TOLERANT_MS, 3_600_000);
+    let mut server = Harness::with(short).await;
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     let body = json!({"key_values": {"a": 1}, "ttl_ms": 60_000}).to_string();
     let head = "POST /v1/locks HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n";
     stream.write_all(format!("{head}content-length: {}\r\n\r\n{body}{head}", body.len()).as_bytes()).await.unwrap();
     let text = rest(&mut stream).await;
     assert_eq!(text.matches("HTTP/1.1 2").count(), 1, "{text}");
+    server.reload(|config| config.header_timeout_ms = 60_000);
     server.metric_is("willow_http_connections_timed_out_total", 1).await;
 }
 

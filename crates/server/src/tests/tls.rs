@@ -192,7 +192,7 @@ async fn http_without_tls_gets_an_answer_that_can_be_read() {
 
 #[tokio::test]
 async fn a_handshake_that_does_not_come_in_time() {
-    let server = Secured::with(|config| config.header_timeout_ms = 150).await;
+    let mut server = Secured::with(|config| config.header_timeout_ms = 150).await;
     for sent in [&b""[..], b"\x16\x03\x01"] {
         let mut stream = TcpStream::connect(server.harness.addr).await.unwrap();
         stream.write_all(sent).await.unwrap();
@@ -200,6 +200,7 @@ async fn a_handshake_that_does_not_come_in_time() {
         assert!(!matches!(ended, Ok(1..)), "{ended:?}");
     }
     // TLS is ready, but no request comes.
+    server.harness.reload(|config| config.header_timeout_ms = harness::TOLERANT_MS);
     let mut stream = server.client().connect().await.unwrap();
     let _ended = timeout(PATIENCE, stream.read(&mut [0; 1])).await.expect("the server ends the connection");
 }
@@ -272,7 +273,7 @@ async fn a_connection_ends_when_nobody_vouches_for_its_client_any_more() {
 async fn is_free(server: &Secured) {
     let free = async {
         while server.harness.post("/v1/locks/query", &json!({})).await.ok(200)["items"] != json!([]) {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(harness::POLL_INTERVAL).await;
         }
     };
     assert!(timeout(PATIENCE, free).await.is_ok(), "somebody still holds the lock");
@@ -293,7 +294,7 @@ async fn a_caller_that_goes_away_leaves_the_line() {
         drop(waiting);
         let left = async {
             while server.harness.get(&format!("/v1/locks/{lock}")).await.ok(200)["waiting"] != 0 {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(harness::POLL_INTERVAL).await;
             }
         };
         timeout(PATIENCE, left).await.expect("it is still in line");

@@ -45,7 +45,7 @@ async fn held(server: &Harness) -> (String, Value) {
 async fn leaves_the_line(server: &Harness, lock: &str) {
     let left = async {
         while server.get(&format!("/v1/locks/{lock}")).await.ok(200)["waiting"] != 0 {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(harness::POLL_INTERVAL).await;
         }
     };
     assert!(timeout(PATIENCE, left).await.is_ok(), "it is still in line");
@@ -157,7 +157,7 @@ async fn failure_15_an_answer_that_cannot_be_written_is_taken_back() {
         let path = "/v1/queues/q/items/query?states=in_flight";
         let is_so = async {
             while (server.post(path, &json!({})).await.ok(200)["items"] != json!([])) != expected {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(harness::POLL_INTERVAL).await;
             }
         };
         timeout(PATIENCE, is_so).await.is_ok()
@@ -219,7 +219,7 @@ async fn an_answer_that_is_given_up_by_http2_is_taken_back() {
     drop(response);
     let free = async {
         while server.post("/v1/locks/query", &json!({})).await.ok(200)["items"] != json!([]) {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(harness::POLL_INTERVAL).await;
         }
     };
     assert!(timeout(PATIENCE, free).await.is_ok(), "the lock was not taken back");

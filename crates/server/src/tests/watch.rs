@@ -123,7 +123,7 @@ async fn a_watch_leaves_the_quota_to_heartbeats_but_has_the_same_bound() {
     let meanwhile = async {
         let metrics = async || guarded.server.call_as(admin, Method::GET, "/metrics", &Value::Null).await.bytes;
         while !String::from_utf8_lossy(&metrics().await).contains("willow_http_long_polls 1") {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(harness::POLL_INTERVAL).await;
         }
         guarded.post(token, WATCH, json!({"items": [item]})).await.problem(ErrorCode::QuotaReached);
         for action in ["extend", "ack"] {
