@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const STAMINA: Duration = Duration::from_secs(30);
 /// Mean pause between two actions.
 const THINK_US: Micros = 60_000;
-/// One in this many finished calls is repeated on purpose.
+/// One in this many finished calls is retried on purpose.
 const REPEATS: u32 = 12;
 
 /// The state that all clients of a round share.
@@ -66,7 +66,7 @@ impl Caller {
     pub(crate) fn new(client: u32, shared: Arc<Shared>, seed: u64) -> anyhow::Result<Self> {
         let mut rng = StdRng::seed_from_u64(seed);
         let urls = shared.cluster.urls();
-        // Requests are repeated at another node through another connection, so all need the same name.
+        // Requests are retried at another node through another connection, so all need the same name.
         let space = shared.cluster.space().map(str::to_owned);
         let options = Options { name: Some("chaos".to_owned()), space, ..once(PATIENCE) };
         let clients: Result<Vec<Client>, _> =
@@ -75,7 +75,7 @@ impl Caller {
         Ok(Self { shared, rng, client, clients: clients?.into(), node, labels: 0 })
     }
 
-    /// Makes a call without ever repeating it on purpose.
+    /// Makes a call without ever retrying it on purpose.
     pub(crate) async fn fast(&mut self, action: Action) -> Outcome {
         let wait = Duration::from_micros(wait_us(&action));
         let mut outcomes = self.batch(Request::One(action.clone()), vec![action], wait).await;
@@ -97,7 +97,7 @@ impl Caller {
         outcomes
     }
 
-    /// Repeats a request, like a client that did not get the answer.
+    /// Retries a request, like a client that did not get the answer.
     async fn repeat(&mut self, action: Action, request_id: Option<String>, repeat_of: OpId) {
         let ms = self.rng.random_range(0..1500);
         sleep(Duration::from_millis(ms)).await;
@@ -270,7 +270,7 @@ impl Actor for Caller {
         };
         let outcome = first(answered.outcomes);
         recorder.completed(&ids, [outcome.clone()], answered.was_retried, answered.served_by);
-        // A call that took nothing changed nothing. So a repeat would be a new call.
+        // A call that took nothing changed nothing. So a retry would be a new call.
         let changed = matches!(&outcome, Outcome::Ok(answer) if *answer != Answer::Delivered(vec![]));
         if request_id.is_some() && changed && self.rng.random_ratio(1, REPEATS) {
             self.repeat(action, request_id, ids[0]).await;

@@ -159,7 +159,7 @@ impl Cluster {
     }
 
     /// Gives these nodes new addresses for their peers, from their next start on. If these are all nodes, each is told the
-    /// new addresses, as by somebody who moves a cluster.
+    /// new addresses, as by an operator who moves a cluster.
     pub(crate) async fn change_addresses(&self, nodes: &[usize]) -> anyhow::Result<()> {
         for node in nodes {
             self.0.net.change_address(*node).await?;

@@ -1,6 +1,6 @@
 //! Disks that take no more writes, and what others notice of it.
 //!
-//! Nobody needs root for this: the system refuses writes of a process beyond a size of its files. With a limit of 0, it can
+//! This does not need root: the system refuses writes of a process beyond a size of its files. With a limit of 0, it can
 //! write nothing, as if its disk had become read-only. With a little less than a segment of the log, it can make no further
 //! segment, as if its disk were full. Then the log has to be filled.
 
@@ -79,7 +79,7 @@ pub(crate) async fn stop_writes(
     Ok(())
 }
 
-/// Takes a lock that nobody else uses, and releases it.
+/// Takes a lock that no other client uses, and releases it.
 async fn take_lock(client: &Client, ttl: Duration) -> Result<(), willow_client::Error> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -90,7 +90,7 @@ async fn take_lock(client: &Client, ttl: Duration) -> Result<(), willow_client::
     client.sessions().end(reply.session).await.map(drop)
 }
 
-/// Adds more items than two segments of the log have room for.
+/// Adds more items than fit into two segments of the log.
 async fn fill(client: &Client) -> anyhow::Result<()> {
     client.queues().create(&CreateQueueRequest::new(QUEUE)).await?;
     let mut item = NewItem::new(KeyValues::user([("kind", "filler")])?);

@@ -69,7 +69,7 @@ impl Victim {
         let task = tokio::spawn(async move {
             while !send.is_closed() {
                 let Ok(reply) = client.locks().acquire(&request()).await else { continue };
-                // This fails when nobody listens any more.
+                // This fails when the receiver is gone.
                 let _sent = send.send(Instant::now());
                 let _ended = client.sessions().end(reply.session).await;
             }

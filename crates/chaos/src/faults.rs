@@ -49,9 +49,9 @@ pub enum Kind {
     Deaf,
     /// All messages are delayed.
     Slow,
-    /// The disk of the leader gets full. Nobody else may notice it.
+    /// The disk of the leader gets full. Clients must not notice it.
     FullDisk,
-    /// The leader can write nothing to its disk. Nobody else may notice it.
+    /// The leader can write nothing to its disk. Clients must not notice it.
     ReadOnlyDisk,
     /// A node is killed, its disk is wiped, and it is removed from the cluster. Then it joins again with an empty disk.
     Replace,

@@ -103,7 +103,7 @@ impl Net {
         others.collect::<Vec<_>>().join(",")
     }
 
-    /// Gives a node another address. Nobody listens at the old one any more.
+    /// Gives a node another address. The old one is closed.
     pub(crate) async fn change_address(&self, node: usize) -> anyhow::Result<()> {
         let target = self.0.proxies.lock()[node].target;
         let new = self.listen(node, target).await?;

@@ -128,7 +128,7 @@ async fn settle(shared: &Arc<Shared>, client: &Client, seed: u64, bound: Duratio
     level(shared, bound).await
 }
 
-/// Checks that no lock is held and nobody waits after all leases have ended.
+/// Checks that no lock is held and no client waits after all leases have ended.
 async fn nothing_is_held(shared: &Shared, client: &Client, bound: Duration) -> anyhow::Result<()> {
     let until = Instant::now() + bound;
     loop {
@@ -167,7 +167,7 @@ async fn locks_are_free(prober: &mut Caller) {
     }
 }
 
-/// Takes all items, and checks that waiting consumers get new ones.
+/// Takes all items, and checks that waiting workers get new ones.
 async fn work_is_handed_out(prober: &mut Caller, bound: Duration) {
     let queue = prober.shared.names.work.clone();
     for _ in 0..200 {

@@ -35,7 +35,7 @@ impl Damage {
     pub const ALL: [Self; 6] =
         [Self::LostTail, Self::LostSegment, Self::LostLog, Self::LogBit, Self::SnapshotBit, Self::AllSnapshots];
 
-    /// Damages the data directory at a place that `random` chooses. Returns false if it has no such file.
+    /// Damages the data directory at a position that `random` chooses. Returns false if it has no such file.
     ///
     /// # Errors
     /// If a file cannot be read or changed.

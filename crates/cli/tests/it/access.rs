@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The exit code for callers who may not do something.
 const NOT_ALLOWED: Option<i32> = Some(7);
 
-/// Somebody with a home folder of their own, and a server.
+/// A user with a home folder, and a server.
 struct User {
     home: TempDir,
     server: Server,
@@ -116,9 +116,9 @@ impl User {
 /// Tries it until it succeeds.
 #[track_caller]
 fn until(mut is_done: impl FnMut() -> bool) {
-    let began = Instant::now();
+    let start_time = Instant::now();
     while !is_done() {
-        assert!(began.elapsed() < PATIENCE, "this takes too long");
+        assert!(start_time.elapsed() < PATIENCE, "this takes too long");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -193,7 +193,7 @@ fn nodes_with_the_same_settings_form_one_cluster_with_one_administrator() {
     };
     until(|| nodes.iter().map(status).all(|status| are_ready(&status) && all_vote(&status)));
 
-    // The node that has created the cluster loses its disk. It joins, and everybody keeps their tokens.
+    // The node that has created the cluster loses its disk. It joins, and all tokens stay valid.
     let founder = nodes.iter_mut().find(|node| token.starts_with(node.dir())).expect("one of them");
     founder.kill().expect("it runs");
     std::fs::remove_dir_all(founder.dir().join("data")).expect("removed");
@@ -243,7 +243,7 @@ fn a_worker_may_do_what_it_was_granted_until_its_token_is_revoked() {
 }
 
 #[test]
-fn whoever_owns_the_disk_gets_back_in() {
+fn the_owner_of_the_disk_can_recover_access() {
     let user = User::start("127.0.0.1");
     user.begin();
     let file = user.ok(&format!("access recover --data-dir {}", user.data_dir().display()));
@@ -310,9 +310,9 @@ async fn a_client_uses_the_new_token_as_soon_as_it_is_in_the_file() {
     let next = client.create_token("ops", &request).await.expect("a token").token.expect("a token");
     client.spaces().await.expect_err("the old token has ended");
     std::fs::write(&file, next).expect("a file");
-    let began = Instant::now();
+    let start_time = Instant::now();
     while let Err(error) = client.spaces().await {
-        assert!(began.elapsed() < PATIENCE, "{error}");
+        assert!(start_time.elapsed() < PATIENCE, "{error}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -94,7 +94,7 @@ impl Workers {
         log.lines().map(event).collect()
     }
 
-    /// The work that has begun and is not done, by object.
+    /// The work that has started and is not done, by object.
     fn unfinished(&self) -> BTreeMap<u32, Event> {
         let mut unfinished = BTreeMap::new();
         for event in self.events() {

@@ -20,7 +20,7 @@ fn kv(text: &str) -> KeyValues {
     KeyValues::parse(Origin::User, text).expect("well-formed")
 }
 
-/// Takes a lock for an hour, and returns its token. `None` if somebody has it.
+/// Takes a lock for an hour, and returns its token. `None` if it is held.
 async fn acquire(client: &Client, key: &str) -> Option<u64> {
     let request =
         AcquireRequest { key_values: Some(kv(key).into()), ttl_ms: Some(3_600_000), ..AcquireRequest::default() };
@@ -34,7 +34,7 @@ async fn acquire(client: &Client, key: &str) -> Option<u64> {
 async fn enqueue(client: &Client, count: u32) {
     for number in 0..count {
         let item: EnqueueRequest = NewItem::new(kv(&format!("n={number}"))).into_request(None);
-        client.queue("q").items().enqueue(&item).await.expect("there is room");
+        client.queue("q").items().enqueue(&item).await.expect("the queue is not full");
     }
 }
 

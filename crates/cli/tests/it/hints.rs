@@ -1,4 +1,4 @@
-//! What the program says to somebody who does not know it yet: each of these has puzzled a newcomer.
+//! What the program says to a new user: each of these has puzzled a newcomer.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -262,7 +262,7 @@ fn pauses_are_shown_with_the_command_that_ends_them() {
 }
 
 #[test]
-fn a_rule_with_a_window_says_when_it_has_room_again() {
+fn a_rate_limit_says_when_it_has_capacity_again() {
     let willow = Willow::start();
     let shows = |arguments: &[&str], parts: &[&str]| {
         let text = willow.ok(arguments);
@@ -309,7 +309,7 @@ fn names_from_other_systems_lead_to_the_right_command() {
 }
 
 #[test]
-fn a_star_within_a_value_is_no_wildcard() {
+fn a_star_within_a_value_is_not_a_wildcard() {
     let willow = Willow::start();
     willow.says(
         &["rule", "create", "releases", "branch=release-*", "--limit", "1"],

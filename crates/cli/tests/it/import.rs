@@ -1,4 +1,4 @@
-//! Files with many items, lists for other programs, and values that somebody has typed.
+//! Files with many items, lists for other programs, and values that a user has typed.
 
 use std::{path::Path, process::Command};
 
@@ -89,7 +89,7 @@ fn all_pages_end_at_the_limit_and_are_counted() {
     let query = r#"{"limit": 2, "count": true}"#;
     let (stdout, stderr) = ok(&server, &["item", "list", "q", "--json", query, "--all"]);
     assert!(stdout.matches("n=").count() == 2 && stderr.contains("1203 in all"), "{stdout}{stderr}");
-    // Whoever has named a limit does not get more by `--all` alone.
+    // `--all` does not override an explicit limit.
     assert!(ok(&server, &["item", "list", "q", "limit 2"]).1.contains("or use --all without `limit`"));
     for job in ["a", "b", "c"] {
         ok(&server, &["rule", "create", job, &format!("job={job}"), "--limit", "1"]);
@@ -178,7 +178,7 @@ fn failure_57_a_value_is_what_was_typed() {
         let taken = ok(&server, &["lock", "acquire", &format!("version={version}")]);
         assert!(!taken.1.contains("is different from"), "{}", taken.1);
     }
-    // Somebody's program has sent the text.
+    // Another program has sent the text.
     ok(&server, &["lock", "acquire", r#"pr="123""#]);
     let hint = ok(&server, &["lock", "acquire", "pr=123"]).1;
     assert!(hint.contains(r#"a client holds the lock 'pr="123"', which is different from pr=123"#), "{hint}");
@@ -190,7 +190,7 @@ fn failure_57_a_value_is_what_was_typed() {
 }
 
 #[test]
-fn who_is_not_limited_learns_why() {
+fn a_hold_without_a_matching_rule_is_explained() {
     let server = Server::willow(PROGRAM).expect("the server starts");
     ok(&server, &["rule", "create", "one", "job=*", "--limit", "1"]);
     ok(&server, &["rule", "create", "pr", r#"pr="7""#, "--limit", "1"]);
@@ -205,7 +205,7 @@ fn who_is_not_limited_learns_why() {
 }
 
 #[test]
-fn whoever_names_the_other_type_hears_so_everywhere() {
+fn a_value_of_the_other_type_is_noted_by_every_command() {
     let server = Server::willow(PROGRAM).expect("the server starts");
     let says = |words: &[&str], text: &str| {
         let stderr = call(&server, words).2;
@@ -281,7 +281,7 @@ fn the_queue_has_what_the_newest_file_says() {
     let back = import("v1");
     assert!(back.contains("1 updated, 1 were added in the last ten minutes") && !has("v2"), "{back}");
 
-    // An exported item that somebody has corrected is still in the queue.
+    // An exported item that a user has corrected is still in the queue.
     let exported = ok(&server, &["item", "list", "previews", "--all", "--data", "--output", "csv"]).0;
     let file = write(folder.path(), "exported.csv", &exported.replacen("v1", "v3", 1));
     let again = ok(&server, &["item", "import", "previews", &file]).1;

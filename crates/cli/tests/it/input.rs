@@ -1,4 +1,4 @@
-//! Files, variables and standard input as people have them: empty by mistake, saved on Windows, or with quotes that nobody removed.
+//! Files, variables and standard input as people have them: empty by mistake, saved on Windows, or with quotes that were not removed.
 
 use std::{
     io::Write as _,

@@ -17,9 +17,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[track_caller]
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {
-    let began = Instant::now();
+    let start_time = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "{what}");
+        assert!(start_time.elapsed() < PATIENCE, "{what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -135,7 +135,7 @@ fn failure_43_connections_leave_files_for_everything_else() {
     let open = fs::read_dir(format!("/proc/{}/fd", server.id())).expect("Linux").count();
     assert!(open < 256 - 64, "{open} files are open");
     drop(connections);
-    wait_until("there is room again", || {
+    wait_until("there is capacity again", || {
         let mut connection = connect(&server);
         connection.call("GET", "/readyz", b"", &mut Vec::new()).is_ok_and(|status| status == 200)
     });

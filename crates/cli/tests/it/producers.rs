@@ -1,4 +1,4 @@
-//! What people who add items see: results, progress, other times, and work that begins after other work.
+//! What producers see: results, progress, delays and dependencies.
 
 use std::{
     process::{Child, Command, Output, Stdio},
@@ -95,7 +95,7 @@ fn a_command_reports_how_far_it_is() {
 }
 
 #[test]
-fn work_begins_later_or_after_other_work() {
+fn work_starts_after_a_delay_or_a_dependency() {
     let willow = Willow::start();
     willow.ok(&["item", "enqueue", "q", "build=main"]);
     willow.ok(&["item", "enqueue", "q", "deploy=main", "--priority", "9", "--after", "build=main"]);
@@ -147,7 +147,7 @@ fn the_result_is_that_of_the_same_key_values() {
 }
 
 #[test]
-fn a_result_that_nobody_keeps_is_not_a_missing_item() {
+fn a_result_that_is_not_kept_is_not_a_missing_item() {
     let willow = Willow::start();
     willow.ok(&["queue", "update", "q", "--history-bytes", "0"]);
     let producer = willow.start_command(&["item", "enqueue", "q", "a=b", "--wait", "1m"]);

@@ -66,7 +66,7 @@ fn limit_one(server: &Server) {
 }
 
 #[test]
-fn a_command_that_has_borrowed_room_is_asked_to_stop() {
+fn a_command_that_has_borrowed_capacity_is_asked_to_stop() {
     let server = Server::willow(env!("CARGO_BIN_EXE_willow")).expect("the server starts");
     limit_one(&server);
     let mut borrower =
@@ -97,5 +97,5 @@ fn borrowed_items_go_back_and_the_owner_goes_first() {
     let items = ok(&server, &["item", "list", "jobs", "--output", "json"]);
     let items: serde_json::Value = serde_json::from_str(&items).expect("JSON");
     assert_eq!(items["items"].as_array().map(Vec::len), Some(1), "{items}");
-    assert!(items["items"][0]["attempts"].as_u64() <= Some(1), "to give room back is no failed attempt: {items}");
+    assert!(items["items"][0]["attempts"].as_u64() <= Some(1), "returning capacity is not a failed attempt: {items}");
 }

@@ -1,4 +1,4 @@
-//! Spaces, with the real program: as somebody uses them on the command line, through `kill -9`, and a thousand at once.
+//! Spaces, with the real program: on the command line, through `kill -9`, and a thousand at once.
 
 use std::process::{Command, Output};
 
@@ -35,7 +35,7 @@ async fn token(client: &Client) -> u64 {
     let key_values = KeyValues::parse(Origin::User, "deploy=api").expect("well-formed");
     let request =
         AcquireRequest { key_values: Some(key_values.into()), ttl_ms: Some(3_600_000), ..AcquireRequest::default() };
-    client.locks().acquire(&request).await.expect("nobody has it in this space").locks[0].token.0
+    client.locks().acquire(&request).await.expect("it is free in this space").locks[0].token.0
 }
 
 #[test]

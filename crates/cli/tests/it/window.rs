@@ -1,4 +1,4 @@
-//! A limit on how often work may begin, with a real server and 32 real clients that always want more.
+//! A rate limit, with a real server and 32 real clients that always want more.
 //!
 //! The short test is part of every test run. `cargo xtask soak-window` runs the long one: 100 a minute, for ten minutes.
 
@@ -16,7 +16,7 @@ use willow_model::{KeyValues, Origin};
 
 const CLIENTS: u32 = 32;
 
-/// At most `limit` may begin within `per`. There is work for so many windows.
+/// At most `limit` may start within `per`. There is work for so many windows.
 #[derive(Clone, Copy)]
 struct Load {
     limit: usize,
@@ -24,7 +24,7 @@ struct Load {
     windows: usize,
 }
 
-/// When the work began, in ms of log time.
+/// When the work started, in ms of log time.
 struct Starts {
     load: Load,
     at_ms: Vec<u64>,
@@ -36,7 +36,7 @@ impl Starts {
         self.at_ms[first..].partition_point(|at_ms| at_ms - self.at_ms[first] < span_ms)
     }
 
-    /// The most that began within the length of the window, wherever this span starts.
+    /// The largest number of starts within any span of the window's length.
     fn most(&self) -> usize {
         let per_ms = self.load.per.as_millis() as u64;
         (0..self.at_ms.len()).map(|first| self.within(first, per_ms)).max().unwrap_or(0)
@@ -58,7 +58,7 @@ async fn run(load: Load) -> Starts {
     let limit = Limit::At(load.limit as u64);
     let rule = CreateRuleRequest::new("mails", pattern, limit).per(load.per);
     client.rules().create(&rule).await.expect("a new rule");
-    // All items are added at the same log time. So the age of an item at its delivery says when its work began.
+    // All items are added at the same log time. So the age of an item at its delivery says when its work started.
     let item = NewItem::new(KeyValues::parse(Origin::User, "to=everybody").expect("well-formed"));
     let items = EnqueueBatchRequest { items: vec![item; load.limit * load.windows], request_id: None };
     let added = client.queue("mails").items().enqueue_batch(&items).await.expect("an answer");

@@ -109,7 +109,7 @@ async fn failure_23_every_call_asks_for_its_permission() {
     }
 }
 
-/// So whoever repeats refused calls at once leaves the server time for others.
+/// So a client that retries refused calls at once leaves the server time for others.
 #[tokio::test]
 async fn a_caller_over_the_quota_waits_for_the_refusal() {
     let guarded = Guarded::start().await;
@@ -117,11 +117,11 @@ async fn a_caller_over_the_quota_waits_for_the_refusal() {
     let created = guarded.post(&guarded.admin, IDENTITIES, busy).await.ok(201);
     let busy = created["token"].as_str().unwrap();
     loop {
-        let began = Instant::now();
+        let start_time = Instant::now();
         let reply = guarded.post(busy, "/v1/locks/query", json!({})).await;
         if reply.status != 200 {
             reply.problem(ErrorCode::QuotaReached);
-            assert!(began.elapsed() >= HELD_BACK);
+            assert!(start_time.elapsed() >= HELD_BACK);
             break;
         }
     }
@@ -179,7 +179,7 @@ async fn pages_continue_and_do_not_show_what_is_between() {
         query["page_token"] = page["next_page_token"].clone();
     }
     assert_eq!(found, [0, 5, 10, 15]);
-    // Somebody who may see everything cannot read the token either.
+    // A caller that may see everything cannot read the token either.
     let stolen = guarded.post(&guarded.admin, "/v1/locks/query", query).await;
     stolen.problem(ErrorCode::PageTokenMismatch);
 }
@@ -234,7 +234,7 @@ async fn a_worker_gets_only_its_own_items() {
     let items = taken["items"].as_array().unwrap();
     assert_eq!(items.iter().map(|item| &item["item"]).collect::<Vec<_>>(), [&own["item"]]);
 
-    // Whoever guesses the id and the token of another item gets the same answer as for one that does not exist.
+    // A guessed id and token of another item get the same response as for one that does not exist.
     let stolen = guarded.post(admin, "/v1/queues/builds/dequeue", json!({})).await.ok(200)["items"][0].clone();
     assert_eq!(stolen["item"], hidden["item"]);
     let acks = json!({"items": [{"item": stolen["item"], "lease_token": stolen["lease_token"]},
@@ -253,7 +253,7 @@ async fn a_worker_gets_only_its_own_items() {
 }
 
 #[tokio::test]
-async fn failure_23_nobody_gives_more_than_they_have_and_the_reason_is_told() {
+async fn failure_23_an_identity_cannot_grant_more_than_it_has_and_is_told_why() {
     let guarded = Guarded::start().await;
     let helper = guarded.add("helper", json!({"allow": ["access.manage", "items.add"]})).await;
     let create = |allow: &str| json!({"name": "new", "grants": [{"allow": [allow]}]});
@@ -278,7 +278,7 @@ async fn failure_23_nobody_gives_more_than_they_have_and_the_reason_is_told() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_belongs_to_its_identity() {
+async fn a_retried_request_belongs_to_its_identity() {
     let guarded = Guarded::start().await;
     let (one, other) = (
         guarded.add("one", json!({"allow": ["worker"]})).await,
@@ -300,7 +300,7 @@ async fn a_repeated_request_belongs_to_its_identity() {
 }
 
 #[tokio::test]
-async fn whoever_manages_access_cannot_become_somebody_else() {
+async fn an_access_manager_cannot_become_another_identity() {
     let guarded = Guarded::start().await;
     let helper = guarded.add("helper", json!({"allow": ["access.manage", "items.add"]})).await;
     let issuer = json!({"url": "https://ci.example", "audience": "willow", "keys": {"keys": []}});
@@ -330,7 +330,7 @@ async fn slowly(server: &Harness, token: Option<&str>, body: &Value, meanwhile: 
     let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&body.as_bytes()[..3]).await.unwrap();
-    // Probably, the server has begun with the request then. If not, the answer must be a refusal, too.
+    // Probably, the server has started the request then. If not, the response must be a refusal, too.
     tokio::time::sleep(Duration::from_millis(50)).await;
     meanwhile.await;
     stream.write_all(&body.as_bytes()[3..]).await.unwrap();
@@ -501,7 +501,7 @@ async fn the_list_says_when_each_token_was_used() {
 }
 
 #[tokio::test]
-async fn whoever_has_lost_the_right_to_a_lock_or_a_counter_cannot_keep_it() {
+async fn a_lock_or_a_counter_cannot_be_kept_without_the_permission() {
     let guarded = Guarded::start().await;
     let team = |team: &str| json!({"allow": ["worker"], "where": format!("team in [{team}]")});
     let mover = guarded.add("mover", team(r#""payments", "web""#)).await;
@@ -556,7 +556,7 @@ async fn a_revoked_token_does_not_come_back_with_its_request_id() {
 }
 
 #[tokio::test]
-async fn a_quota_holds_for_whoever_one_creates() {
+async fn a_quota_applies_to_the_identities_that_its_holder_creates() {
     let guarded = Guarded::start().await;
     let grants = json!([{"allow": ["access.manage", "worker"]}]);
     let manager = json!({"name": "manager", "grants": grants, "quotas": {"calls_per_second": 50}});

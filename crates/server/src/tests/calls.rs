@@ -57,7 +57,7 @@ async fn what_would_hold_up_the_others_is_refused() {
 }
 
 #[tokio::test]
-async fn a_repeat_can_come_alone_or_with_others() {
+async fn a_retry_can_come_alone_or_in_a_batch() {
     let server = Harness::start().await;
     server.post("/v1/spaces", &json!({"name": "team"})).await.ok(201);
     let call = |id: usize| json!({"path": INCREMENT, "body": {"key_values": {"a": 1}}, "request_id": id.to_string()});

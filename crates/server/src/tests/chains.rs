@@ -18,7 +18,7 @@ async fn post_within(server: &Harness, token: &str, path: &str, within: &str, bo
 }
 
 #[tokio::test]
-async fn a_circle_is_named_as_far_as_the_caller_may_see_it() {
+async fn a_deadlock_is_described_as_far_as_the_caller_may_see_it() {
     let guarded = Guarded::start().await;
     let (server, admin) = (&guarded.server, &guarded.admin);
     let post = async |path: &str, body| guarded.post(admin, path, body).await;
@@ -84,7 +84,7 @@ async fn a_wrong_header_is_refused_with_its_form() {
 }
 
 #[tokio::test]
-async fn past_holders_are_shown_to_whoever_may_see_the_lock() {
+async fn past_holders_are_shown_to_callers_that_may_see_the_lock() {
     let guarded = Guarded::start().await;
     for team in ["a", "b"] {
         let lock = json!({"key_values": {"team": team}, "owner": team});

@@ -127,7 +127,7 @@ async fn limits(seen: &mut Seen) {
     seen.post(rules, &rule, C::AlreadyExists).await;
     seen.get(&format!("{rules}/none"), C::RuleNotFound).await;
     seen.get(&format!("{rules}/r/overrides/none"), C::OverrideNotFound).await;
-    // Otherwise, this rule would limit nothing, and nobody would notice.
+    // Otherwise, this rule would limit nothing, and this would go unnoticed.
     let star = json!({"name": "s", "key_values": {"k": "*"}, "limit": 1});
     seen.post(rules, &star, C::InvalidKeyValues).await;
     let wide = json!({"name": "o", "key_values": {"other": 1}, "limit": 1});

@@ -39,7 +39,7 @@ async fn a_rule_limits_how_many_items_wait() {
 }
 
 #[tokio::test]
-async fn whoever_may_only_add_items_does_not_see_the_rules() {
+async fn a_producer_does_not_see_the_rules() {
     let guarded = Guarded::start().await;
     let admin = &guarded.admin;
     guarded.post(admin, "/v1/queues", json!({"name": "mail"})).await.ok(201);

@@ -102,7 +102,7 @@ async fn followers_of_an_election_hear_of_each_leader() {
     let event = stream.next().await.unwrap();
     assert_eq!(event["resource"]["holders"][0]["token"], second["locks"][0]["token"]);
 
-    // Whoever comes back hears only of what has changed. The last event has no place yet, so it may come again.
+    // A client that reconnects gets only the changes. The last event has no position yet, so it may come again.
     let id = stream.id.clone();
     drop(stream);
     release(&server, &second).await;

@@ -37,7 +37,7 @@ async fn every_failure_of_a_proposal_has_its_code() {
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_may_be_repeated_only_with_a_request_id() {
+async fn an_unknown_outcome_may_be_retried_only_with_a_request_id() {
     let server = Harness::start().await;
     let unknown = || ProposeError::OutcomeUnknown { reason: "the leader changed".to_owned() };
     server.faults.fail_propose(unknown());
@@ -115,7 +115,7 @@ async fn readiness_says_why_not() {
     }
 }
 
-/// Its disk is broken, and it has lost the others. Somebody who wants to mend this needs to see it.
+/// Its disk is broken, and it has lost the others. An operator who repairs this needs to see it.
 #[tokio::test]
 async fn failure_49_a_node_alone_with_a_broken_disk_says_how_it_is() {
     let Guarded { server, admin } = Guarded::start().await;
@@ -127,7 +127,7 @@ async fn failure_49_a_node_alone_with_a_broken_disk_says_how_it_is() {
 }
 
 #[test]
-fn a_backup_without_room_says_that_the_disk_is_full() {
+fn a_backup_without_free_space_says_that_the_disk_is_full() {
     let refused = |error| refusal::backup_error(BackupError::Snapshot(error)).0;
     let full = refused(SnapshotError::DiskFull("12 bytes are free".to_owned()));
     assert_eq!((full.code, full.facts.retry_after_ms), (ErrorCode::DiskFull, Some(5000)));
@@ -148,7 +148,7 @@ async fn more_requests_than_there_may_be_are_refused_but_health_is_not() {
     let problem = server.send(Method::POST, "/v1/locks/query", &[], "").await.problem(ErrorCode::Overloaded);
     assert_eq!(problem.facts.retry_after_ms, Some(1000));
     server.get("/readyz").await.ok(200);
-    // Its body comes: it is answered, and there is room again.
+    // Its body comes: it is answered, and there is capacity again.
     tokio::io::AsyncWriteExt::write_all(&mut slow, b"{}").await.unwrap();
     let mut answer = [0; 12];
     tokio::io::AsyncReadExt::read_exact(&mut slow, &mut answer).await.unwrap();
@@ -156,9 +156,9 @@ async fn more_requests_than_there_may_be_are_refused_but_health_is_not() {
 }
 
 #[tokio::test]
-async fn without_memory_the_server_makes_room_but_stores_nothing_more() {
+async fn without_memory_the_server_frees_resources_but_stores_nothing_more() {
     let server = Harness::with(|config| config.max_memory_bytes = 1).await;
-    let began = Instant::now();
+    let start_time = Instant::now();
     let lock = async || server.post("/v1/locks", &json!({"key_values": {"a": 1}, "ttl_ms": 100_000})).await;
     let mut held = None;
     let refused = loop {
@@ -167,7 +167,7 @@ async fn without_memory_the_server_makes_room_but_stores_nothing_more() {
             break reply.problem(ErrorCode::MemoryFull);
         }
         held = held.or_else(|| (reply.status == 200).then(|| reply.ok(200)));
-        assert!(began.elapsed() < PATIENCE);
+        assert!(start_time.elapsed() < PATIENCE);
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
     assert!(refused.detail.contains("memory limit"));

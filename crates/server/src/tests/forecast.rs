@@ -37,7 +37,7 @@ async fn busy_queue() -> (Harness, Value) {
 }
 
 #[tokio::test]
-async fn an_item_says_when_it_begins_or_why_nobody_knows() {
+async fn an_item_says_when_it_starts_or_why_this_is_unknown() {
     let (server, running) = busy_queue().await;
     let when = async |item: &str| server.get(&format!("/v1/queues/q/items/{item}/when")).await;
     let next = add(&server, json!({"key_values": {"repo": "a"}})).await;

@@ -51,7 +51,7 @@ pub(super) struct Harness {
     pub(super) faults: Arc<Faults>,
     /// Sent with each [`Harness::call`], if it is not empty.
     pub(super) token: String,
-    /// How calls begin TLS, if the server has a certificate.
+    /// How calls start TLS, if the server has a certificate.
     pub(super) tls: Option<TlsConnector>,
     config: Config,
     control: Control,
@@ -101,7 +101,7 @@ impl Harness {
         assert!(need_restart.is_empty(), "{need_restart:?}");
     }
 
-    /// Begins the shutdown, and hands out what ends with it.
+    /// Starts the shutdown, and returns the task of the server.
     pub(super) fn stop(&mut self) -> JoinHandle<Result<(), RunError>> {
         let _sent = self.stop.take().unwrap().send(());
         self.task.take().unwrap()

@@ -1,4 +1,4 @@
-//! Nobody learns whether something exists that they may not see, and nobody gets at the names of others.
+//! A caller cannot learn whether a hidden resource exists, and cannot use the names of other callers.
 
 use serde_json::{Value, json};
 use willow_api::ErrorCode;

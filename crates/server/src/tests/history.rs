@@ -86,7 +86,7 @@ async fn the_size_of_a_history_is_a_setting_like_others() {
 }
 
 #[tokio::test]
-async fn who_sees_some_channels_sees_their_history_only() {
+async fn a_caller_that_sees_some_channels_sees_only_their_history() {
     let mut guarded = Guarded::start().await;
     let team = guarded.add("team", json!({"allow": ["operator"], "where": "team = \"a\""})).await;
     guarded.server.token = guarded.admin.clone();

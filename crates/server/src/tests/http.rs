@@ -170,7 +170,7 @@ async fn http_2_with_prior_knowledge() {
 
 /// A program may give up all its calls at once. Others that share the connection go on.
 #[tokio::test]
-async fn many_calls_of_http_2_that_are_given_up_do_not_end_the_connection() {
+async fn many_cancelled_http2_calls_do_not_end_the_connection() {
     const HEADERS: u8 = 1;
     const RESET: u8 = 3;
     const SETTINGS: u8 = 4;
@@ -197,7 +197,7 @@ async fn many_calls_of_http_2_that_are_given_up_do_not_end_the_connection() {
     }
 }
 
-/// As Chromium does it for a page: a POST without a body needs no content type, so the browser asks nobody first.
+/// As Chromium does it for a page: a POST without a body needs no content type, so the browser sends no preflight request.
 #[tokio::test]
 async fn failure_18_a_web_page_can_neither_change_nor_read_what_is_on_its_visitors_machine() {
     let server = Harness::start().await;

@@ -33,7 +33,7 @@ struct Issuer {
     keys: Arc<Mutex<Vec<u8>>>,
     /// The heads of all requests.
     requests: Arc<Mutex<Vec<String>>>,
-    /// Whoever has this lock keeps it from answering.
+    /// It does not respond while this lock is held.
     answering: Arc<tokio::sync::Mutex<()>>,
     files: Files,
     _folder: tempfile::TempDir,
@@ -136,7 +136,7 @@ async fn failure_36_the_first_token_with_a_new_key_is_accepted() {
 
 /// Strangers can write any key into a token.
 #[tokio::test]
-async fn failure_36_tokens_of_strangers_cause_few_readings_and_delay_nobody() {
+async fn failure_36_unknown_keys_cause_few_fetches_and_delay_no_other_caller() {
     let issuer = Issuer::start(&[1]).await;
     let guarded = Arc::new(issuer.known_at("/keys").await);
     look_at_locks(&guarded, &token(1)).await.ok(200);

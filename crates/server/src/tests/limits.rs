@@ -170,7 +170,7 @@ async fn holds_give_back_what_they_took() {
 }
 
 #[tokio::test]
-async fn a_rule_with_a_window_limits_what_begins() {
+async fn a_rule_with_a_window_limits_the_rate() {
     let server = Harness::start().await;
     let mut rule = per_branch(json!(2));
     rule["per_ms"] = json!(60_000);

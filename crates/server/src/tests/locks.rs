@@ -19,7 +19,7 @@ async fn acquire(server: &Harness, body: &Value) -> (String, String, u64) {
 }
 
 #[tokio::test]
-async fn who_wants_a_lock_in_another_way_hears_how_it_is_used() {
+async fn a_request_for_another_mode_is_told_how_the_lock_is_used() {
     let server = Harness::start().await;
     let semaphore = |total: u32| json!({"key_values": {"gpu": 1}, "mode": "semaphore", "max_permits": total});
     acquire(&server, &semaphore(4)).await;
@@ -194,7 +194,7 @@ async fn a_forced_release_takes_the_lock_away() {
 }
 
 #[tokio::test]
-async fn a_repeat_is_answered_from_the_record() {
+async fn a_retry_is_answered_from_the_record() {
     let server = Harness::start().await;
     let body = json!({"key_values": main_branch(), "request_id": "try-1"});
     let first = server.post("/v1/locks", &body).await.ok(200);

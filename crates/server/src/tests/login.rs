@@ -91,13 +91,13 @@ fn says(reply: &Reply, code: ErrorCode, text: &str) {
 
 /// Reads again and again, until the text has this in it.
 async fn until(wanted: &str, read: impl AsyncFn() -> String) -> String {
-    let began = Instant::now();
+    let start_time = Instant::now();
     loop {
         let text = read().await;
         if text.contains(wanted) {
             return text;
         }
-        assert!(began.elapsed() < PATIENCE, "{text}");
+        assert!(start_time.elapsed() < PATIENCE, "{text}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -173,7 +173,7 @@ async fn a_waiting_call_ends_when_its_group_loses_the_grant() {
 }
 
 #[tokio::test]
-async fn somebody_without_a_group_is_told_why() {
+async fn a_user_without_a_group_is_told_why() {
     let company = Company::start().await;
     company.provider.state.lock().unwrap().userinfo = json!({"sub": "1"});
     let token = company.ann(&["dev"]).await;

@@ -31,7 +31,7 @@ fn settled(delivery: &Value, how: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn whoever_adds_an_item_gets_its_progress_and_its_result() {
+async fn the_producer_gets_the_progress_and_the_result_of_its_item() {
     let server = with_queue(&json!({})).await;
     let item = add(&server, &json!({"key_values": {"job": "report"}})).await;
     let result = format!("/v1/queues/q/items/{item}/result");
@@ -81,7 +81,7 @@ async fn a_stopped_server_sends_those_away_who_wait_for_a_result() {
 }
 
 #[tokio::test]
-async fn work_that_can_never_succeed_is_given_up_and_then_corrected() {
+async fn work_that_can_never_succeed_becomes_a_dead_letter_and_is_corrected() {
     let server = with_queue(&json!({})).await;
     let item = add(&server, &json!({"key_values": {"job": "a"}, "data": {"image": "typo"}})).await;
     let delivery = take(&server).await;
@@ -98,7 +98,7 @@ async fn work_that_can_never_succeed_is_given_up_and_then_corrected() {
 }
 
 #[tokio::test]
-async fn an_item_begins_after_others() {
+async fn an_item_starts_after_its_dependencies() {
     let server = with_queue(&json!({})).await;
     let build = add(&server, &json!({"key_values": {"build": "main"}})).await;
     let after = json!([{"key_values": {"build": "main"}}]);

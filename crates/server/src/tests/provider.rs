@@ -59,7 +59,7 @@ impl Provider {
         Self { url, state, _serving: serving }
     }
 
-    /// Somebody logs in on the page at this URL. Their ID token gets these claims, too. Returns the answer for the browser.
+    /// A user logs in on the page at this URL. Their ID token gets these claims, too. Returns the answer for the browser.
     pub(super) fn log_in(&self, url: &str, more: &Value) -> String {
         let asked = parameters(url.split_once('?').unwrap().1);
         let mut claims = json!({"iss": self.url, "aud": asked["client_id"], "sub": "1", "nonce": asked["nonce"],

@@ -10,7 +10,7 @@ use super::queues::with_queue;
 
 /// The Rust client of earlier releases refuses a reply with other fields there.
 #[tokio::test]
-async fn the_defaults_have_new_fields_only_if_somebody_uses_them() {
+async fn the_defaults_have_new_fields_only_if_they_are_used() {
     let server = with_queue(&json!({"name": "q"})).await;
     let first = ["updatable", "max_attempts", "backoff", "retry_position", "lease_ms", "priority", "weight"];
     let fields = |queue: &Value| queue["defaults"].as_object().unwrap().keys().cloned().collect::<BTreeSet<_>>();

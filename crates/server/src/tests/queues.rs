@@ -501,7 +501,7 @@ async fn a_page_of_much_data_is_short_and_the_next_goes_on() {
 }
 
 #[tokio::test]
-async fn a_large_batch_is_added_in_parts_and_a_repeat_adds_nothing() {
+async fn a_large_batch_is_added_in_parts_and_a_retry_adds_nothing() {
     let server = with_queue(&json!({"name": "q"})).await;
     let items: Vec<Value> = (0..10).map(|n| json!({"key_values": {"n": n}, "data": "x".repeat(300 * 1024)})).collect();
     let batch = json!({"items": items, "request_id": "0190163d-8694-739b-aea5-966c26f8ad91"});
@@ -530,9 +530,9 @@ async fn a_recurring_item_comes_at_its_times() {
     for hour in 1..=2 {
         server.clock.advance(3_600_000);
         let found = async || server.post("/v1/queues/q/schedules/query", &json!({})).await.ok(200)["items"][0].clone();
-        let began = Instant::now();
+        let start_time = Instant::now();
         while found().await["last"]["was_due_at"] != format!("2027-01-15T{}:00:00+01:00", 9 + hour) {
-            assert!(began.elapsed() < PATIENCE, "{}", found().await);
+            assert!(start_time.elapsed() < PATIENCE, "{}", found().await);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let items = server.post("/v1/queues/q/items/query", &json!({})).await.ok(200);

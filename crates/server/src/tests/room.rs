@@ -1,4 +1,4 @@
-//! One caller takes all the room it can get. The others still get some. Nobody has set a quota.
+//! One caller takes all the capacity it can get. The others still get some. No quota is set.
 
 use serde_json::json;
 use tokio::{
@@ -13,7 +13,7 @@ use super::{
     harness::{Harness, PATIENCE},
 };
 
-/// Begins so many calls that never end, each with `bytes` of its body. Returns the calls that hold their room when
+/// Starts so many calls that never end, each with `bytes` of its body. Returns the calls that hold their capacity when
 /// `refused` others were refused.
 async fn begin(
     guarded: &Guarded,

@@ -1,4 +1,4 @@
-//! Slow and idle clients lose their connection; their number is bounded. Time-outs are short here, and only
+//! Slow and idle clients lose their connection; their number is bounded. Timeouts are short here, and only
 //! lower bounds of time are checked.
 
 use std::time::Instant;
@@ -28,11 +28,11 @@ async fn rest(stream: &mut TcpStream) -> String {
 async fn a_head_that_does_not_come_in_time() {
     let mut server = Harness::with(|config| config.header_timeout_ms = SHORT_MS).await;
     for sent in ["", "P", "GET /livez HT", "GET /livez HTTP/1.1\r\nhost: localhost\r\n", "PRI * HTTP/2.0\r\n"] {
-        let began = Instant::now();
+        let start_time = Instant::now();
         let mut stream = TcpStream::connect(server.addr).await.unwrap();
         stream.write_all(sent.as_bytes()).await.unwrap();
         assert_eq!(rest(&mut stream).await, "", "{sent:?}");
-        assert!(began.elapsed().as_millis() >= u128::from(SHORT_MS), "{sent:?}");
+        assert!(start_time.elapsed().as_millis() >= u128::from(SHORT_MS), "{sent:?}");
     }
     server.reload(|config| config.header_timeout_ms = 60_000);
     server.metric_is("willow_http_connections_timed_out_total", 5).await;
@@ -73,7 +73,7 @@ async fn a_second_head_that_does_not_come_in_time() {
 }
 
 #[tokio::test]
-async fn a_second_head_on_the_short_way_has_the_time_of_a_head() {
+async fn a_second_head_on_the_fast_path_has_the_header_timeout() {
     let short =
         |config: &mut crate::Config| (config.header_timeout_ms, config.idle_timeout_ms) = (TOLERANT_MS, 3_600_000);
     let mut server = Harness::with(short).await;
@@ -119,7 +119,7 @@ async fn failure_12_a_reply_that_is_not_taken() {
     server.metric_is("willow_http_connections_timed_out_total", 1).await;
 }
 
-/// A client that asks for pages and does not read them takes memory: then nobody gets another, but all else goes on.
+/// A client that asks for pages and does not read them takes memory: then other pages are refused, but all other calls work.
 #[tokio::test]
 async fn replies_that_are_not_taken_are_bounded() {
     let server = Harness::with(|config| config.max_replies_bytes = 1).await;

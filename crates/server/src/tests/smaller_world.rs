@@ -1,4 +1,4 @@
-//! A caller who may see only some resources lives in a smaller world: it gets the same answers as somebody who may see
+//! A caller who may see only some resources lives in a smaller world: it gets the same responses as a caller that may see
 //! everything at a server that has only these resources.
 
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ impl Worlds {
         large
     }
 
-    /// What the caller can tell from an answer, besides times and numbers that everybody shares.
+    /// What the caller can tell from an answer, besides times and numbers that all callers share.
     fn seen(&mut self, world: usize, reply: &Reply) -> Value {
         let mut value = serde_json::from_slice(&reply.bytes).unwrap_or_default();
         self.neutral(world, &mut value);

@@ -136,7 +136,7 @@ async fn an_isolated_queue_keeps_its_address() {
     let ack = json!({"lease_token": item["lease_token"]});
     server.post(&format!("/v1/queues/builds/items/{}/ack", item["item"].as_str().unwrap()), &ack).await.ok(200);
 
-    // The wait has moved, too, and can be cancelled where it began.
+    // The wait has moved, too, and can be cancelled where it started.
     assert_eq!(server.get("/v1/queues/builds").await.ok(200)["consumers_waiting"], 1);
     let cancelled = server.post("/v1/requests/cancel", &json!({"request_id": "w"})).await.ok(200);
     assert_eq!(cancelled["undone"], true);
@@ -304,7 +304,7 @@ async fn an_answer_over_all_spaces_has_no_gaps() {
     let server = spaces_with_the_same(&["a", "b"]).await;
     server.faults.fail_read(ReadError::NoQuorum);
     server.post("/v1/spaces/-/queues/query", &json!({})).await.problem(ErrorCode::NoQuorum);
-    // The group has lost the space, although nobody has deleted it.
+    // The group has lost the space, although it was not deleted.
     let remove = machine::Command::RemoveSpace { space: SpaceNumber(1) };
     let node = &server.faults.node;
     let removed = Backend::propose(node, SpaceNumber::DEFAULT, remove.into(), None, Caller::default()).await;

@@ -247,7 +247,7 @@ async fn certificates_are_replaced_while_the_server_works() {
 
 /// Otherwise, a client that is shut out could go on for as long as it keeps its connection.
 #[tokio::test]
-async fn a_connection_ends_when_nobody_vouches_for_its_client_any_more() {
+async fn a_connection_ends_when_its_client_certificate_is_no_longer_trusted() {
     let server = Secured::start().await;
     let certificate = |folder: &Path, name: &str| certificate(folder, Holder::Client, name);
     let ann = Client { certificate: Some(certificate(server.folder.path(), "ann")), ..server.client() };
@@ -276,11 +276,11 @@ async fn is_free(server: &Secured) {
             tokio::time::sleep(harness::POLL_INTERVAL).await;
         }
     };
-    assert!(timeout(PATIENCE, free).await.is_ok(), "somebody still holds the lock");
+    assert!(timeout(PATIENCE, free).await.is_ok(), "the lock is still held");
 }
 
 #[tokio::test]
-async fn a_caller_that_goes_away_leaves_the_line() {
+async fn a_caller_that_disconnects_leaves_the_wait_queue() {
     let server = Secured::start().await;
     let body = json!({"key_values": {"a": 1}, "wait_ms": 60_000});
     for says_goodbye in [false, true] {
@@ -297,7 +297,7 @@ async fn a_caller_that_goes_away_leaves_the_line() {
                 tokio::time::sleep(harness::POLL_INTERVAL).await;
             }
         };
-        timeout(PATIENCE, left).await.expect("it is still in line");
+        timeout(PATIENCE, left).await.expect("it is still in the wait queue");
         let session = json!({"session": held["session"]});
         server.harness.post(&format!("/v1/locks/{lock}/release"), &session).await.ok(200);
         is_free(&server).await;

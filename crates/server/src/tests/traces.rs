@@ -49,7 +49,7 @@ async fn the_header_of_the_call_is_the_trace_of_its_items() {
     let item = |team: &str| json!({"key_values": {"team": team}});
     let key = ("idempotency-key", "4bf92f3577b34da6a3ce929d0e0e");
     let first = send(ITEMS, &[("traceparent", TRACE), key], item("a")).await.ok(201);
-    // A repeat has a span of its own.
+    // A retry has a span of its own.
     let again = send(ITEMS, &[("traceparent", OTHER), key], item("a")).await.ok(201);
     assert_eq!(first, again);
     let own = json!({"key_values": {"team": "b"}, "traceparent": OTHER});

@@ -42,13 +42,13 @@ async fn held(server: &Harness) -> (String, Value) {
     (lock, json!({"session": first["session"]}))
 }
 
-async fn leaves_the_line(server: &Harness, lock: &str) {
+async fn leaves_the_wait_queue(server: &Harness, lock: &str) {
     let left = async {
         while server.get(&format!("/v1/locks/{lock}")).await.ok(200)["waiting"] != 0 {
             tokio::time::sleep(harness::POLL_INTERVAL).await;
         }
     };
-    assert!(timeout(PATIENCE, left).await.is_ok(), "it is still in line");
+    assert!(timeout(PATIENCE, left).await.is_ok(), "it is still in the wait queue");
 }
 
 #[tokio::test]
@@ -82,19 +82,19 @@ async fn a_wait_ends_by_the_clock_of_the_machine() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_leaves_the_line() {
+async fn a_client_that_disconnects_leaves_the_wait_queue() {
     let server = Harness::start().await;
     let (lock, session) = held(&server).await;
     let stream = send_only(&server, "/v1/locks", &acquire(60_000)).await;
     server.metric_is(LONG_POLLS, 1).await;
     drop(stream);
-    leaves_the_line(&server, &lock).await;
+    leaves_the_wait_queue(&server, &lock).await;
     server.post(&format!("/v1/locks/{lock}/release"), &session).await.ok(200);
     server.get(&format!("/v1/locks/{lock}")).await.problem(ErrorCode::LockNotFound);
 }
 
 #[tokio::test]
-async fn a_client_with_a_request_id_finds_its_place_again() {
+async fn a_client_with_a_request_id_keeps_its_position() {
     let server = Harness::start().await;
     let (lock, session) = held(&server).await;
     let body = json!({"key_values": {"a": 1}, "wait_ms": 60_000, "request_id": "0f2c8a52-6f0e-4d0b-9a3e"});
@@ -105,8 +105,8 @@ async fn a_client_with_a_request_id_finds_its_place_again() {
     // The report that the caller is gone is applied before this.
     server.post("/v1/locks", &json!({"key_values": {"b": 1}})).await.ok(200);
     server.clock.advance(CALLER_RETURNS_MS);
-    leaves_the_line(&server, &lock).await;
-    // Whoever is there goes first after a moment.
+    leaves_the_wait_queue(&server, &lock).await;
+    // A connected waiter goes first after a moment.
     server.post(&format!("/v1/locks/{lock}/release"), &session).await.ok(200);
     let next = server.post("/v1/locks", &acquire(0)).await.ok(200);
     let headers = [("content-type", "application/json")];
@@ -144,7 +144,7 @@ async fn failure_26_an_answer_that_was_written_stays_whatever_happens_to_the_con
     }
 }
 
-/// The answer is larger than what fits into the sockets, and nobody reads it.
+/// The response is larger than the socket buffers, and the client does not read it.
 #[tokio::test]
 async fn failure_15_an_answer_that_cannot_be_written_is_taken_back() {
     let server = Harness::start().await;
@@ -172,7 +172,7 @@ async fn failure_15_an_answer_that_cannot_be_written_is_taken_back() {
     assert!(are_in_flight(false).await, "the items were not taken back");
 }
 
-/// Proxies end calls that take long. So a caller asks again and again, and keeps its place all the time.
+/// Proxies end calls that take long. So a caller asks again and again, and keeps its position all the time.
 #[tokio::test]
 async fn failure_27_a_long_wait_takes_several_calls() {
     let server = Harness::start().await;
@@ -186,8 +186,8 @@ async fn failure_27_a_long_wait_takes_several_calls() {
     for id in [first, second] {
         ask(60_000, id).await.problem(ErrorCode::StillWaiting);
     }
-    assert_eq!(server.get(&format!("/v1/locks/{lock}")).await.ok(200)["waiting"], 2, "both are in line");
-    // Nobody asks at this moment.
+    assert_eq!(server.get(&format!("/v1/locks/{lock}")).await.ok(200)["waiting"], 2, "both are in the wait queue");
+    // Neither has a call open at this moment.
     server.post(&format!("/v1/locks/{lock}/release"), &session).await.ok(200);
     ask(60_000, second).await.problem(ErrorCode::StillWaiting);
     let granted = ask(60_000, first).await.ok(200);
@@ -204,7 +204,7 @@ async fn failure_27_a_long_wait_takes_several_calls() {
 
 /// By HTTP/2, a caller can give up a call and keep the connection.
 #[tokio::test]
-async fn an_answer_that_is_given_up_by_http2_is_taken_back() {
+async fn a_grant_is_taken_back_when_its_http2_stream_is_reset() {
     let server = Harness::start().await;
     let io = TokioIo::new(TcpStream::connect(server.addr).await.unwrap());
     // The answer's head comes, and nothing of its body.
@@ -252,7 +252,7 @@ async fn read_to_end_of(client: &mut TcpStream, answer: u32) {
 async fn a_reset_by_http2_takes_back_nothing_that_was_read() {
     let server = Harness::start().await;
     let counter = json!({"key_values": {"a": 1}});
-    // This belongs to somebody else.
+    // This belongs to another client.
     server.post("/v1/limiter/counters/increment", &counter).await.ok(200);
     let mut client = TcpStream::connect(server.addr).await.unwrap();
     client.set_zero_linger().unwrap();

@@ -50,7 +50,7 @@ fn a_thing_is_borrowed_for_a_command_and_comes_back() {
         let (ended, stdout, stderr) = borrow(&[], &format!("echo $WILLOW_KEY_name; exit {code}"));
         assert_eq!((ended, &*stdout), (Some(code), "pixel\n"), "{stderr}");
     }
-    // Whoever adds a phone again that somebody has makes no second one of it.
+    // Adding a borrowed phone again does not duplicate it.
     let inner = |options: &str| {
         let add = "\"$0\" item enqueue phones name=pixel os=android";
         format!("{add} >/dev/null && \"$0\" item borrow phones 'os = \"android\"' {options} -- true")

@@ -42,7 +42,7 @@ impl Drop for Job {
 }
 
 #[test]
-fn a_script_that_closes_a_circle_is_refused_and_the_others_go_on() {
+fn a_script_that_would_deadlock_is_refused_and_the_others_continue() {
     let server = Server::willow(PROGRAM).expect("a server");
     let start = |script| Job(shell(&server, script).stdout(Stdio::null()).spawn().expect("a shell"));
     said(&server, "$willow rule create gpu 'pool=*' --limit 1; $willow queue create builds");

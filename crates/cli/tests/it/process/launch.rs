@@ -59,7 +59,7 @@ fn failure_33_what_was_ignored_at_the_start_stays_ignored() {
 }
 
 #[test]
-fn failure_33_signals_reach_the_command_and_nobody_else() {
+fn failure_33_signals_reach_only_the_command() {
     let server = start();
     // SIGUSR1 would end `sleep`.
     let script = "use POSIX; $| = 1; my $sleep = fork // die; exec 'sleep', 1000 unless $sleep; \
@@ -79,7 +79,7 @@ fn failure_33_signals_reach_the_command_and_nobody_else() {
 /// As `dpkg` and `rpm` do it.
 #[cfg(target_os = "linux")]
 #[test]
-fn failure_33_whoever_works_or_waits_goes_on_when_the_program_is_replaced() {
+fn failure_33_workers_and_waiters_continue_when_the_program_is_replaced() {
     let server = start();
     let installed = server.dir().join("willow");
     std::fs::hard_link(env!("CARGO_BIN_EXE_willow"), &installed).expect("the same disk");
@@ -152,7 +152,7 @@ fn names_that_are_not_utf8_reach_the_command_and_the_disk() {
 
 /// The terminal of a command in the background may be closed, and a log may be on a full disk.
 #[test]
-fn nobody_has_to_read_what_willow_says() {
+fn an_unwritable_stderr_does_not_change_the_exit_code() {
     let server = start();
     let held = willow(&server).args(["lock", "acquire", "a=b", "--ttl", "3s"]).output().expect("it runs");
     assert!(held.status.success());
@@ -190,7 +190,7 @@ fn a_container_can_be_entered_from_outside() {
 
 /// A script that has a lock calls another one that takes the same lock.
 #[test]
-fn failure_34_whoever_would_wait_for_itself_hears_so_at_once() {
+fn failure_34_a_command_that_would_wait_for_itself_fails_at_once() {
     let server = start();
     let created = willow(&server).args(["rule", "create", "few", "a=*", "--limit", "2"]).status().expect("it runs");
     assert!(created.success());

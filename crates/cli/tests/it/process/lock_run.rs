@@ -65,7 +65,7 @@ fn failure_22_nothing_of_a_command_outlives_its_lock() {
     assert!(!is_sleeping(left.trim()), "{left}");
 }
 
-/// Whether this process runs `sleep`. One that has ended, and that nobody has waited for, has no command line; nor has one
+/// Whether this process runs `sleep`. One that has ended, and was not reaped, has no command line; nor has one
 /// that becomes another program, at that moment.
 fn is_sleeping(process: &str) -> bool {
     std::fs::read(format!("/proc/{process}/cmdline")).is_ok_and(|line| line.starts_with(b"sleep"))
@@ -138,7 +138,7 @@ fn a_command_ends_with_lock_run_even_by_sigkill() {
 
     let server = start();
     let mut family = Family::start(&server, "1h", "true");
-    // Whoever has killed `willow` may also have killed this.
+    // The supervisor may be killed together with `willow`.
     kill_process(family.supervisor, Signal::KILL).expect("it runs");
     assert_eq!(wait(&mut family.willow), Some(137));
     assert_eq!(family.running(), 0);
@@ -192,7 +192,7 @@ async fn lock_run_stops_its_command_when_the_lock_is_taken_away_by_force() {
     assert_eq!(held[0].key_values, lock);
     client.locks().force_release(held[0].id, None, None).await.expect("it is held");
     assert_eq!(wait(&mut run), Some(6));
-    nobody_writes(&mark);
+    assert_no_writer(&mark);
 }
 
 /// `lock run` of a command that ignores SIGTERM and writes `mark` all the time; returns when it does.
@@ -211,8 +211,8 @@ fn lock_run_that_marks(server: &Server, mark: &Path) -> Child {
     run
 }
 
-/// Nobody of the stopped group lives on.
-fn nobody_writes(mark: &Path) {
+/// Checks that no process of the stopped group is still running.
+fn assert_no_writer(mark: &Path) {
     let last = std::fs::read(mark).expect("the mark");
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(std::fs::read(mark).expect("the mark"), last, "a grandchild lives on");
@@ -226,5 +226,5 @@ fn lock_run_stops_its_command_when_the_lock_is_lost() {
     let mut run = lock_run_that_marks(&server, &mark);
     server.kill().expect("it runs");
     assert_eq!(wait(&mut run), Some(6));
-    nobody_writes(&mark);
+    assert_no_writer(&mark);
 }

@@ -154,7 +154,7 @@ fn commands_speak_to_a_real_server() {
     assert!(text.contains("--wait") && !text.contains("wait_ms"), "{text}");
     let owner = format!(":{}", std::process::id());
     assert!(text.contains(&owner), "who holds it: {text}");
-    assert!(!text.contains("waiting before you"), "nobody does: {text}");
+    assert!(!text.contains("waiting before you"), "no client does: {text}");
     let (code, text) = willow(&["lock", "acquire", "deploy=api", "--ttl", "1ms"]);
     assert_eq!(code, 2);
     assert!(text.contains("the lease is out of bounds: 100ms to "), "{text}");
@@ -177,7 +177,7 @@ fn commands_speak_to_a_real_server() {
     assert_eq!(code, 2);
     assert!(text.contains('^'), "a query error points at its place: {text}");
     drop(server);
-    assert_eq!(willow(&["cluster", "status"]).0, 5, "nobody listens");
+    assert_eq!(willow(&["cluster", "status"]).0, 5, "no server listens");
 }
 
 #[test]
@@ -264,11 +264,11 @@ fn channels_and_counters_go_by_their_key_values() {
 }
 
 #[test]
-fn a_command_runs_while_it_has_room_under_the_limits() {
+fn a_command_runs_while_it_holds_capacity_under_the_limits() {
     let server = start();
     let code = |arguments: &[&str]| willow(&server).args(arguments).output().expect("it runs").status.code();
     assert_eq!(code(&["rule", "create", "one-per-branch", "branch=*", "--limit", "1"]), Some(0));
-    // While it runs, there is no room for another one.
+    // While it runs, there is no capacity for another one.
     let inner = r#"test -n "$WILLOW_HOLD_ID" && "$0" hold run branch=main -E 75 -- true; exit $?"#;
     let mut outer = willow(&server);
     outer.env("WILLOW_SERVER", server.url());
@@ -276,7 +276,7 @@ fn a_command_runs_while_it_has_room_under_the_limits() {
     assert_eq!(outer.output().expect("it runs").status.code(), Some(75));
     assert_eq!(code(&["hold", "run", "branch=main", "--", "sh", "-c", "exit 3"]), Some(3), "the command's own code");
 
-    // A command can take the place of an item.
+    // A command can take the slot of an item.
     assert_eq!(code(&["queue", "create", "q"]), Some(0));
     assert_eq!(code(&["item", "enqueue", "q", "a=1"]), Some(0));
     assert_eq!(code(&["rule", "create", "one-item", "_willow_queue_name=q", "--limit", "1"]), Some(0));
@@ -379,9 +379,9 @@ fn wait(child: &mut Child) -> Option<i32> {
     }
 }
 
-/// Ctrl-C, SIGTERM and the end of a terminal end a wait: what it waited for goes to whoever is there.
+/// Ctrl-C, SIGTERM and the end of a terminal end a wait: what it waited for goes to the next client.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_ends_a_program_that_waits_leaves_nobody_in_line() {
+async fn a_signal_removes_a_waiting_program_from_the_wait_queue() {
     let server = start();
     let client = client(&server);
     let ok = |arguments: &[&str]| {
@@ -401,7 +401,7 @@ async fn whoever_ends_a_program_that_waits_leaves_nobody_in_line() {
     for (arguments, (signal, code)) in
         waits.into_iter().zip([(Signal::INT, 130), (Signal::TERM, 143), (Signal::HUP, 129)])
     {
-        // Whoever runs the tests in the background may ignore SIGINT.
+        // A shell that runs the tests in the background may ignore SIGINT.
         let mut program = Command::new("env");
         program.args(["--default-signal", env!("CARGO_BIN_EXE_willow"), "--server", &server.url()]).args(arguments);
         let mut program = program.spawn().expect("the program runs");
@@ -411,7 +411,7 @@ async fn whoever_ends_a_program_that_waits_leaves_nobody_in_line() {
         assert_eq!(wait(&mut program), Some(code), "{arguments:?}");
     }
     held.release().await.expect("it is held");
-    client.lock(kv("a=b"), LockOptions::default()).await.expect("nobody got it");
+    client.lock(kv("a=b"), LockOptions::default()).await.expect("no waiter got it");
     ok(&["counter", "decrement", "z=1"]);
     ok(&["counter", "increment", "z=1"]);
     ok(&["item", "enqueue", "q", "a=b"]);
@@ -429,13 +429,13 @@ fn until_one_waits(server: &Server) {
         if metrics.contains("\nwillow_node_waiters 1\n") {
             return;
         }
-        assert!(Instant::now() < deadline, "nobody waits");
+        assert!(Instant::now() < deadline, "no client waits");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
 #[test]
-fn an_answer_that_nobody_reads_ends_the_program_quietly() {
+fn a_closed_stdout_ends_the_program_quietly() {
     let server = start();
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);

@@ -46,7 +46,7 @@ fn a_row_becomes_an_item_when_its_transaction_commits() {
     found.sort();
     assert_eq!(found, [("null".to_owned(), Some(0)), ("{\"n\":1.1}".to_owned(), Some(7))]);
 
-    // The others are set aside with the reason, and stop nobody.
+    // The others are set aside with the reason, and block no other row.
     let reasons = database.query("SELECT data::text, refused FROM willow_outbox ORDER BY id", &[]).expect("rows");
     let reasons: Vec<(String, String)> = reasons.iter().map(|row| (row.get(0), row.get(1))).collect();
     let expected = [("2", "QUEUE_NOT_FOUND"), ("3", "unknown field `prio`"), ("4", "INVALID_KEY_VALUES")];
@@ -93,7 +93,7 @@ fn a_full_queue_stops_no_other() {
     database.batch_execute(rows).expect("rows");
     until("the first goes on", || (count(&mut database, "queue = 'jobs'") == 0).then_some(()));
     world.ok(&["queue", "update", "full", "--max-items", "100"]);
-    until("there is room again", || (count(&mut database, "true") == 0).then_some(()));
+    until("there is capacity again", || (count(&mut database, "true") == 0).then_some(()));
     for once in ["accepts no items now", "another relay is active", "as soon as they are committed"] {
         assert_eq!(log().matches(once).count(), 1, "{}", log());
     }

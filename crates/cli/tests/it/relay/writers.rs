@@ -27,7 +27,7 @@ struct Writers {
 }
 
 impl Writers {
-    /// Each transaction of a writer begins after its last one has ended. Some are undone, and some take long.
+    /// Each transaction of a writer starts after its last one has ended. Some are undone, and some take long.
     fn write(&self, url: &str, writer: i32) {
         let mut number = 0;
         let mut connection = None;
@@ -39,7 +39,7 @@ impl Writers {
             };
             number += 1;
             if self.commit(database, writer, number).is_err() {
-                // Nobody knows whether it was committed, except the ledger.
+                // Only the ledger shows whether it was committed.
                 connection = None;
             }
         }
@@ -74,7 +74,7 @@ impl Writers {
 }
 
 #[test]
-fn each_committed_row_arrives_once_and_in_order_whoever_is_killed() {
+fn each_committed_row_arrives_once_and_in_order_whichever_process_is_killed() {
     const WRITERS: i32 = 4;
     const ROUNDS: usize = 9;
     /// Transactions between two kills.

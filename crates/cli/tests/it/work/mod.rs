@@ -59,7 +59,7 @@ impl Jobs {
     }
 
     fn work(&self, options: &[&str], command: &[&str]) -> Command {
-        // Whoever runs the tests in the background may ignore SIGINT.
+        // A shell that runs the tests in the background may ignore SIGINT.
         let mut work = Command::new("env");
         work.args(["--default-signal", env!("CARGO_BIN_EXE_willow"), "--server", &self.server.url()]);
         work.args(["item", "work", "jobs"]).args(options).arg("--").args(command);
@@ -123,7 +123,7 @@ async fn commands_continue_the_trace_of_their_item() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn free_places_take_what_comes_while_a_command_runs() {
+async fn free_slots_take_new_items_while_a_command_runs() {
     let jobs = Jobs::start().await;
     jobs.add("a=first", "0").await;
     let other = jobs.server.dir().join("other");
@@ -133,7 +133,7 @@ async fn free_places_take_what_comes_while_a_command_runs() {
         other.display()
     );
     let work = jobs.started(&["--until-empty", "-c", "3"], &script);
-    // Until then, the other places have found nothing.
+    // Until then, the other slots have found nothing.
     tokio::time::sleep(Duration::from_millis(500)).await;
     jobs.add("a=second", "0").await;
     let output = work.wait_with_output().expect("it ends by itself");

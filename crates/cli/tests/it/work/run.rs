@@ -116,7 +116,7 @@ async fn errors_and_panics_are_failures_and_the_rest_is_done() {
         }
     });
     jobs.until("two are done", |items| items.len() == 6 && items.iter().all(|item| item.reason.is_some())).await;
-    // Another task still has it. Nobody renews its lease any more, so it can never block the item.
+    // Another task still has it. Its lease is no longer renewed, so it can never block the item.
     let item = kept.recv().await.expect("it was done");
     timeout(Duration::from_secs(60), item.lost()).await.expect("it is lost before the next heartbeat");
     running.stop().await;
@@ -130,7 +130,7 @@ async fn errors_and_panics_are_failures_and_the_rest_is_done() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_places_need_few_calls_that_wait() {
+async fn many_slots_need_few_calls_that_wait() {
     let jobs = Jobs::start().await;
     // Each item needs all others.
     let all = Arc::new(Barrier::new(40));
@@ -170,7 +170,7 @@ async fn a_dropped_worker_returns_its_items_except_those_that_are_done() {
             Ok::<_, String>(WorkEnd::Done)
         }
     });
-    jobs.until("both are in work", |items| items.iter().all(|item| item.state == ItemState::InFlight)).await;
+    jobs.until("both are in flight", |items| items.iter().all(|item| item.state == ItemState::InFlight)).await;
     jobs.until("the first one blocks", |_| is_blocked.load(Ordering::Relaxed)).await;
     running.ended.abort();
     assert!(running.ended.await.is_err_and(|error| error.is_cancelled()));
@@ -205,7 +205,7 @@ async fn a_stopped_worker_finishes_what_runs_and_takes_nothing_new() {
     running.ended.await.expect("no panic").expect("it ends well");
     assert!(jobs.items().await.is_empty());
     jobs.add("a=2", "2").await;
-    jobs.until("nobody takes it", |items| matches!(items, [item] if item.attempts == 0)).await;
+    jobs.until("no worker takes it", |items| matches!(items, [item] if item.attempts == 0)).await;
     assert_eq!(begun.load(Ordering::Relaxed), 1);
 }
 
@@ -216,7 +216,7 @@ async fn a_worker_outlives_a_restart_of_its_server_but_not_its_queue() {
     jobs.add("a=1", "1").await;
     jobs.until("it is done", <[_]>::is_empty).await;
     jobs.server.stop();
-    // Longer than the client itself repeats a call.
+    // Longer than the client itself retries a call.
     sleep(Duration::from_secs(3)).await;
     jobs.server.restart().expect("it starts again");
     jobs.add("a=2", "2").await;

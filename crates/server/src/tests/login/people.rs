@@ -85,7 +85,7 @@ async fn an_email_gives_rights_only_if_the_id_token_or_the_userinfo_calls_it_ver
 }
 
 #[tokio::test]
-async fn an_unverified_email_is_no_group_either_but_the_subject_counts() {
+async fn an_unverified_email_is_not_a_group_but_the_subject_counts() {
     let company = Company::start().await;
     company.put(json!({"name_claim": "sub", "groups_claim": "email"})).await.ok(200);
     company.add("by-email", json!({"groups": "bob@example.com"}), json!({"allow": ["reader"]})).await;
