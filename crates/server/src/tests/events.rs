@@ -16,7 +16,7 @@ use willow_api::ErrorCode;
 
 use super::{
     access::Guarded,
-    harness::{Harness, PATIENCE},
+    harness::{Harness, PATIENCE, TOLERANT_MS},
 };
 
 const LOCKS: &str = "/v1/locks/events";
@@ -201,7 +201,7 @@ async fn a_stream_counts_as_a_call_until_it_ends() {
 #[tokio::test]
 async fn a_stream_ends_with_its_time_and_with_the_server() {
     let mut server = Harness::with(|config| config.idle_timeout_ms = 200).await;
-    let mut short = Stream::open(&server, "/v1/locks/events?timeout_ms=100", "", "").await;
+    let mut short = Stream::open(&server, &format!("{LOCKS}?timeout_ms={TOLERANT_MS}"), "", "").await;
     assert_eq!(
         (short.what().await, short.what().await, short.what().await),
         ("reset".into(), "ready".into(), "end".into())
