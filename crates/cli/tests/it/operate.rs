@@ -124,7 +124,9 @@ fn failure_43_connections_leave_files_for_everything_else() {
     let connections: Vec<TcpStream> =
         (0..300).map(|_| TcpStream::connect(server.address()).expect("a connection")).collect();
     // If many are refused at once, some see only a reset.
-    wait_until("the answer names the limit", || {
+    wait_until("the response names the limit", || {
+        // The server has 32 spare connections for probes, and frees each after 5 s. These take them all.
+        let _spare: Vec<_> = (0..32).map(|_| TcpStream::connect(server.address()).expect("a connection")).collect();
         let mut refused = TcpStream::connect(server.address()).expect("a connection");
         let mut answer = String::new();
         let asked = refused.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
@@ -137,6 +139,6 @@ fn failure_43_connections_leave_files_for_everything_else() {
     drop(connections);
     wait_until("there is capacity again", || {
         let mut connection = connect(&server);
-        connection.call("GET", "/readyz", b"", &mut Vec::new()).is_ok_and(|status| status == 200)
+        connection.call("GET", "/v1/queues/first", b"", &mut Vec::new()).is_ok_and(|status| status == 200)
     });
 }
