@@ -10,6 +10,8 @@ use willow_client::Client;
 use willow_harness::Cluster;
 use willow_model::{KeyValues, Origin};
 
+use crate::support;
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 
 fn kv(text: &str) -> KeyValues {
@@ -40,14 +42,14 @@ fn willow(servers: &str, arguments: &[&str]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_outlive_their_leader_and_take_in_another() {
     let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
-    let all = Client::new(&cluster.urls()).expect("URLs");
+    let all = support::client(&cluster.urls());
     let mut last = 0;
     let mut grows = |token: u64| {
         assert!(token > last, "tokens only grow: {token} after {last}");
         last = token;
     };
     for index in 0..cluster.len() {
-        let one = Client::new(&cluster.url(index)).expect("a URL");
+        let one = support::client(&cluster.url(index));
         grows(acquire(&one, &format!("through={index}")).await);
     }
 
@@ -63,7 +65,7 @@ async fn three_nodes_outlive_their_leader_and_take_in_another() {
     assert!(status.contains("unreachable"), "{status}");
     cluster.node(leader).relaunch().expect("it starts again");
     cluster.wait_until_complete().expect("it comes back");
-    grows(acquire(&Client::new(&cluster.url(leader)).expect("a URL"), "after=restart").await);
+    grows(acquire(&support::client(&cluster.url(leader)), "after=restart").await);
 
     let lost = cluster.id(leader).expect("its id");
     cluster.replace(leader).expect("it starts on an empty disk");
@@ -80,7 +82,7 @@ async fn three_nodes_outlive_their_leader_and_take_in_another() {
     let transfer_terms = u64::from(before.leader != Some(new));
     let had_election = data_group(&all).await.term > before.term + transfer_terms;
     assert!(leader_now == leader || had_election, "node {leader_now} leads, and not {leader}");
-    grows(acquire(&Client::new(&cluster.url(leader)).expect("a URL"), "after=replace").await);
+    grows(acquire(&support::client(&cluster.url(leader)), "after=replace").await);
     let held = all.locks().query_all(willow_query::Query::default()).collect().await.expect("locks");
     assert_eq!(held.len(), 6, "nothing was lost on the way");
 }
@@ -88,7 +90,7 @@ async fn three_nodes_outlive_their_leader_and_take_in_another() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_waiter_gets_its_turn_when_the_leader_dies() {
     let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
-    let all = Client::new(&cluster.urls()).expect("URLs");
+    let all = support::client(&cluster.urls());
     let request =
         AcquireRequest { key_values: Some(kv("a=1").into()), ttl_ms: Some(3_600_000), ..AcquireRequest::default() };
     let holder = all.locks().acquire(&request).await.expect("it is free");
@@ -120,7 +122,7 @@ async fn a_backup_founds_a_new_cluster_whose_tokens_go_on_far_beyond() {
     let path = file.to_str().expect("UTF-8");
     let (before, old_id) = {
         let cluster = Cluster::start(PROGRAM).expect("three nodes");
-        let all = Client::new(&cluster.urls()).expect("URLs");
+        let all = support::client(&cluster.urls());
         let token = acquire(&all, "a=1").await;
         all.queues().create(&willow_api::queue::CreateQueueRequest::new("q")).await.expect("a queue");
         willow(&cluster.urls(), &["item", "enqueue", "q", "os=linux", "--data", "7"]);
@@ -130,7 +132,7 @@ async fn a_backup_founds_a_new_cluster_whose_tokens_go_on_far_beyond() {
     };
     let options = willow_harness::ClusterOptions { restore: Some(file), ..Default::default() };
     let mut cluster = Cluster::with(PROGRAM, options).expect("three nodes, from the backup");
-    let all = Client::new(&cluster.urls()).expect("URLs");
+    let all = support::client(&cluster.urls());
     assert_ne!(all.cluster().await.expect("a cluster").id, old_id);
     assert!(acquire(&all, "c=1").await > before + (1 << 32));
     for restart in [false, true] {
@@ -144,12 +146,12 @@ async fn a_backup_founds_a_new_cluster_whose_tokens_go_on_far_beyond() {
         assert!(counters.contains("\"amount\": 3"), "{counters}");
     }
     // It still has `--restore`, but must not create a second cluster.
-    let id = Client::new(&cluster.node(1).url()).expect("a URL").cluster().await.expect("a cluster").id;
+    let id = support::client(&cluster.node(1).url()).cluster().await.expect("a cluster").id;
     let first = cluster.node(0);
     first.kill().expect("it runs");
     std::fs::remove_dir_all(first.dir().join("data")).expect("the disk is lost");
     first.relaunch().expect("it starts again");
-    let here = Client::new(&first.url()).expect("a URL");
+    let here = support::client(&first.url());
     let deadline = Instant::now() + Duration::from_secs(120);
     while !here.cluster().await.is_ok_and(|cluster| cluster.id == id) {
         assert!(Instant::now() < deadline, "the node does not join the cluster");

@@ -26,6 +26,8 @@ use willow_harness::Cluster;
 use willow_model::{KeyValues, Origin};
 use willow_query::Query;
 
+use crate::support;
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 const OBJECTS: u32 = 20;
 const VERSIONS: u32 = 30;
@@ -195,7 +197,7 @@ async fn wait_for(client: &Client, what: &str, is_so: impl Fn(&[Item]) -> bool) 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_version_of_each_object_wins_and_nothing_runs_beside_it() {
     let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
-    let client = Client::new(&cluster.urls()).expect("URLs");
+    let client = support::client(&cluster.urls());
     prepare(&client).await;
     let log = cluster.node(0).dir().join("work");
     let mut workers = Workers { servers: cluster.urls(), log, running: BTreeMap::new(), started: 0 };

@@ -10,11 +10,9 @@ use willow_client::Client;
 use willow_harness::{Cluster, Damage, Server};
 use willow_model::{KeyValues, Origin};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
+use crate::support::client;
 
-fn client(urls: &str) -> Client {
-    Client::new(urls).expect("URLs")
-}
+const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 
 fn kv(text: &str) -> KeyValues {
     KeyValues::parse(Origin::User, text).expect("well-formed")

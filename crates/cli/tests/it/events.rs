@@ -17,6 +17,8 @@ use willow_harness::{Cluster, Server};
 use willow_model::{KeyValues, Origin};
 use willow_query::Query;
 
+use crate::support;
+
 const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 
 async fn elect(client: &Client, election: u32) -> AcquireReply {
@@ -58,7 +60,7 @@ async fn follow(events: &mut Events<Lock>, known: &mut BTreeMap<Id, u64>, now: &
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_miss_no_leader_while_nodes_fail() {
     let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
-    let all = Client::new(&cluster.urls()).expect("URLs");
+    let all = support::client(&cluster.urls());
     let mut events = all.locks().follow(&"election exists".parse::<Query>().expect("a query"));
     let mut known = BTreeMap::new();
     let mut leaders = Vec::new();

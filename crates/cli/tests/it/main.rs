@@ -19,6 +19,7 @@ mod releases;
 mod schedules;
 mod shares;
 mod spaces;
+mod support;
 mod terminal;
 mod tls;
 mod window;

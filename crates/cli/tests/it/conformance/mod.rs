@@ -11,6 +11,7 @@ use willow_api::space::CreateSpaceRequest;
 use willow_client::{Client, Options};
 use willow_harness::{Cluster, Server};
 
+use crate::support;
 use driver::{Driver, Step};
 use proxy::Proxy;
 
@@ -52,14 +53,14 @@ async fn run(name: &str, scenario: Scenario, urls: Vec<String>, cluster: Option<
         proxies.push(Proxy::start(url.trim_start_matches("http://")).await);
     }
     let proxied: Vec<String> = proxies.iter().map(Proxy::url).collect();
-    let mut options = Options { space: Some(name.to_owned()), ..Options::default() };
+    let mut options = Options { space: Some(name.to_owned()), ..support::cluster_options() };
     if let Some(limit) = scenario.attempt_timeout_ms {
         options.attempt_timeout = Duration::from_millis(limit);
     }
     if let Some(part) = scenario.wait_part_s {
         options.wait_part = Duration::from_secs(part);
     }
-    let admin = Client::new(&urls.join(",")).expect("URLs");
+    let admin = support::client(&urls.join(","));
     let space = CreateSpaceRequest { name: name.to_owned(), request_id: None };
     admin.create_space(&space).await.expect("a space for the scenario");
     let client = Client::with_options(&proxied.join(","), options).expect("URLs");
