@@ -130,7 +130,7 @@ impl Options {
             bound_seconds: 120,
             disk_bound_seconds: 30,
             load,
-            folder: std::env::temp_dir().join("willow-chaos"),
+            folder: std::env::temp_dir().join(format!("willow-chaos-{}-{seed}", std::process::id())),
         }
     }
 
