@@ -1,6 +1,7 @@
 //! What arguments mean.
 
 pub(crate) mod groups;
+pub(crate) mod lock_mode;
 pub(crate) mod time;
 
 use std::{sync::OnceLock, time::Duration};
@@ -14,9 +15,10 @@ use willow_api::{
 use willow_model::{Id, KeyValues, Origin, ValueRef};
 use willow_query::Query;
 
-use crate::output::failure::Failure;
-use crate::quote::in_quotes;
-pub(crate) use crate::quote::{arguments, quoted, word};
+use crate::{
+    output::failure::Failure,
+    quote::{in_quotes, word},
+};
 
 /// `30s`, `5m`, `250ms`, `1h 30m`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
@@ -212,7 +214,7 @@ pub(crate) fn pairs_or_any(pairs: &[String]) -> Result<KeyValues, Failure> {
 pub(crate) fn pattern(pairs: &[String]) -> Result<KeyValues, Failure> {
     for pair in pairs {
         // JSON and queries call the wildcard `any`. If we took this for text, the rule would apply to almost nothing,
-        // and nobody would notice.
+        // without any sign of it.
         if let Some(key) = pair.strip_suffix("=any").filter(|key| !key.contains([':', '='])) {
             let hint = format!("write '{key}=*' for any value, or '{key}=\"any\"' for the text");
             return Err(Failure::usage(format!("{pair} is ambiguous: {hint}")));
@@ -226,9 +228,9 @@ pub(crate) fn pattern(pairs: &[String]) -> Result<KeyValues, Failure> {
     read_pairs(Origin::Pattern, pairs)
 }
 
-/// The variable with the name that somebody gave to the worker of a command.
+/// The variable with the name that the user gave to the worker of a command.
 pub(crate) const WORKER: &str = "WILLOW_CONSUMER";
-/// A longer name of a worker might leave no room for the rest of a holder's name.
+/// A longer name of a worker might leave no space for the rest of a holder's name.
 const WORKER_BYTES: usize = 100;
 
 /// The name of a holder, such as `ann@build-7:4711`. Unknown parts are `?`. In the command of a worker that has a name, this comes
@@ -261,7 +263,7 @@ impl QueryArguments {
         self.all
     }
 
-    /// The `limit` that somebody has written. It can be larger than a page.
+    /// The `limit` that the user has written. It can be larger than a page.
     pub(crate) fn limit(&self) -> Result<Option<u64>, Failure> {
         let text = query_text(&self.query)?;
         if self.json {
@@ -297,8 +299,8 @@ pub(crate) fn read_query(text: &str) -> Result<Query, Failure> {
 fn query_text(text: &str) -> Result<String, Failure> {
     let query = stdin_or(text)?;
     if query.trim().is_empty() && !text.is_empty() {
-        let place = if text == "-" { "standard input" } else { "the query" };
-        return Err(Failure::usage(format!("{place} is empty; to select everything, write '' as the query")));
+        let origin = if text == "-" { "standard input" } else { "the query" };
+        return Err(Failure::usage(format!("{origin} is empty; to select everything, write '' as the query")));
     }
     Ok(query)
 }
@@ -308,7 +310,7 @@ pub(crate) fn some_query(text: Option<&str>) -> Result<Option<QueryInput>, Failu
     Ok(text.map(read_query).transpose()?.map(Into::into))
 }
 
-/// The query that somebody may have meant who gave an id or `os=linux` in place of a query.
+/// The query that the user may have meant by an id or by `os=linux`.
 pub(crate) fn as_query(argument: &str) -> String {
     if argument.parse::<Id>().is_ok() {
         return format!("ids [{argument}]");

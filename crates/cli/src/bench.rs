@@ -1,4 +1,4 @@
-//! `willow bench`: keeps a server busy, and measures it. Each client sends its next request when it has the answer to
+//! `willow bench`: keeps a server busy, and measures it. Each client sends its next request when it has the response to
 //! the last one.
 
 use std::{num::NonZeroUsize, time::Duration};

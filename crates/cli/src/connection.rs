@@ -11,7 +11,7 @@ use crate::{CALLS, connection::contexts::Contexts, output::failure::Failure};
 
 /// Where a server listens by default.
 pub(crate) const DEFAULT_SERVER: &str = "http://127.0.0.1:7070";
-/// The token itself. There is no flag for it, because everybody on the machine can see the arguments of a process.
+/// The token itself. There is no flag for it, because every user of the machine can see the arguments of a process.
 const TOKEN: &str = "WILLOW_TOKEN";
 /// The variable that programs for OpenTelemetry use. Many CI systems set it.
 pub(crate) const TRACEPARENT: &str = "TRACEPARENT";
@@ -68,12 +68,12 @@ impl Connection {
         }
     }
 
-    /// Whether somebody has chosen a server for this command.
+    /// Whether the user has chosen a server for this command.
     pub(crate) fn has_server(&self) -> bool {
         self.server.is_some() || self.context.is_some()
     }
 
-    /// The context that somebody has chosen for this command.
+    /// The context that the user has chosen for this command.
     pub(crate) fn context(&self) -> Option<String> {
         self.context.clone()
     }

@@ -24,7 +24,7 @@ use crate::{
     server,
 };
 
-/// The lock that somebody has for an hour.
+/// The lock that a sample client holds for an hour.
 pub(crate) const LOCK: &str = "deploy=web env=prod";
 /// The rule that allows one build of each branch.
 pub(crate) const BRANCH_RULE: &str = "one-build-per-branch";

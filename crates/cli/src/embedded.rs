@@ -26,7 +26,7 @@ impl Embedded {
         let url = server.url();
         let (stop, stopped) = oneshot::channel::<()>();
         let running = tokio::spawn(server.run(async {
-            // An error means that nobody can stop it any more. So it stops now.
+            // An error means that its handle was dropped. So it stops now.
             let _gone = stopped.await;
         }));
         Ok(Self { url, data, stop, running })

@@ -7,7 +7,7 @@
 //! Data goes to stdout, and messages go to stderr. `docs/reference/cli.md` explains how to quote key values, and what the exit
 //! codes mean.
 
-/// As that of the standard library. But if nobody can read stderr any more, such as a terminal that was closed, this program goes
+/// As that of the standard library. But if stderr has no reader any more, such as a terminal that was closed, this program goes
 /// on, and does not panic.
 macro_rules! eprintln {
     ($($text:tt)*) => {{
@@ -23,6 +23,7 @@ mod connection;
 mod dev;
 mod embedded;
 mod exec;
+mod os;
 mod output;
 #[cfg(test)]
 mod promises;
@@ -200,7 +201,7 @@ fn parse() -> Args {
         if error.kind() == ErrorKind::InvalidUtf8 {
             let text = format!(
                 "{} is not UTF-8; only names of files and the command after `--` can be so",
-                odd(&words, &command)
+                not_utf8(&words, &command)
             );
             error = command.error(ErrorKind::InvalidUtf8, text);
         }
@@ -225,13 +226,13 @@ fn parse() -> Args {
 }
 
 /// The argument or the variable that is not UTF-8.
-fn odd(words: &[OsString], command: &clap::Command) -> String {
-    let is_odd = |text: &OsString| text.to_str().is_none();
-    if let Some(word) = words.iter().take_while(|word| *word != "--").find(|word| is_odd(word)) {
+fn not_utf8(words: &[OsString], command: &clap::Command) -> String {
+    let is_invalid = |text: &OsString| text.to_str().is_none();
+    if let Some(word) = words.iter().take_while(|word| *word != "--").find(|word| is_invalid(word)) {
         return format!("{word:?}");
     }
     let mut variables = command.get_arguments().filter_map(|option| option.get_env());
-    let variable = variables.find(|name| std::env::var_os(name).is_some_and(|value| is_odd(&value)));
+    let variable = variables.find(|name| std::env::var_os(name).is_some_and(|value| is_invalid(&value)));
     format!("the variable {}", variable.unwrap_or_default().display())
 }
 
@@ -264,7 +265,7 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
                 let (server, options) = if args.connection.has_server() {
                     args.connection.resolve(options).map(|(server, options)| (Some(server), options))?
                 } else {
-                    // A server that the benchmark starts has only the space `default`, and knows nobody.
+                    // A server that the benchmark starts has only the space `default`, and no identities.
                     (None, Options { space: None, ..options })
                 };
                 runtime.block_on(bench::run(server.as_deref(), options, arguments, &output))?;
@@ -292,7 +293,9 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
             return queues::borrow::run(client, *arguments).await;
         }
         Command::Overview => diagnose::overview::run(client, output).await?,
-        Command::Why(which) => diagnose::why::of_item(client, &which, output).await?,
+        Command::Why(which) => {
+            diagnose::why::of_item(client, &which.queue, which.find_next(client).await?, output).await?;
+        }
         Command::Deadlock(diagnose::why::DeadlockVerb::List) => diagnose::why::deadlocks(client, output).await?,
         Command::Bucket(verb) => limits::bucket::run(client, verb, output).await?,
         Command::Lock(verb) => locks::lock::run(client, verb, output).await?,
@@ -350,18 +353,14 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn failure_55_deleted_data_needs_no_memory() {
-        let resident = || {
-            let status = std::fs::read_to_string("/proc/self/status").unwrap();
-            let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-            line.trim().strip_suffix(" kB").unwrap().parse::<u64>().unwrap()
-        };
+        let resident = || os::resident_kb().unwrap();
         let before = resident();
         let items: Vec<_> = (0..1_000_000_u64).map(|number| vec![number; 12]).collect();
         assert!(resident() > before + 90_000);
         drop(items);
-        let began = std::time::Instant::now();
+        let started = std::time::Instant::now();
         while resident() > before + 30_000 {
-            assert!(began.elapsed() < Duration::from_secs(60), "{} kB of {before} kB", resident());
+            assert!(started.elapsed() < Duration::from_secs(60), "{} kB of {before} kB", resident());
             willow_server::give_memory_back();
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -1,4 +1,4 @@
-//! Prints answers: as tables for people, or as JSON or CSV for programs.
+//! Prints responses: as tables for people, or as JSON or CSV for programs.
 
 pub(crate) mod cells;
 pub(crate) mod failure;
@@ -14,7 +14,7 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::Value;
 use willow_api::{
-    QueryInput,
+    Page, QueryInput,
     channel::{QueryTaints, Taint},
     queue::{PauseKind, StandingPause},
 };
@@ -24,7 +24,21 @@ use crate::output::failure::Failure;
 pub(crate) use rows::csv;
 use rows::{on_one_line, with_exact_data};
 
-/// The format of an answer.
+/// A value of any type that can be printed. With a trait object, each format is compiled once, and each type has one
+/// serializer for all formats.
+pub(crate) type Response<'a> = dyn erased_serde::Serialize + 'a;
+
+/// The elements of a list as trait objects.
+pub(crate) fn erased<T: Serialize>(items: &[T]) -> Vec<&Response<'_>> {
+    let mut erased: Vec<&Response<'_>> = Vec::with_capacity(items.len());
+    // A loop instantiates much less code for each type than `collect`.
+    for item in items {
+        erased.push(item);
+    }
+    erased
+}
+
+/// The format of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// Tables, with durations such as 1m 30s
@@ -37,7 +51,7 @@ pub(crate) enum Format {
     Csv,
 }
 
-/// The columns of a table, as paths into the JSON of an answer. The headings leave out `_ms` at the end.
+/// The columns of a table, as paths into the JSON of a response. The headings leave out `_ms` at the end.
 pub(crate) type Columns = &'static [&'static str];
 
 pub(crate) const BACKUP: Columns = &["name", "number", "revision", "time_ms"];
@@ -181,7 +195,7 @@ const WHOLE: &[&str] = &["key_values", "bucket", "metadata", "data"];
 /// This signal has the same number on every Unix.
 const SIGPIPE: i32 = 13;
 
-/// Prints answers in the chosen format.
+/// Prints responses in the chosen format.
 #[derive(Debug)]
 pub(crate) struct Output {
     format: Format,
@@ -196,13 +210,13 @@ impl Output {
         self.format
     }
 
-    /// Prints one answer, with one line for each field.
-    pub(crate) fn one(&self, answer: &impl Serialize) -> Result<(), Failure> {
+    /// Prints one response, with one line for each field.
+    pub(crate) fn one(&self, response: &Response<'_>) -> Result<(), Failure> {
         match self.format {
-            Format::Table => print(&fields(&with_exact_data(answer).map_err(anyhow::Error::from)?)),
-            Format::Json => print(&written(answer, serde_json::to_string_pretty)?),
-            Format::Jsonl => self.json_line(answer),
-            Format::Csv => print(&csv(std::slice::from_ref(answer), None)?),
+            Format::Table => print(&fields(&with_exact_data(response).map_err(anyhow::Error::from)?)),
+            Format::Json => print(&written(&response, serde_json::to_string_pretty)?),
+            Format::Jsonl => self.json_line(response),
+            Format::Csv => print(&csv(&[response], None)?),
         }
     }
 
@@ -212,29 +226,34 @@ impl Output {
     }
 
     /// Prints JSON on one line.
-    pub(crate) fn json_line(&self, answer: &impl Serialize) -> Result<(), Failure> {
-        print(&on_one_line(&written(answer, serde_json::to_string)?))
+    pub(crate) fn json_line(&self, response: &Response<'_>) -> Result<(), Failure> {
+        print(&on_one_line(&written(&response, serde_json::to_string)?))
     }
 
     /// Prints a list.
     pub(crate) fn list(&self, items: &[impl Serialize], columns: Columns) -> Result<(), Failure> {
+        self.erased_list(&erased(items), columns)
+    }
+
+    /// Prints a list of trait objects.
+    pub(crate) fn erased_list(&self, items: &[&Response<'_>], columns: Columns) -> Result<(), Failure> {
         match self.format {
-            Format::Table => print(&table_of(items, columns)),
+            Format::Table => print(&erased_table(items, columns)),
             Format::Json => print(&written(&items, serde_json::to_string_pretty)?),
-            Format::Jsonl => items.iter().try_for_each(|item| self.json_line(item)),
+            Format::Jsonl => items.iter().try_for_each(|item| self.json_line(*item)),
             Format::Csv => print(&csv(items, Some(columns))?),
         }
     }
 
-    /// Prints an answer as a table of these texts, or as JSON.
+    /// Prints a response as a table of these texts, or as JSON.
     pub(crate) fn table(
         &self,
-        answer: &impl Serialize,
+        response: &Response<'_>,
         headings: &[String],
         rows: Vec<Vec<String>>,
     ) -> Result<(), Failure> {
         if self.format != Format::Table {
-            return self.one(answer);
+            return self.one(response);
         }
         let mut table = plain_table();
         table.set_header(headings);
@@ -243,17 +262,12 @@ impl Output {
     }
 
     /// Prints a page of results. Everything else that the page says goes to stderr, so that stdout has only data. With
-    /// `has_limit`, somebody wants no more results than these.
-    pub(crate) fn page<T: Serialize>(
-        &self,
-        page: &willow_api::Page<T>,
-        columns: Columns,
-        has_limit: bool,
-    ) -> Result<(), Failure> {
+    /// `has_limit`, the user wants no more results than these.
+    pub(crate) fn page(&self, page: &Page<&Response<'_>>, columns: Columns, has_limit: bool) -> Result<(), Failure> {
         if self.format == Format::Json {
             self.one(page)?;
         } else {
-            self.list(&page.items, columns)?;
+            self.erased_list(&page.items, columns)?;
         }
         if let Some(token) = &page.next_page_token {
             let all = if has_limit { "use --all without `limit`" } else { "use --all" };
@@ -263,7 +277,7 @@ impl Output {
     }
 
     /// Prints to stderr what a page says about all results.
-    pub(crate) fn about<T>(&self, page: &willow_api::Page<T>) -> Result<(), Failure> {
+    pub(crate) fn about(&self, page: &Page<&Response<'_>>) -> Result<(), Failure> {
         if let Some(count) = page.count {
             eprintln!("{}{} in all", if count.exact { "" } else { "about " }, count.total);
         }
@@ -285,17 +299,21 @@ fn print(text: &str) -> Result<(), Failure> {
 }
 
 /// JSON, written without a detour. So numbers in data keep all their digits.
-fn written<T: Serialize>(answer: &T, write: fn(&T) -> serde_json::Result<String>) -> Result<String, Failure> {
-    write(answer).map_err(|error| Failure::Other(error.into()))
+fn written<T: Serialize>(response: &T, write: fn(&T) -> serde_json::Result<String>) -> Result<String, Failure> {
+    write(response).map_err(|error| Failure::Other(error.into()))
 }
 
 /// A table with these columns. Empty columns are left out.
 pub(crate) fn table_of(items: &[impl Serialize], columns: Columns) -> String {
-    let rows: Vec<Value> = items.iter().filter_map(|item| with_exact_data(item).ok()).collect();
+    erased_table(&erased(items), columns)
+}
+
+fn erased_table(items: &[&Response<'_>], columns: Columns) -> String {
+    let rows: Vec<Value> = items.iter().filter_map(|item| with_exact_data(*item).ok()).collect();
     let cells = |row: &Value| columns.iter().map(|path| cell(path, at(row, path))).collect::<Vec<String>>();
     let cells: Vec<Vec<String>> = rows.iter().map(cells).collect();
     let has_cells = |column: &usize| cells.iter().any(|row| row[*column] != "-");
-    // An empty list has its headings, but nobody expects the space there.
+    // An empty list has its headings, except for the space.
     let is_heading = |column: &usize| rows.is_empty() && columns[*column] != "space";
     let filled: Vec<usize> = (0..columns.len()).filter(|column| has_cells(column) || is_heading(column)).collect();
     let mut table = plain_table();
@@ -339,7 +357,7 @@ fn flatten(path: &str, value: &Value, rows: &mut Vec<(String, String)>) {
     }
 }
 
-/// A table without borders. Its lines can be longer than the terminal is wide, because nobody could copy an id that is
+/// A table without borders. Its lines can be longer than the terminal is wide, because an id is hard to copy if it is
 /// broken into two lines.
 fn plain_table() -> Table {
     let mut table = Table::new();
@@ -485,7 +503,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_aligned_and_leaves_out_what_nobody_has() {
+    fn a_list_is_aligned_and_omits_empty_columns() {
         let channels = [
             json!({"id": "0190163d", "key_values": {"os": "linux", "cpu": {"u8": 4}},
                    "counts": {"waiting": 12, "delayed": 0, "in_flight": 1}, "oldest_waiting_ms": 5300}),
@@ -536,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn one_answer_has_a_line_for_each_field() {
+    fn one_response_has_a_line_for_each_field() {
         let rule = json!({"name": "one-per-branch", "key_values": {"branch": {"any": true}}, "limit": 1,
                           "denied_by": [{"rule_name": "a", "used": 1}, {"rule_name": "b", "used": 2}]});
         expect![[r#"

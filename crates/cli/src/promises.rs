@@ -21,7 +21,7 @@ fn add(command: &Command, name: &str, text: &mut String) {
     for part in own.flat_map(parts).collect::<BTreeSet<_>>() {
         let _ = writeln!(text, "    {part}");
     }
-    // The help of a server lists the variables that are no options.
+    // The help of a server lists the variables that are not options.
     let more = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     for variable in
         more.split(|part: char| !part.is_ascii_uppercase() && part != '_').filter(|word| word.starts_with("WILLOW_"))

@@ -75,7 +75,7 @@ pub(crate) fn print_sql(output: &Output) -> Result<(), Failure> {
     output.line(TABLES.trim_end())
 }
 
-/// Works until somebody ends it.
+/// Works until a signal stops it.
 pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<ExitCode, Failure> {
     let database = arguments.database()?;
     let settings = Settings { metrics_at: arguments.metrics, statement_timeout: arguments.statement_timeout };

@@ -1,4 +1,4 @@
-//! Reads a secret. It never comes from an argument, because everybody on the machine can see the arguments of a process.
+//! Reads a secret. It never comes from an argument, because every user of the machine can see the arguments of a process.
 
 use std::io::{IsTerminal as _, Read as _};
 
@@ -29,7 +29,7 @@ pub(crate) fn read(prompt: &str) -> Result<String, Failure> {
 /// Reads a line key by key. The terminal does not handle Ctrl-C in the meantime, because it would end the program and stay
 /// silent afterwards.
 fn typed(prompt: &str) -> Result<String, Failure> {
-    // Before the prompt, because somebody may type at once.
+    // Before the prompt, because the user may type at once.
     let _silence = Silence::begin().map_err(anyhow::Error::from)?;
     eprint!("{prompt}: ");
     let mut line = Vec::new();

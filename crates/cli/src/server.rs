@@ -235,7 +235,7 @@ fn serve(arguments: Arguments) -> anyhow::Result<()> {
     })
 }
 
-/// At each SIGHUP, opens the logs again, because somebody may have renamed them, and takes over settings that have changed.
+/// At each SIGHUP, opens the logs again, because they may have been rotated, and takes over settings that have changed.
 async fn reload(mut hangups: Signal, server: Control, arguments: Arguments, log_file: Option<Arc<LogFile>>) {
     while hangups.recv().await.is_some() {
         let _told = NotifyState::monotonic_usec_now().map(|now| sd_notify::notify(&[NotifyState::Reloading, now]));

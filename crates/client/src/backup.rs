@@ -6,26 +6,12 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 use willow_api::path::segment;
 
-use crate::{Client, Error, transport::Call};
+use crate::{BackupError, Client, transport::Call};
 
 /// Length of the checksum at the end of a backup.
 const CHECKSUM_BYTES: usize = blake3::OUT_LEN;
 /// Length of the bytes with the name and the version of the format.
 const MAGIC_BYTES: usize = 8;
-
-/// Why a backup failed.
-#[derive(Debug, thiserror::Error)]
-pub enum BackupError {
-    /// The call failed.
-    #[error(transparent)]
-    Call(#[from] Error),
-    /// Writing the backup failed.
-    #[error("the backup could not be written: {0}")]
-    Write(std::io::Error),
-    /// The received backup is damaged or incomplete.
-    #[error("the backup is damaged: its checksum does not match; make the backup again")]
-    Damaged,
-}
 
 /// A backup that was written.
 #[derive(Clone, Debug, PartialEq, Eq)]

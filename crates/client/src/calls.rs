@@ -114,7 +114,7 @@ impl Client {
         self.read(Call::new(Method::POST, path).json(body)?).await
     }
 
-    /// Gets one page. A round-robin query moves a cursor, so repeating it would skip results.
+    /// Gets one page. A round-robin query moves a cursor, so retrying it would skip results.
     async fn query<T: DeserializeOwned>(&self, path: String, query: &Query) -> Result<Page<T>, Error> {
         let call = Call::new(Method::POST, path).json(query)?;
         if matches!(query.pick, Some(willow_query::Pick::RoundRobin { .. })) {
@@ -172,14 +172,18 @@ macro_rules! queries {
     };
 }
 
+mod access;
 mod chains;
+mod cluster;
 mod ended;
 mod ensure;
 mod facets;
 mod forecast;
 mod in_use;
 mod items;
+mod login;
 mod result;
+mod spaces;
 pub use chains::LockHistory;
 pub use ended::History;
 pub use in_use::{Buckets, Consumers};
@@ -213,7 +217,7 @@ impl Locks {
     /// `LOCK_NOT_HELD`, `LOCK_NOT_FOUND` or `STALE_TOKEN` if the lock was taken away, `SESSION_EXPIRED` if the lease
     /// has ended.
     pub async fn heartbeat(&self, lock: Id, request: &lock::HeldLockRequest) -> Result<lock::RenewedReply, Error> {
-        // A repeated heartbeat does no harm, so it needs no request id and no record.
+        // A retried heartbeat does no harm, so it needs no request id and no record.
         self.client.ask(format!("/v1/locks/{lock}/heartbeat"), request).await
     }
 
@@ -268,7 +272,7 @@ impl Sessions {
     /// # Errors
     /// See [`Error`]. `SESSION_EXPIRED` if the lease has ended.
     pub async fn heartbeat(&self, session: SessionId) -> Result<lock::RenewedReply, Error> {
-        // A repeated heartbeat does no harm, so it needs no request id and no record.
+        // A retried heartbeat does no harm, so it needs no request id and no record.
         self.client.read(on_session("/v1/sessions/heartbeat", session)?).await
     }
 

@@ -1,4 +1,4 @@
-//! Cancels calls that the caller has given up, and runs other work in the background.
+//! Cancels calls that the caller has dropped, and runs other work in the background.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -45,7 +45,7 @@ impl Client {
     /// after this, it is refused.
     ///
     /// The client does this itself for calls without a request id of their own, if they are dropped or end without an
-    /// answer.
+    /// response.
     ///
     /// # Errors
     /// See [`Error`].
@@ -57,7 +57,7 @@ impl Client {
         let request = CancelRequest { request_id: Some(request_id.to_owned()) };
         let mut call = Call::new(Method::POST, "/v1/requests/cancel".into()).json(&request)?;
         call.has_own_id = is_own;
-        // A repeated cancellation does no harm.
+        // A retried cancellation does no harm.
         self.read(call).await
     }
 
@@ -86,10 +86,10 @@ impl Client {
 /// Releases something when it is dropped.
 pub(crate) struct ReleaseOnDrop {
     client: Client,
-    call: Option<Box<dyn FnOnce(Client) -> Giving + Send + Sync>>,
+    call: Option<Box<dyn FnOnce(Client) -> ReleaseFuture + Send + Sync>>,
 }
 
-type Giving = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
+type ReleaseFuture = Pin<Box<dyn Future<Output = Result<(), Error>> + Send>>;
 
 impl ReleaseOnDrop {
     pub(crate) fn new<F>(client: &Client, call: impl FnOnce(Client) -> F + Send + Sync + 'static) -> Self
@@ -119,8 +119,8 @@ impl std::fmt::Debug for ReleaseOnDrop {
     }
 }
 
-/// Cancels a call when this is dropped, unless the call was answered. Nobody else knows the request id, so nobody can
-/// repeat the call.
+/// Cancels a call when this is dropped, unless the call got a response. Only this client knows the request id, so no other can
+/// retry the call.
 #[derive(Debug)]
 pub(crate) struct CancelOnDrop {
     client: Client,
@@ -137,14 +137,14 @@ impl CancelOnDrop {
         self.request_id
     }
 
-    /// Keeps the cancellation only if `reply` leaves open whether the call took effect.
-    pub(crate) fn ended<T>(mut self, reply: &Result<T, Error>) {
-        let is_answered = match reply {
-            Ok(_) => true,
-            Err(Error::Refused(problem)) => problem.status < 500 || problem.code == ErrorCode::Overloaded,
-            Err(_) => false,
+    /// Keeps the cancellation only if the call has failed, and `error` leaves open whether it took effect.
+    pub(crate) fn ended(mut self, error: Option<&Error>) {
+        let is_resolved = match error {
+            None => true,
+            Some(Error::Refused(problem)) => problem.status < 500 || problem.code == ErrorCode::Overloaded,
+            Some(_) => false,
         };
-        if is_answered {
+        if is_resolved {
             self.request_id = None;
         }
     }

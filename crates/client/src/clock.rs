@@ -100,7 +100,9 @@ mod sleep {
     use parking_lot::Mutex;
     use tokio::sync::watch;
 
-    /// How often we look while somebody follows.
+    use crate::os::boot_clock;
+
+    /// How often the clocks are compared while a task follows.
     const INTERVAL: Duration = Duration::from_secs(1);
     /// No machine sleeps for so short a time. It is only the time between reading the two clocks.
     const NOISE: Duration = Duration::from_millis(20);
@@ -132,7 +134,7 @@ mod sleep {
 
     fn watch() {
         loop {
-            pause();
+            boot_clock::sleep(INTERVAL);
             total();
             let mut is_watched = IS_WATCHED.lock();
             if TOTAL.receiver_count() == 0 {
@@ -140,18 +142,6 @@ mod sleep {
                 return;
             }
         }
-    }
-
-    /// On Linux, this pause counts sleep. So it ends as soon as the machine has woken up.
-    fn pause() {
-        #[cfg(any(target_os = "linux", target_os = "android"))]
-        if let Ok(interval) = INTERVAL.try_into() {
-            use rustix::thread::{ClockId, clock_nanosleep_relative};
-            let _ended = clock_nanosleep_relative(ClockId::Boottime, &interval);
-            return;
-        }
-        #[allow(unreachable_code, reason = "only on Linux")]
-        thread::sleep(INTERVAL);
     }
 
     /// How far the clock that counts sleep has got ahead of the usual one.
@@ -164,29 +154,12 @@ mod sleep {
 
     fn read_both() -> (Instant, Duration) {
         loop {
-            let (now, with_sleep) = (Instant::now(), clock_with_sleep());
+            let (now, with_sleep) = (Instant::now(), boot_clock::now());
             // If it took longer, this thread was interrupted in between.
             if now.elapsed() < NOISE / 2 {
                 return (now, with_sleep);
             }
         }
-    }
-
-    #[cfg(unix)]
-    fn clock_with_sleep() -> Duration {
-        use rustix::time::{ClockId, clock_gettime};
-        #[cfg(any(target_os = "linux", target_os = "android"))]
-        let clock = ClockId::Boottime;
-        // On Apple's systems, this one counts sleep, and that of `Instant` does not.
-        #[cfg(not(any(target_os = "linux", target_os = "android")))]
-        let clock = ClockId::Monotonic;
-        clock_gettime(clock).try_into().unwrap_or_default()
-    }
-
-    /// Here, `Instant` counts sleep itself.
-    #[cfg(not(unix))]
-    fn clock_with_sleep() -> Duration {
-        Duration::ZERO
     }
 }
 

@@ -1,4 +1,4 @@
-//! Errors of calls.
+//! Errors of calls and backups.
 
 use willow_api::{ErrorCode, Problem};
 
@@ -6,16 +6,16 @@ use willow_api::{ErrorCode, Problem};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The server refused the call. The problem says why.
-    #[error("{}: {}{}", .0.code, .0.detail, in_the_way(.0))]
+    #[error("{}: {}{}", .0.code, .0.detail, blockers(.0))]
     Refused(Box<Problem>),
     /// Connecting failed, or the connection broke. The call may have taken effect. With a request id, it is safe to
-    /// repeat.
+    /// retry.
     #[error("connection to the server failed: {0}")]
     Connection(String),
     /// The server did not reply in time. The call may have taken effect.
     #[error("the server did not reply in time; the call may have taken effect")]
     TimedOut,
-    /// The client does not understand the reply. The server may be no Willow server, or have another version.
+    /// The client does not understand the reply. The server may not be a Willow server, or have another version.
     #[error("unexpected reply: {0}; check that the URL belongs to a Willow server of the same version")]
     Protocol(String),
     /// An option cannot be used, such as a file that cannot be read. The text says how to correct it.
@@ -26,11 +26,25 @@ pub enum Error {
     BadUrl(String),
 }
 
+/// Why a backup failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The call failed.
+    #[error(transparent)]
+    Call(#[from] Error),
+    /// Writing the backup failed.
+    #[error("the backup could not be written: {0}")]
+    Write(std::io::Error),
+    /// The received backup is damaged or incomplete.
+    #[error("the backup is damaged: its checksum does not match; make the backup again")]
+    Damaged,
+}
+
 /// How many holders or limits an error names.
 const NAMED: usize = 3;
 
 /// Who has the lock, or which limits are reached.
-fn in_the_way(problem: &Problem) -> String {
+fn blockers(problem: &Problem) -> String {
     let holders = problem.facts.holders.iter().flatten();
     let holders = holders.map(|holder| format!("held by {}", holder.owner.as_deref().unwrap_or("an unnamed owner")));
     let limits = problem.facts.denied_by.iter().flatten();
@@ -40,7 +54,7 @@ fn in_the_way(problem: &Problem) -> String {
 }
 
 impl Error {
-    /// The error code, if the server answered.
+    /// The error code, if the server responded.
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         match self {

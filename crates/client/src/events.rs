@@ -10,14 +10,13 @@ use willow_query::Query;
 
 use crate::{
     Client, Error,
-    connection::Download,
-    retry::{self, Repeats},
-    transport::Call,
+    retry::{self, RetryState},
+    transport::{Call, connection::Download},
 };
 
 /// The server sends something at least every few seconds. After this time, it has failed.
 const SILENCE: Duration = Duration::from_secs(20);
-/// The pause before the next try if a stream has ended without a word.
+/// The pause before the next attempt if a stream has ended without a word.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// A stream of events that does not end. If a server fails, it continues on another one, and misses nothing.
@@ -52,7 +51,7 @@ impl<T: DeserializeOwned> Events<T> {
     /// Waits for the next event. If this future is dropped, no event is lost.
     ///
     /// # Errors
-    /// If the server refuses the call, or if no server answers for some time. You can call this again to continue.
+    /// If the server refuses the call, or if no server responds for some time. You can call this again to continue.
     pub async fn next(&mut self) -> Result<Event<T>, Error> {
         loop {
             if self.open.is_none() {
@@ -94,10 +93,10 @@ impl<T: DeserializeOwned> Events<T> {
         let last_event_id = Some(self.id.clone()).filter(|id| !id.is_empty());
         let call = Call { last_event_id, ..Call::new(Method::GET, self.path.clone()) };
         let open = || transport.open(&call, options.attempt_timeout);
-        let (is_safe, servers, is_patient, is_in_line) = (true, transport.servers(), false, false);
-        let mut repeats = Repeats { is_safe, servers, is_patient, is_in_line, refusal: None };
-        let opened = retry::run(&options.retry, &mut repeats, options.timeout, open).await;
-        let download = opened.map_err(|error| repeats.explain(error, true))?;
+        let (is_safe, servers, keeps_waiting, is_queued) = (true, transport.servers(), false, false);
+        let mut state = RetryState { is_safe, servers, keeps_waiting, is_queued, refusal: None };
+        let opened = retry::run(&options.retry, &mut state, options.timeout, open).await;
+        let download = opened.map_err(|error| state.explain(error, true))?;
         Ok(Open { download, rest: Vec::new(), is_silent: true })
     }
 }

@@ -5,10 +5,11 @@ mod sharing;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     task::JoinHandle,
     time::Instant,
 };
@@ -18,17 +19,24 @@ use willow_api::{
     lock::AcquireRequest,
 };
 
-use crate::{Client, Error, Item, LockOptions, Options, RetryPolicy, Token, WorkEnd, Worker, retry::Repeats};
+use crate::{Client, Error, Item, LockOptions, Options, RetryPolicy, Token, WorkEnd, Worker, retry::RetryState};
+
+/// The attempt timeout of the clients. A busy machine does not reach it; only [`Does::TimesOut`] does.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(100);
+/// The timeout of a whole call, and of its failover.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1000);
 
 /// How a fake server reacts to each request.
 #[derive(Clone)]
 enum Does {
-    /// Answers with this status and body.
-    Answers(u16, String),
+    /// Responds with this status and body.
+    Responds(u16, String),
     /// Reads the request and closes the connection.
     HangsUp,
-    /// Reads the request and never answers.
+    /// Reads the request and never responds.
     Hangs,
+    /// Hangs, and advances tokio's clock past [`ATTEMPT_TIMEOUT`].
+    TimesOut,
     /// Does one after the other. The last one is for all further requests.
     InTurn(Vec<Self>),
 }
@@ -36,10 +44,10 @@ enum Does {
 impl Does {
     /// Says that a call still waits.
     fn waits() -> Self {
-        Self::Answers(202, r#"{"code": "STILL_WAITING"}"#.to_owned())
+        Self::Responds(202, r#"{"code": "STILL_WAITING"}"#.to_owned())
     }
 
-    /// What it does with the request of this number, beginning with 1.
+    /// What it does with the request of this number, starting with 1.
     fn with(&self, number: usize) -> &Self {
         match self {
             Self::InTurn(turns) => &turns[number.min(turns.len()) - 1],
@@ -72,14 +80,28 @@ impl Fake {
         Self { url, seen, task }
     }
 
-    /// A server that has stopped: its port is closed.
-    async fn gone() -> Self {
-        let fake = Self::start(Does::Hangs).await;
-        fake.task.abort();
-        while !fake.task.is_finished() {
-            tokio::task::yield_now().await;
+    /// A server that has stopped. Its port stays bound without a listener, so that no other test gets it.
+    fn gone() -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let url = format!("http://{}", socket.local_addr().unwrap());
+        let task = tokio::spawn(async move {
+            let _bound = socket;
+            std::future::pending().await
+        });
+        Self { url, seen: Arc::default(), task }
+    }
+
+    /// Waits for the first request whose path ends like this.
+    async fn first_request(&self, path_end: &str) -> String {
+        let has_path =
+            |request: &String| request.split_whitespace().nth(1).is_some_and(|path| path.ends_with(path_end));
+        loop {
+            if let Some(request) = self.requests().into_iter().find(has_path) {
+                return request;
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        fake
     }
 
     fn requests(&self) -> Vec<String> {
@@ -88,12 +110,12 @@ impl Fake {
 
     /// The request ids received.
     fn ids(&self) -> Vec<String> {
-        let id = |request: &String| {
-            let line = request.lines().find_map(|line| line.strip_prefix("idempotency-key: "));
-            line.unwrap_or_default().to_owned()
-        };
-        self.requests().iter().map(id).collect()
+        self.requests().iter().map(|request| id_of(request).to_owned()).collect()
     }
+}
+
+fn id_of(request: &str) -> &str {
+    request.lines().find_map(|line| line.strip_prefix("idempotency-key: ")).unwrap_or_default()
 }
 
 impl Drop for Fake {
@@ -103,7 +125,7 @@ impl Drop for Fake {
 }
 
 async fn serve(mut stream: TcpStream, does: Does, seen: Arc<Mutex<Vec<String>>>) {
-    // Requests of HTTP/1.1 begin with other letters.
+    // Requests of HTTP/1.1 start with other letters.
     let mut first = [0; 3];
     if stream.peek(&mut first).await.is_ok() && first == *b"PRI" {
         return serve_http2(stream, does, seen).await;
@@ -111,14 +133,24 @@ async fn serve(mut stream: TcpStream, does: Does, seen: Arc<Mutex<Vec<String>>>)
     loop {
         let Some(request) = read(&mut stream).await else { return };
         match does.with(log(&seen, request)) {
-            Does::Answers(status, body) => {
+            Does::Responds(status, body) => {
                 let head = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n", body.len());
                 stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
             }
             Does::HangsUp => return,
+            Does::TimesOut => time_out().await,
             Does::Hangs | Does::InTurn(_) => std::future::pending().await,
         }
     }
+}
+
+/// The clock is not left paused, because tokio would then advance it whenever the test waits for a socket.
+async fn time_out() {
+    tokio::time::pause();
+    // The first poll advances the clock; the rest only yields.
+    let _yielded = tokio::time::advance(ATTEMPT_TIMEOUT + Duration::from_secs(1)).now_or_never();
+    tokio::time::resume();
+    std::future::pending().await
 }
 
 /// Returns the number of requests so far.
@@ -158,11 +190,12 @@ async fn serve_call(
         text.push_str(std::str::from_utf8(&piece.unwrap()).unwrap());
     }
     match does.with(log(&seen, text)) {
-        Does::Answers(status, body) => {
+        Does::Responds(status, body) => {
             let head = http::Response::builder().status(*status).body(()).unwrap();
             answer.send_response(head, false).unwrap().send_data(body.clone().into(), true).unwrap();
         }
         Does::HangsUp => {}
+        Does::TimesOut => time_out().await,
         Does::Hangs | Does::InTurn(_) => std::future::pending().await,
     }
 }
@@ -186,22 +219,27 @@ async fn read(stream: &mut TcpStream) -> Option<String> {
 
 fn ok() -> Does {
     let session = "0190163d-8694-739b-aea5-966c26f8ad91";
-    Does::Answers(200, format!("{{\"session\":\"{session}\",\"locks\":[],\"expires_in_ms\":30000}}"))
+    Does::Responds(200, format!("{{\"session\":\"{session}\",\"locks\":[],\"expires_in_ms\":30000}}"))
 }
 
 fn refuses(code: ErrorCode) -> Does {
     let problem = Problem::new(code, "").with(|facts| facts.retry_after_ms = Some(500));
-    Does::Answers(problem.status, serde_json::to_string(&problem).unwrap())
+    Does::Responds(problem.status, serde_json::to_string(&problem).unwrap())
 }
 
 /// Values of `Options::http2`.
 const PROTOCOLS: [bool; 2] = [false, true];
 
+/// Options whose timeouts a busy machine does not reach.
+fn options() -> Options {
+    let retry = RetryPolicy { patience: CALL_TIMEOUT, ..RetryPolicy::default() };
+    let (timeout, attempt_timeout) = (CALL_TIMEOUT, ATTEMPT_TIMEOUT);
+    Options { timeout, attempt_timeout, connect_timeout: attempt_timeout, retry, ..Options::default() }
+}
+
 fn client(http2: bool, servers: &[&Fake], request_ids: bool) -> Client {
     let urls: Vec<&str> = servers.iter().map(|server| server.url.as_str()).collect();
-    let attempt_timeout = Duration::from_millis(300);
-    Client::with_options(&urls.join(","), Options { http2, request_ids, attempt_timeout, ..Options::default() })
-        .unwrap()
+    Client::with_options(&urls.join(","), Options { http2, request_ids, ..options() }).unwrap()
 }
 
 async fn acquire(client: &Client, wait_ms: u64) -> Result<(), Error> {
@@ -212,10 +250,10 @@ async fn acquire(client: &Client, wait_ms: u64) -> Result<(), Error> {
 #[tokio::test]
 async fn if_one_server_fails_the_next_gets_the_same_request() {
     for http2 in PROTOCOLS {
-        let [proxy, http2_proxy] = [502, 500].map(|status| Does::Answers(status, "<html>".to_owned()));
+        let [proxy, http2_proxy] = [502, 500].map(|status| Does::Responds(status, "<html>".to_owned()));
         for does in [
             Does::HangsUp,
-            Does::Hangs,
+            Does::TimesOut,
             proxy,
             http2_proxy,
             refuses(ErrorCode::NoLeader),
@@ -235,7 +273,7 @@ async fn if_one_server_fails_the_next_gets_the_same_request() {
 #[tokio::test]
 async fn stopped_servers_and_removed_nodes_are_skipped() {
     for http2 in PROTOCOLS {
-        let (gone, removed) = (Fake::gone().await, Fake::start(refuses(ErrorCode::NodeRemoved)).await);
+        let (gone, removed) = (Fake::gone(), Fake::start(refuses(ErrorCode::NodeRemoved)).await);
         let good = Fake::start(ok()).await;
         // Calls without request ids, too, because nothing was done yet.
         acquire(&client(http2, &[&gone, &removed, &good], false), 0).await.unwrap();
@@ -244,9 +282,9 @@ async fn stopped_servers_and_removed_nodes_are_skipped() {
 }
 
 #[tokio::test]
-async fn a_call_that_may_have_taken_effect_is_not_repeated_without_a_request_id() {
+async fn a_call_that_may_have_taken_effect_is_not_retried_without_a_request_id() {
     for http2 in PROTOCOLS {
-        for does in [Does::HangsUp, Does::Hangs, refuses(ErrorCode::OutcomeUnknown)] {
+        for does in [Does::HangsUp, Does::TimesOut, refuses(ErrorCode::OutcomeUnknown)] {
             let (bad, good) = (Fake::start(does).await, Fake::start(ok()).await);
             let client = client(http2, &[&bad, &good], false);
             assert!(acquire(&client, 0).await.is_err());
@@ -279,11 +317,11 @@ async fn a_long_wait_is_the_same_call_again_and_again() {
     }
 }
 
-/// Whatever happens in between: giving up would lose the place in line.
+/// Whatever happens in between: giving up would lose the position in the wait queue.
 #[tokio::test]
 async fn a_wait_goes_on_when_proxies_and_servers_fail() {
     let failures =
-        [Does::HangsUp, Does::Hangs, Does::Answers(504, "<html>".to_owned()), refuses(ErrorCode::ShuttingDown)];
+        [Does::HangsUp, Does::Hangs, Does::Responds(504, "<html>".to_owned()), refuses(ErrorCode::ShuttingDown)];
     for http2 in PROTOCOLS {
         for does in &failures {
             // More failures than a call survives that does not wait.
@@ -292,22 +330,27 @@ async fn a_wait_goes_on_when_proxies_and_servers_fail() {
             let fake = Fake::start(Does::InTurn(turns)).await;
             let (short, retry) = (Duration::from_millis(20), RetryPolicy::default());
             let retry = RetryPolicy { base_delay: short, max_delay: Duration::from_secs(1), ..retry };
-            let options = Options { http2, retry, attempt_timeout: short, wait_part: short, ..Options::default() };
+            // Advancing the clock would also fail the pings of the only connection, so a hang takes a short real timeout.
+            let hangs = matches!(does, Does::Hangs);
+            let attempt_timeout = if hangs { short } else { ATTEMPT_TIMEOUT };
+            let options = Options { http2, retry, attempt_timeout, wait_part: short, ..options() };
             acquire(&Client::with_options(&fake.url, options).unwrap(), 86_400_000).await.unwrap();
             let ids = fake.ids();
-            assert!(ids.len() == 8 && ids.iter().all(|id| *id == ids[0]), "{ids:?}");
+            // If the last response misses the short timeout, the client sends the call once more.
+            assert!(ids.len() == 8 || hangs && ids.len() > 8, "{ids:?}");
+            assert!(ids.iter().all(|id| *id == ids[0]), "{ids:?}");
         }
     }
 }
 
-/// For example, because the machine has slept while the answer was on its way.
+/// For example, because the machine has slept while the response was in flight.
 #[tokio::test]
 async fn what_has_ended_before_it_was_kept_is_wanted_again() {
     let id = "0190163d-8694-739b-aea5-966c26f8ad91";
     let grant = |expires_in_ms| {
         let lock = serde_json::json!({"lock": id, "token": 17, "mode": "exclusive", "depth": 1});
         let grant = serde_json::json!({"session": id, "locks": [lock], "expires_in_ms": expires_in_ms});
-        Does::Answers(200, grant.to_string())
+        Does::Responds(200, grant.to_string())
     };
     let fake = Fake::start(Does::InTurn(vec![grant(0), refuses(ErrorCode::SessionExpired), grant(60_000)])).await;
     let (key_values, wait) = ("a=1".parse().unwrap(), Duration::from_secs(60));
@@ -317,7 +360,7 @@ async fn what_has_ended_before_it_was_kept_is_wanted_again() {
     assert!(lock.unwrap().lease().valid_until().is_some());
 
     let items = |expires_in_ms| {
-        Does::Answers(200, serde_json::json!({"items": [delivery(expires_in_ms)], "unknown_keys": []}).to_string())
+        Does::Responds(200, serde_json::json!({"items": [delivery(expires_in_ms)], "unknown_keys": []}).to_string())
     };
     let fake = Fake::start(Does::InTurn(vec![items(0), refuses(ErrorCode::StaleLease), items(60_000)])).await;
     let item = client(false, &[&fake], true).queue("q").items().worker(DequeueRequest::default()).take().await;
@@ -357,29 +400,24 @@ async fn a_dropped_settlement_gives_back_the_next_items() {
             let request = SettleRequest { items: Vec::new(), next: Some(DequeueRequest::default()), request_id: None };
             items.settle(&request).await.map(drop)
         });
-        while fake.requests().is_empty() {
-            tokio::task::yield_now().await;
-        }
+        let settled = fake.first_request("/settle").await;
         call.abort();
-        while fake.requests().len() < 2 {
-            tokio::task::yield_now().await;
-        }
-        let (settled, cancelled) = (fake.ids()[0].clone(), fake.requests()[1].clone());
-        assert!(cancelled.starts_with("POST /v1/requests/cancel") && cancelled.contains(&settled), "{cancelled}");
-        assert!(!settled.is_empty());
+        let cancelled = fake.first_request("/v1/requests/cancel").await;
+        assert!(!id_of(&settled).is_empty() && cancelled.contains(id_of(&settled)), "{cancelled}");
     }
 }
 
 #[tokio::test]
 async fn a_server_that_hangs_does_not_cost_a_delivery_its_lease() {
     let (bad, good) = (
-        Fake::start(Does::Hangs).await,
-        Fake::start(Does::Answers(200, "{\"expires_in_ms\": 60000}".to_owned())).await,
+        Fake::start(Does::TimesOut).await,
+        Fake::start(Does::Responds(200, "{\"expires_in_ms\": 600000}".to_owned())).await,
     );
-    let options = Options { attempt_timeout: Duration::from_secs(3600), ..Options::default() };
+    let options = Options { attempt_timeout: Duration::from_secs(3600), ..options() };
     let client = Client::with_options(&format!("{},{}", bad.url, good.url), options).unwrap();
     let items = client.queue("q").items();
-    let kept = tokio::time::timeout(Duration::from_secs(60), items.keep(delivery(600), None)).await;
+    // A heartbeat spends a sixth of the lease on one server, which is `ATTEMPT_TIMEOUT`.
+    let kept = tokio::time::timeout(ATTEMPT_TIMEOUT * 2, items.keep(delivery(600_000), None)).await;
     let item = kept.expect("it asks the other one").unwrap();
     assert!(item.lease().valid_until().is_some());
 }
@@ -387,7 +425,7 @@ async fn a_server_that_hangs_does_not_cost_a_delivery_its_lease() {
 /// A worker whose client sends each call only once.
 fn worker(fake: &Fake) -> Worker {
     let (retry, token) = (RetryPolicy { attempts: 1, ..RetryPolicy::default() }, Some(Token::Text("old".to_owned())));
-    let client = Client::with_options(&fake.url, Options { retry, token, ..Options::default() }).unwrap();
+    let client = Client::with_options(&fake.url, Options { retry, token, ..options() }).unwrap();
     client.queue("q").items().worker(DequeueRequest { wait_ms: Some(0), ..DequeueRequest::default() })
 }
 
@@ -397,7 +435,7 @@ async fn done(_: Item) -> Result<WorkEnd, Error> {
 
 /// Otherwise, an item that a server delivered just before it failed would wait for the end of its lease.
 #[tokio::test]
-async fn a_worker_repeats_the_same_call_until_a_server_answers() {
+async fn a_worker_retries_the_same_call_until_a_server_responds() {
     let fake = Fake::start(Does::HangsUp).await;
     let repeated = async {
         while fake.requests().len() < 2 {
@@ -443,29 +481,34 @@ async fn a_refusal_is_not_sent_to_another_server() {
 /// An election can take a while. Calls must outlast it.
 #[tokio::test(start_paused = true)]
 async fn calls_are_retried_for_more_than_ten_seconds_without_a_leader() {
-    let began = Instant::now();
+    let started = Instant::now();
     let policy = RetryPolicy::default();
-    let mut repeats = Repeats { is_safe: true, servers: 1, is_patient: false, is_in_line: false, refusal: None };
-    let outcome = crate::retry::run(&policy, &mut repeats, Duration::MAX, || async {
+    let mut state = RetryState { is_safe: true, servers: 1, keeps_waiting: false, is_queued: false, refusal: None };
+    let outcome = crate::retry::run(&policy, &mut state, Duration::MAX, || async {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let problem = Problem::new(ErrorCode::NoLeader, "").with(|facts| facts.retry_after_ms = Some(500));
         Err::<(), _>(Error::Refused(Box::new(problem)).into())
     });
     assert!(outcome.await.is_err());
-    let took = began.elapsed();
+    let took = started.elapsed();
     assert!(took > Duration::from_secs(10) && took < Duration::from_secs(20), "{took:?}");
 }
 
 #[tokio::test]
 async fn the_time_limit_holds_for_all_tries_together() {
-    for (does, code) in [(Does::Hangs, None), (refuses(ErrorCode::NoLeader), Some(ErrorCode::NoLeader))] {
-        let (bad, gone) = (Fake::start(does).await, Fake::gone().await);
-        let timeout = Duration::from_secs(1);
-        let options = Options { timeout, attempt_timeout: Duration::from_millis(300), ..Options::default() };
+    // With such a backoff, the second round would start after the timeout.
+    let ages = Duration::from_secs(1 << 40);
+    for (does, backoff, code) in
+        [(Does::TimesOut, Duration::ZERO, None), (refuses(ErrorCode::NoLeader), ages, Some(ErrorCode::NoLeader))]
+    {
+        let (bad, gone) = (Fake::start(does).await, Fake::gone());
+        let timeout = ATTEMPT_TIMEOUT * 3;
+        let retry = RetryPolicy { base_delay: backoff, max_delay: backoff, ..options().retry };
+        let options = Options { timeout, retry, ..options() };
         let client = Client::with_options(&format!("{},{}", bad.url, gone.url), options).unwrap();
-        let began = Instant::now();
+        let started = Instant::now();
         let error = acquire(&client, 0).await.unwrap_err();
-        assert!(began.elapsed() < timeout * 5, "{:?}", began.elapsed());
+        assert!(started.elapsed() < timeout * 2, "{:?}", started.elapsed());
         assert!(
             !matches!(error, Error::Connection(_)) && error.code() == code,
             "not the error of the stopped one: {error}"
@@ -482,10 +525,10 @@ fn every_one_of_several_urls_is_checked() {
 }
 
 #[tokio::test]
-async fn a_token_is_sent_where_nobody_can_read_it_on_the_way() {
+async fn a_token_is_sent_only_over_tls_or_loopback() {
     let token = Some(Token::Text("s3cret".to_owned()));
     for http2 in PROTOCOLS {
-        let fake = Fake::start(Does::Answers(200, "{\"spaces\": []}".to_owned())).await;
+        let fake = Fake::start(Does::Responds(200, "{\"spaces\": []}".to_owned())).await;
         let options = Options { http2, token: token.clone(), ..Options::default() };
         Client::with_options(&fake.url, options).unwrap().spaces().await.unwrap();
         assert!(fake.requests()[0].contains("authorization: Bearer s3cret"), "{:?}", fake.requests());

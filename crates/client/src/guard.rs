@@ -13,6 +13,7 @@ use futures_util::{TryStreamExt, stream::FuturesUnordered};
 use tokio::time::Instant;
 use willow_api::{
     ErrorCode, Id, KeyValues, Revision,
+    chain::Holding,
     item::{
         Delivered, Delivery, ExtendRequest, LeaseRequest, NackReply, NackRequest, RawJson, SettleAction, SettleRequest,
         Settlement,
@@ -44,7 +45,7 @@ pub struct LockOptions {
     pub max_permits: Option<u32>,
     /// Length of the lease.
     pub ttl: Duration,
-    /// How long to wait in line.
+    /// How long to wait in the wait queue.
     pub wait: Duration,
     /// A name for the holder, shown to people.
     pub owner: Option<String>,
@@ -70,7 +71,7 @@ pub struct HoldOptions {
     pub amount: u64,
     /// The length of the lease.
     pub ttl: Duration,
-    /// How long to wait in line.
+    /// How long to wait in the wait queue.
     pub wait: Duration,
     /// A name that others see.
     pub owner: Option<String>,
@@ -146,7 +147,7 @@ impl Client {
         if sent.elapsed() > left / 3 {
             // During a long wait, it is unknown when the lock was granted. A heartbeat gives a known start for the
             // lease.
-            (sent, left) = begin(left, &heartbeat).await?;
+            (sent, left) = first_renewal(left, &heartbeat).await?;
         }
         let lease = Lease::start(self.rounds(), sent, left, heartbeat);
         Ok(LockGuard { client: self.clone(), session, grants: reply.locks, lease, end })
@@ -216,7 +217,7 @@ impl Client {
             async move { beat_hold(&client, id).await }
         };
         if sent.elapsed() > left / 3 {
-            (sent, left) = begin(left, &heartbeat).await?;
+            (sent, left) = first_renewal(left, &heartbeat).await?;
         }
         let lease = Lease::start(self.rounds(), sent, left, heartbeat);
         Ok(HoldGuard { client: self.clone(), id, lease, end })
@@ -280,6 +281,13 @@ impl LockGuard {
         self.end.disarm();
         self.client.sessions().end(self.session).await.map(drop)
     }
+
+    /// Its locks, for [`within`](crate::within()).
+    #[must_use]
+    pub fn holdings(&self) -> Vec<Holding> {
+        let session = self.session().0.to_u128();
+        self.grants().iter().map(|grant| Holding::of_grant(grant.lock, grant.token, session)).collect()
+    }
 }
 
 /// An increment that is held by this guard. Dropping the guard releases it, if the runtime is still running.
@@ -317,6 +325,12 @@ impl HoldGuard {
         self.end.disarm();
         self.client.holds().release(self.id).await
     }
+
+    /// Its hold, for [`within`](crate::within()).
+    #[must_use]
+    pub fn holdings(&self) -> Vec<Holding> {
+        vec![Holding::Hold(self.id())]
+    }
 }
 
 /// A delivered item whose lease this guard extends. If you drop the guard without `ack`, `nack` or `release`, the lease
@@ -347,7 +361,7 @@ impl Items {
         let (items, lease) = (Arc::new(self.clone()), Duration::from_millis(delivery.expires_in_ms));
         let (sent, left) = match sent {
             Some(sent) => (sent, lease),
-            None => begin(lease, || extend(Arc::clone(&items), delivered, lease)).await?,
+            None => first_renewal(lease, || extend(Arc::clone(&items), delivered, lease)).await?,
         };
         Ok(DeliveryGuard::new(items, delivery, sent, left))
     }
@@ -363,7 +377,7 @@ async fn extend(
 }
 
 /// Renews a lease for the first time. Returns when the request was sent, and the time left.
-async fn begin<F: Future<Output = Result<Renewed, Error>>>(
+async fn first_renewal<F: Future<Output = Result<Renewed, Error>>>(
     lease: Duration,
     renew: impl Fn() -> F,
 ) -> Result<(Moment, Duration), Error> {
@@ -385,12 +399,12 @@ impl DeliveryGuard {
     pub(crate) fn new(items: Arc<Items>, delivery: Delivery, sent: Moment, left: Duration) -> Self {
         let delivered = Delivered { item: delivery.item, lease_token: delivery.lease_token };
         let (length, is_ending) = (Duration::from_millis(delivery.expires_in_ms), Arc::new(AtomicBool::new(false)));
-        let (extended, watched, is_no_news) = (Arc::clone(&items), Arc::clone(&items), Arc::clone(&is_ending));
+        let (extended, watched, is_expected) = (Arc::clone(&items), Arc::clone(&items), Arc::clone(&is_ending));
         let heartbeat = move || extend(Arc::clone(&extended), delivered, length);
         let hint = async move {
-            if !is_no_news.load(Ordering::Relaxed) {
+            if !is_expected.load(Ordering::Relaxed) {
                 let hint = watched.ended(delivered).await;
-                if !is_no_news.load(Ordering::Relaxed) {
+                if !is_expected.load(Ordering::Relaxed) {
                     return hint;
                 }
             }
@@ -400,8 +414,8 @@ impl DeliveryGuard {
         Self { items, delivery, lease, is_ending, output: Mutex::default() }
     }
 
-    /// From now on, the end of the delivery is no news. A heartbeat would make it look as if the lease were lost.
-    pub(crate) fn begin_to_end(&self) {
+    /// From now on, the end of the delivery is expected. A heartbeat would make it look as if the lease were lost.
+    pub(crate) fn start_settling(&self) {
         self.is_ending.store(true, Ordering::Relaxed);
     }
 
@@ -419,7 +433,7 @@ impl DeliveryGuard {
         serde_json::from_str(self.delivery.data.as_ref().map_or("null", |data| data.get()))
     }
 
-    /// Says how far the work is, such as `40%`, or where its log is. Whoever has added the item sees this. At most 256 bytes.
+    /// Says how far the work is, such as `40%`, or where its log is. The producer of the item sees this. At most 256 bytes.
     ///
     /// # Errors
     /// See [`Error`]. The work can go on.
@@ -436,7 +450,7 @@ impl DeliveryGuard {
         }
     }
 
-    /// Sets what the work returns if it fails, as JSON of at most 16 KiB. Whoever has added the item can get it. This is for items
+    /// Sets what the work returns if it fails, as JSON of at most 16 KiB. The producer of the item can get it. This is for items
     /// of a [`Worker`](crate::Worker).
     pub fn set_output(&self, output: RawJson) {
         *self.output.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
@@ -452,7 +466,7 @@ impl DeliveryGuard {
         self.lease.lost().await;
     }
 
-    /// Whether somebody has cancelled the work. Then the item does not come back. Its limits are free when you end or drop this, at the
+    /// Whether the work was cancelled. Then the item does not come back. Its limits are free when you end or drop this, at the
     /// latest.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
@@ -471,7 +485,7 @@ impl DeliveryGuard {
     /// `STALE_LEASE` if the lease was lost before. For others, see [`Error`].
     pub async fn ack(self) -> Result<(), Error> {
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
-        self.begin_to_end();
+        self.start_settling();
         self.items.ack(self.delivery.item, &request).await.map(drop)
     }
 
@@ -482,7 +496,7 @@ impl DeliveryGuard {
     pub async fn nack(self, reason: Option<String>) -> Result<NackReply, Error> {
         let lease_token = self.delivery.lease_token;
         let request = NackRequest { lease_token, delay_ms: None, position: None, reason, request_id: None };
-        self.begin_to_end();
+        self.start_settling();
         self.items.nack(self.delivery.item, &request).await
     }
 
@@ -492,12 +506,18 @@ impl DeliveryGuard {
     /// As [`DeliveryGuard::ack`].
     pub async fn release(self) -> Result<(), Error> {
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
-        self.begin_to_end();
+        self.start_settling();
         self.items.release(self.delivery.item, &request).await.map(drop)
+    }
+
+    /// Its item, for [`within`](crate::within()). The work of [`Worker::run`](crate::Worker::run) is within it already.
+    #[must_use]
+    pub fn holdings(&self) -> Vec<Holding> {
+        vec![Holding::Item(self.delivery().item)]
     }
 }
 
-/// The work on a cancelled item has stopped, so the next item may begin.
+/// The work on a cancelled item has stopped, so the next item may start.
 impl Drop for DeliveryGuard {
     fn drop(&mut self) {
         if self.is_cancelled() && !self.is_ending.load(Ordering::Relaxed) {

@@ -3,14 +3,14 @@
 //! ```text
 //!  acquire ──► Lease: valid until `sent + lease`, by this machine's own clock
 //!                │ every lease/3: heartbeat ──► valid until `sent + lease` again
-//!                │ refused (it ended, or was taken away by force), or no answer until then
+//!                │ refused (it ended, or was taken away by force), or no response until then
 //!                ▼
-//!              lost() resolves, at the latest when the server may give it to somebody else
+//!              lost() resolves, at the latest when the server may grant it to another client
 //! ```
 //! The time is counted from *before* a request is sent. So this side never believes in a lease for longer than the
 //! server does. The time in which the machine sleeps counts, too (see `clock`).
 //!
-//! When one lease of a client is due, it begins a round: all others that are past half of their interval are renewed with it.
+//! When one lease of a client is due, it starts a round: all others that are past half of their interval are renewed with it.
 //! So they fall into step, and their heartbeats share a request.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
@@ -26,7 +26,7 @@ use willow_api::{ErrorCode, lock::RenewedReply};
 use crate::{
     Error,
     clock::{Moment, sleep_until, timeout_at},
-    transport::bundle::in_round,
+    transport::batching::in_round,
 };
 
 /// The longest time between two heartbeats. The holder of a long lease also wants to know soon that it was taken away.
@@ -40,7 +40,7 @@ const UNWATCHED: Duration = Duration::from_millis(30);
 /// What the watch of a delivery has heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hint {
-    /// The work has to stop. No heartbeat follows, because it would let the next item begin beside this work.
+    /// The work has to stop. No heartbeat follows, because it would let the next item start beside this work.
     Cancelled,
     /// A heartbeat is sent at once.
     MayHaveEnded,
@@ -71,7 +71,7 @@ enum State {
     Lost { is_cancelled: bool },
 }
 
-/// The answer to a heartbeat.
+/// The response to a heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Renewed {
     pub(crate) left: Duration,
@@ -99,7 +99,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// `sent` is the time at which the request was sent whose answer gave `lease`.
+    /// `sent` is the time at which the request was sent whose response gave `lease`.
     pub(crate) fn start<F>(
         rounds: Rounds,
         sent: Moment,
@@ -158,14 +158,14 @@ impl Lease {
         }
     }
 
-    /// Whether others need the room that a hold or an item has borrowed. Then save the work and end it: the lease is not renewed any
+    /// Whether others need the capacity that a hold or an item has borrowed. Then save the work and end it: the lease is not renewed any
     /// longer.
     #[must_use]
     pub fn is_wanted_back(&self) -> bool {
         *self.wanted_back.borrow()
     }
 
-    /// Resolves when others need the room that a hold or an item has borrowed: see [`Lease::is_wanted_back`].
+    /// Resolves when others need the capacity that a hold or an item has borrowed: see [`Lease::is_wanted_back`].
     pub async fn wanted_back(&self) {
         let mut wanted_back = self.wanted_back.clone();
         if wanted_back.wait_for(|is_wanted| *is_wanted).await.is_err() {
@@ -197,7 +197,7 @@ impl Drop for Lease {
     }
 }
 
-/// For the state, and for whether borrowed room is wanted back.
+/// For the state, and for whether borrowed capacity is wanted back.
 type Senders = (watch::Sender<State>, watch::Sender<bool>);
 
 async fn renew<F>(
@@ -263,7 +263,7 @@ pub(crate) fn pause(lease: Duration) -> Duration {
     (lease / 10).clamp(Duration::from_millis(10), LONGEST_PAUSE)
 }
 
-/// Whether to repeat a heartbeat. This does no harm, so try again if it is unknown whether this one worked. If the token has
+/// Whether to retry a heartbeat. This does no harm, so try again if it is unknown whether this one worked. If the token has
 /// ended, there may soon be a new one in its file.
 pub(crate) fn may_succeed_later(error: &Error) -> bool {
     error.retryable() || error.is_unknown() || error.code() == Some(ErrorCode::Unauthenticated)
@@ -344,13 +344,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_heartbeat_with_an_unknown_outcome_is_repeated() {
+    async fn a_heartbeat_with_an_unknown_outcome_is_retried() {
         let beats = Arc::new(AtomicU32::new(0));
         let counted = Arc::clone(&beats);
         let lease = Lease::start(Rounds::default(), Moment::now(), LEASE, move || {
             let beat = counted.fetch_add(1, Ordering::Relaxed);
             let mut unknown = Problem::new(ErrorCode::OutcomeUnknown, "its leader died");
-            // This is how the server answers a call without a request id.
+            // This is how the server responds to a call without a request id.
             unknown.retryable = false;
             async move { if beat < 3 { Err(Error::Refused(Box::new(unknown))) } else { Ok(LEASE.into()) } }
         });
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn borrowed_room_is_wanted_back() {
+    async fn borrowed_capacity_is_wanted_back() {
         let start = Instant::now();
         let asked = move || async move {
             let is_wanted_back = start.elapsed().as_secs() >= 20;

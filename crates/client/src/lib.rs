@@ -20,11 +20,11 @@
 //! ```text
 //!  Client ─ locks() sessions() rules() overrides() counters() holds() queues() queue(name)
 //!     │       one method per call of the API, request and reply as in `willow-api`
-//!     ├─ retry: only what the error says is retryable, with full jitter; a request id makes repeats safe
+//!     ├─ retry: only what the error says is retryable, with full jitter; a request id makes retries safe
 //!     ├─ guards: LockGuard, HoldGuard, DeliveryGuard; heartbeat at a third of the lease, `lost()`
 //!     ├─ Worker: calls your function for each item, and settles those together that end together
 //!     ├─ Events: what changes, also while servers fail
-//!     ├─ cancel: a call that is dropped while it waits leaves its line
+//!     ├─ cancel: a call that is dropped while it waits leaves the wait queue
 //!     └─ transport: a pool of HTTP/1.1 connections, or shared HTTP/2 connections; small calls share a request
 //! ```
 #![warn(missing_docs)]
@@ -34,24 +34,18 @@
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-mod access;
 mod backup;
 mod calls;
 mod cancel;
 mod clock;
-mod cluster;
-mod connection;
-mod connector;
 mod error;
 mod events;
 mod guard;
-mod http2;
 mod lease;
-mod login;
+mod os;
 mod pages;
 mod policy;
 mod retry;
-mod space;
 mod stop_signal;
 mod tls;
 mod token;
@@ -70,19 +64,19 @@ use http::Method;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
-pub use backup::{Backup, BackupError, BackupSpace};
+pub use backup::{Backup, BackupSpace};
 pub use calls::{
     Buckets, Channels, Consumers, Counters, DeadLetters, History, Holds, Items, LockHistory, Locks, Overrides,
     QueueHandle, Queues, Rules, Schedules, Sessions,
 };
-pub use error::Error;
+pub use error::{BackupError, Error};
 pub use events::Events;
 pub use guard::{DeliveryGuard, HoldGuard, HoldOptions, LockGuard, LockOptions};
 pub use lease::Lease;
+#[doc(hidden)]
+pub use os::is_signal_ignored;
 pub use pages::Pages;
 pub use retry::RetryPolicy;
-#[doc(hidden)]
-pub use stop_signal::is_signal_ignored;
 pub use stop_signal::stop_signal;
 pub use tls::{ClientCertificate, Pem};
 /// For connections of our own programs to other servers.
@@ -94,7 +88,7 @@ pub use within::{holdings, within};
 pub use worker::{Item, WorkEnd, Worker};
 
 use cancel::{Background, CancelOnDrop};
-use retry::Repeats;
+use retry::RetryState;
 use transport::{Call, Transport, decode};
 
 /// Settings of a client.
@@ -103,17 +97,17 @@ pub struct Options {
     /// Longest time of a call, in addition to the time that it asks the server to wait.
     pub timeout: Duration,
     /// With several servers: longest time for one of them, in addition to the requested wait. After that, the client
-    /// sends the call to the next server with the same request id. A server without a leader answers within 8 s, but a
-    /// server that hangs never answers.
+    /// sends the call to the next server with the same request id. A server without a leader responds within 8 s, but a
+    /// server that hangs never responds.
     pub attempt_timeout: Duration,
-    /// The longest time that a waiting call goes without an answer, in whole seconds. A longer wait consists of several calls
-    /// with the same place in line, because proxies end calls that take too long.
+    /// The longest time that a waiting call goes without a response, in whole seconds. A longer wait consists of several calls
+    /// with the same position in the wait queue, because proxies end calls that take too long.
     pub wait_part: Duration,
     /// How long a connection may take to open.
     pub connect_timeout: Duration,
     /// Most idle HTTP/1.1 connections that are kept open.
     pub idle_connections: usize,
-    /// Whether calls share connections, with HTTP/2. Then calls that begin together need one round trip, and thousands
+    /// Whether calls share connections, with HTTP/2. Then calls that start together need one round trip, and thousands
     /// of waiting calls need few connections.
     ///
     /// By default, each call has an HTTP/1.1 connection of its own while it lasts. Only small calls that never wait share
@@ -126,10 +120,10 @@ pub struct Options {
     /// When calls are retried.
     pub retry: RetryPolicy,
     /// Whether the client adds a request id to calls that change something and have none. The server then recognizes a
-    /// repeat, and gives the recorded answer. Without a request id, such calls are not repeated after a lost reply.
+    /// retry, and gives the recorded response. Without a request id, such calls are not retried after a lost reply.
     pub request_ids: bool,
     /// A name of 1 to 128 visible characters. The server keeps the request ids of each name apart. Without a name, your
-    /// own request ids need at least 20 bytes, such as a UUID. Clients that repeat each other's requests need the same
+    /// own request ids need at least 20 bytes, such as a UUID. Clients that retry each other's requests need the same
     /// name.
     pub name: Option<String>,
     /// The CAs that may vouch for a server with an `https` URL. `None` means those of the system.
@@ -167,9 +161,9 @@ impl Default for Options {
 
 /// A client of one server, or of several servers of one cluster. Clones are cheap and share connections.
 ///
-/// With several servers, the client uses one until that one fails: no connection, no answer, or an error that another
+/// With several servers, the client uses one until that one fails: no connection, no response, or an error that another
 /// server may not have (no leader, shutting down, a failed disk). Then it continues with the next server and the same
-/// request id. So nothing is done twice, and a waiting call keeps its place in line. The total time of a wait does not
+/// request id. So nothing is done twice, and a waiting call keeps its position in the wait queue. The total time of a wait does not
 /// change.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -211,7 +205,7 @@ impl Client {
         Ok(Self { inner: Arc::new(Inner { transport, options, shared: Arc::default() }) })
     }
 
-    /// A client with the same servers and connections, but at most `limit` for each try. Heartbeats need it: they must
+    /// A client with the same servers and connections, but at most `limit` for each attempt. Heartbeats need it: they must
     /// find a working server before the lease ends.
     fn with_attempt_timeout(&self, limit: Duration) -> Self {
         let attempt_timeout = self.inner.options.attempt_timeout.min(limit);
@@ -225,23 +219,36 @@ impl Client {
         self.inner.shared.rounds.clone()
     }
 
-    /// Sends a read, which is always safe to repeat.
+    /// Sends a read, which is always safe to retry.
     async fn read<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
         decode(&self.send(&call, true).await?)
     }
 
     /// Sends a change. `request_id` is the id in the body, if there is one.
     async fn change<T: DeserializeOwned>(&self, mut call: Call, request_id: Option<&str>) -> Result<T, Error> {
+        let (body, cancel_on_drop) = self.send_change(&mut call, request_id).await?;
+        let reply = decode(&body)?;
+        cancel_on_drop.ended(None);
+        Ok(reply)
+    }
+
+    /// The part of [`Client::change`] that does not depend on the reply type. If the caller cannot decode the body, it drops
+    /// the guard, which cancels the grant.
+    async fn send_change(&self, call: &mut Call, request_id: Option<&str>) -> Result<(Bytes, CancelOnDrop), Error> {
         let generate = request_id.is_none() && self.inner.options.request_ids;
         if generate {
             call.idempotency_key = Some(uuid::Uuid::new_v4());
         }
         call.has_own_id = request_id.is_some();
-        call.is_patient = call.waits_in_parts();
+        call.keeps_waiting = call.waits_in_parts();
         let cancel_on_drop = CancelOnDrop::new(self, call.idempotency_key.filter(|_| call.is_grant));
-        let reply = self.send(&call, generate || request_id.is_some()).await.and_then(|body| decode(&body));
-        cancel_on_drop.ended(&reply);
-        reply
+        match self.send(call, generate || request_id.is_some()).await {
+            Ok(body) => Ok((body, cancel_on_drop)),
+            Err(error) => {
+                cancel_on_drop.ended(Some(&error));
+                Err(error)
+            }
+        }
     }
 
     /// Returns the body of the reply. The future is boxed, so that its code is compiled once, in this crate, and not
@@ -249,12 +256,12 @@ impl Client {
     fn send<'a>(
         &'a self,
         call: &'a Call,
-        repeatable: bool,
+        is_idempotent: bool,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, Error>> + Send + 'a>> {
         let Inner { transport, options, .. } = &*self.inner;
         let servers = transport.servers();
         // The cluster remembers a waiting call, so it can continue later, and on another server. The body must stay the same,
-        // because the server recognizes the repeat by it. Only the client's own time limit becomes shorter.
+        // because the server recognizes the retry by it. Only the client's own time limit becomes shorter.
         let end = Instant::now() + options.timeout.saturating_add(call.wait);
         let time_left = move || end.saturating_duration_since(Instant::now());
         let waits_in_parts = call.waits_in_parts();
@@ -264,21 +271,20 @@ impl Client {
             _ => time_left().min(options.attempt_timeout.saturating_add(part)),
         };
         Box::pin(async move {
-            let (is_patient, is_in_line, refusal) = (call.is_patient, false, None);
-            let mut repeats = Repeats { is_safe: repeatable, servers, is_patient, is_in_line, refusal };
-            // A change is safe to repeat only if it has an id.
-            let is_read = repeatable && call.idempotency_key.is_none() && !call.has_own_id;
+            let (keeps_waiting, is_queued, refusal) = (call.keeps_waiting, false, None);
+            let mut state = RetryState { is_safe: is_idempotent, servers, keeps_waiting, is_queued, refusal };
+            // A change is safe to retry only if it has an id.
+            let is_read = is_idempotent && call.idempotency_key.is_none() && !call.has_own_id;
             loop {
-                let sent =
-                    retry::run(&options.retry, &mut repeats, time_left(), || transport.send(call, limit())).await;
+                let sent = retry::run(&options.retry, &mut state, time_left(), || transport.send(call, limit())).await;
                 match sent {
                     Ok(Some(body)) => return Ok(body),
-                    Ok(None) => repeats.refusal = None,
-                    // A server of an older version answers only at the end.
+                    Ok(None) => state.refusal = None,
+                    // A server of an older version responds only at the end.
                     Err(Error::TimedOut) if waits_in_parts && !time_left().is_zero() => {}
-                    Err(error) => return Err(repeats.explain(error, is_read)),
+                    Err(error) => return Err(state.explain(error, is_read)),
                 }
-                repeats.is_in_line = true;
+                state.is_queued = true;
             }
         })
     }

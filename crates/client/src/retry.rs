@@ -14,14 +14,14 @@ use crate::{Error, transport::Failed};
 /// shortest time counts that one of them has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Total number of tries. With 1, the client never retries.
+    /// Total number of attempts. With 1, the client never retries.
     pub attempts: u32,
     /// Longest first delay.
     pub base_delay: Duration,
     /// Longest delay. If all servers ask for a longer one, the call fails.
     pub max_delay: Duration,
     /// How long a call is retried while the cluster has no leader, or while a server of several is unreachable. The
-    /// number of tries does not matter then. Elections take about a second, and a few seconds if a machine is cut off.
+    /// number of attempts does not matter then. Elections take about a second, and a few seconds if a machine is cut off.
     pub patience: Duration,
 }
 
@@ -36,23 +36,23 @@ impl Default for RetryPolicy {
     }
 }
 
-/// What decides about repeats of a call, apart from the error.
-pub(crate) struct Repeats {
-    /// Whether a repeat is safe if the first try may have taken effect.
+/// What decides about retries of a call, apart from the error.
+pub(crate) struct RetryState {
+    /// Whether a retry is safe if the first attempt may have taken effect.
     pub(crate) is_safe: bool,
     /// The number of servers.
     pub(crate) servers: usize,
-    /// Whether to repeat the call as long as it may wait, once it has a place in line. Giving up would lose this place.
-    pub(crate) is_patient: bool,
+    /// Whether to retry the call as long as it may wait, once it has a position in the wait queue. Giving up would lose this position.
+    pub(crate) keeps_waiting: bool,
     /// Whether a server has received the call.
-    pub(crate) is_in_line: bool,
+    pub(crate) is_queued: bool,
     /// Why a server has refused the call last.
     pub(crate) refusal: Option<Box<Problem>>,
 }
 
-impl Repeats {
-    /// The error for the caller when no more tries follow. If no server has answered the last one, it also says what an earlier
-    /// answer was. Otherwise, nobody would learn of a full disk, for example. `is_read` says that the call changes nothing.
+impl RetryState {
+    /// The error for the caller when no more attempts follow. If no server has answered the last one, it also says what an earlier
+    /// response was. Otherwise, the caller would never learn of a full disk, for example. `is_read` says that the call changes nothing.
     pub(crate) fn explain(&mut self, error: Error, is_read: bool) -> Error {
         if !matches!(error, Error::TimedOut | Error::Connection(_)) {
             return error;
@@ -70,16 +70,16 @@ impl Repeats {
     }
 }
 
-/// Runs `send` until it succeeds, fails with an error that a retry cannot fix, or has used all tries. No try begins after
+/// Runs `send` until it succeeds, fails with an error that a retry cannot fix, or has used all attempts. No attempt starts after
 /// `time`.
 pub(crate) async fn run<T, F: Future<Output = Result<T, Failed>>>(
     policy: &RetryPolicy,
-    repeats: &mut Repeats,
+    state: &mut RetryState,
     time: Duration,
     mut send: impl FnMut() -> F,
 ) -> Result<T, Error> {
-    let began = Instant::now();
-    let servers = u32::try_from(repeats.servers).unwrap_or(1).max(1);
+    let started = Instant::now();
+    let servers = u32::try_from(state.servers).unwrap_or(1).max(1);
     let mut attempt: u32 = 0;
     // The last error of a server that received the call. It says more than that another server is down.
     let mut received = None;
@@ -90,34 +90,34 @@ pub(crate) async fn run<T, F: Future<Output = Result<T, Failed>>>(
             Ok(value) => return Ok(value),
             Err(failed) => failed,
         };
-        repeats.is_in_line |= !failed.is_unsent;
+        state.is_queued |= !failed.is_unsent;
         if let Error::Refused(problem) = &failed.error {
-            repeats.refusal = Some(problem.clone());
+            state.refusal = Some(problem.clone());
         }
         attempt = attempt.saturating_add(1);
         let rounds = attempt.div_ceil(servers);
-        let waits_anyway = repeats.is_patient && repeats.is_in_line;
-        let may_again = if waits_anyway {
+        let waits_anyway = state.keeps_waiting && state.is_queued;
+        let has_attempts_left = if waits_anyway {
             policy.attempts > 1
-        } else if is_fail_over(&failed, repeats.servers) {
-            // A server may hold such a call for a while, so counting tries would take several times as long.
-            policy.attempts > 1 && began.elapsed() < policy.patience
+        } else if is_fail_over(&failed, state.servers) {
+            // A server may hold such a call for a while, so counting attempts would take several times as long.
+            policy.attempts > 1 && started.elapsed() < policy.patience
         } else {
             rounds < policy.attempts
         };
         let longest = if waits_anyway { time } else { policy.max_delay };
-        let asked = asked_delay(&failed, repeats.is_safe);
+        let asked = asked_delay(&failed, state.is_safe);
         shortest = asked.map_or(shortest, |asked| asked.min(shortest));
         let is_round_over = attempt.is_multiple_of(servers);
         let delay = match asked {
             // What this server asks for does not matter to the next one.
-            Some(_) if failed.goes_elsewhere && !is_round_over => Some(Duration::ZERO),
-            Some(_) if failed.goes_elsewhere => delay(policy, rounds, shortest, longest),
+            Some(_) if failed.fails_over && !is_round_over => Some(Duration::ZERO),
+            Some(_) if failed.fails_over => delay(policy, rounds, shortest, longest),
             Some(asked) => delay(policy, rounds, asked, longest),
             None => None,
         };
         let delay = match delay {
-            Some(delay) if may_again && began.elapsed().saturating_add(delay) < time => delay,
+            Some(delay) if has_attempts_left && started.elapsed().saturating_add(delay) < time => delay,
             _ => return Err(received.filter(|_| failed.is_unsent).unwrap_or(failed.error)),
         };
         tracing::debug!(error = %failed.error, ?delay, attempt, "retrying, possibly on the next server");
@@ -147,20 +147,20 @@ fn is_fail_over(failed: &Failed, servers: usize) -> bool {
     }
 }
 
-/// The time after which the server wants to see the call again. `None` if there should be no other try.
-fn asked_delay(failed: &Failed, repeatable: bool) -> Option<Duration> {
+/// The time after which the server wants to see the call again. `None` if there should be no other attempt.
+fn asked_delay(failed: &Failed, is_idempotent: bool) -> Option<Duration> {
     match &failed.error {
-        Error::Refused(problem) if may_ask_again(problem, repeatable) => {
+        Error::Refused(problem) if may_retry(problem, is_idempotent) => {
             Some(Duration::from_millis(problem.facts.retry_after_ms.unwrap_or(0)))
         }
         // This server did nothing and never will, but another server may.
-        Error::Refused(problem) if problem.code.retry() == Retry::Elsewhere && failed.goes_elsewhere => {
+        Error::Refused(problem) if problem.code.retry() == Retry::Elsewhere && failed.fails_over => {
             Some(Duration::ZERO)
         }
-        Error::Connection(_) if repeatable || failed.is_unsent => Some(Duration::ZERO),
+        Error::Connection(_) if is_idempotent || failed.is_unsent => Some(Duration::ZERO),
         // With a single server, the caller's own time limit has passed. With several, it may be that only this one
         // hangs.
-        Error::TimedOut if repeatable && failed.goes_elsewhere => Some(Duration::ZERO),
+        Error::TimedOut if is_idempotent && failed.fails_over => Some(Duration::ZERO),
         Error::Refused(_)
         | Error::Connection(_)
         | Error::TimedOut
@@ -170,7 +170,7 @@ fn asked_delay(failed: &Failed, repeatable: bool) -> Option<Duration> {
     }
 }
 
-/// How long to wait before the next try. `None` if the server has asked for more than `longest`.
+/// How long to wait before the next attempt. `None` if the server has asked for more than `longest`.
 fn delay(policy: &RetryPolicy, attempt: u32, asked: Duration, longest: Duration) -> Option<Duration> {
     if asked > longest {
         return None;
@@ -179,12 +179,12 @@ fn delay(policy: &RetryPolicy, attempt: u32, asked: Duration, longest: Duration)
     Some(asked.max(bound.mul_f64(rand::rng().random::<f64>())))
 }
 
-/// Whether the server may give another answer to a retry.
-fn may_ask_again(problem: &Problem, repeatable: bool) -> bool {
+/// Whether the server may give another response to a retry.
+fn may_retry(problem: &Problem, is_idempotent: bool) -> bool {
     match problem.code {
-        // The server does not know whether the call took effect, or that some calls are safe to repeat without a
+        // The server does not know whether the call took effect, or that some calls are safe to retry without a
         // request id.
-        ErrorCode::OutcomeUnknown => repeatable,
+        ErrorCode::OutcomeUnknown => is_idempotent,
         // A code of a newer server. The error says whether a retry may help, but not on which server.
         ErrorCode::Unknown => problem.retryable && matches!(problem.status, 429 | 503),
         code => problem.retryable && code.retry() != Retry::ByCaller,
@@ -198,18 +198,18 @@ mod tests {
     use super::*;
 
     /// For a call to one server that does not wait.
-    fn once(is_safe: bool) -> Repeats {
-        Repeats { is_safe, servers: 1, is_patient: false, is_in_line: false, refusal: None }
+    fn once(is_safe: bool) -> RetryState {
+        RetryState { is_safe, servers: 1, keeps_waiting: false, is_queued: false, refusal: None }
     }
 
     fn refused(code: ErrorCode, retry_after_ms: Option<u64>) -> Error {
         Error::Refused(Box::new(Problem::new(code, "").with(|facts| facts.retry_after_ms = retry_after_ms)))
     }
 
-    async fn tries(repeatable: bool, error: impl Fn() -> Error) -> u32 {
+    async fn tries(is_idempotent: bool, error: impl Fn() -> Error) -> u32 {
         let tries = Cell::new(0);
-        let (policy, mut repeats) = (RetryPolicy::default(), once(repeatable));
-        let outcome = run(&policy, &mut repeats, Duration::MAX, || {
+        let (policy, mut state) = (RetryPolicy::default(), once(is_idempotent));
+        let outcome = run(&policy, &mut state, Duration::MAX, || {
             tries.set(tries.get() + 1);
             let error = error();
             async move { Err::<(), _>(Failed::from(error)) }
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_may_have_taken_effect_is_repeated_only_with_a_request_id() {
+    async fn a_call_that_may_have_taken_effect_is_retried_only_with_a_request_id() {
         assert_eq!(tries(true, || Error::Connection(String::new())).await, 5);
         assert_eq!(tries(false, || Error::Connection(String::new())).await, 1);
         // Retries continue for as long as an election may take, however many there are.
@@ -236,27 +236,27 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_is_in_line_is_repeated_as_long_as_it_may_wait() {
+    async fn a_queued_call_is_retried_as_long_as_it_may_wait() {
         let (policy, time) = (RetryPolicy::default(), Duration::from_secs(3600));
-        for (is_in_line, is_long) in [(false, false), (true, true)] {
-            let began = Instant::now();
-            let mut repeats = Repeats { is_patient: true, is_in_line, ..once(true) };
-            let outcome = run(&policy, &mut repeats, time, || async {
+        for (is_queued, is_long) in [(false, false), (true, true)] {
+            let started = Instant::now();
+            let mut state = RetryState { keeps_waiting: true, is_queued, ..once(true) };
+            let outcome = run(&policy, &mut state, time, || async {
                 Err::<(), _>(Failed { is_unsent: true, ..Error::Connection("refused".to_owned()).into() })
             });
             assert!(outcome.await.is_err());
-            assert_eq!(began.elapsed() > time / 2, is_long, "{:?}", began.elapsed());
+            assert_eq!(started.elapsed() > time / 2, is_long, "{:?}", started.elapsed());
         }
     }
 
-    /// One of three servers has a full disk, and asks for more time than anybody waits.
+    /// One of three servers has a full disk, and asks for more time than any client waits.
     #[tokio::test(start_paused = true)]
     async fn a_wait_counts_only_for_the_server_that_asks_for_it() {
         let full = || refused(ErrorCode::DiskFull, Some(5_000));
         for (others, expected) in [(Some(1_000), 6), (Some(5_000), 3), (None, 6)] {
-            let (tries, began, policy) = (Cell::new(0), Instant::now(), RetryPolicy::default());
-            let mut repeats = Repeats { servers: 3, ..once(true) };
-            let outcome = run(&policy, &mut repeats, Duration::MAX, || {
+            let (tries, started, policy) = (Cell::new(0), Instant::now(), RetryPolicy::default());
+            let mut state = RetryState { servers: 3, ..once(true) };
+            let outcome = run(&policy, &mut state, Duration::MAX, || {
                 tries.set(tries.get() + 1);
                 // The last one of the second round succeeds.
                 let error = match tries.get() {
@@ -264,28 +264,32 @@ mod tests {
                     at if at % 3 == 1 => Some(full()),
                     _ => Some(refused(ErrorCode::DiskFull, others)),
                 };
-                async move { error.map_or(Ok(()), |error| Err(Failed { goes_elsewhere: true, ..error.into() })) }
+                async move { error.map_or(Ok(()), |error| Err(Failed { fails_over: true, ..error.into() })) }
             });
             assert_eq!((outcome.await.is_ok(), tries.get()), (expected == 6, expected), "{others:?}");
-            assert!(began.elapsed() <= Duration::from_millis(others.unwrap_or(50) % 5_000), "{:?}", began.elapsed());
+            assert!(
+                started.elapsed() <= Duration::from_millis(others.unwrap_or(50) % 5_000),
+                "{:?}",
+                started.elapsed()
+            );
         }
     }
 
     /// One server says why it cannot do the work, and the others are gone or hang.
     #[tokio::test(start_paused = true)]
-    async fn when_the_time_is_over_the_last_answer_is_named() {
+    async fn a_timeout_names_the_last_response() {
         let explained = async |last: fn() -> Failed, code, is_read| {
             let (tries, policy) = (Cell::new(0), RetryPolicy::default());
-            let mut repeats = Repeats { servers: 3, ..once(true) };
-            let outcome = run(&policy, &mut repeats, Duration::from_secs(30), || {
+            let mut state = RetryState { servers: 3, ..once(true) };
+            let outcome = run(&policy, &mut state, Duration::from_secs(30), || {
                 tries.set(tries.get() + 1);
                 let refusal = Error::Refused(Box::new(Problem::new(code, "the reason")));
                 let failed = if tries.get() == 1 { refusal.into() } else { last() };
-                async move { Err::<(), _>(Failed { goes_elsewhere: true, ..failed }) }
+                async move { Err::<(), _>(Failed { fails_over: true, ..failed }) }
             });
             let error = outcome.await.unwrap_err();
             assert!(tries.get() > 1, "{code}");
-            repeats.explain(error, is_read)
+            state.explain(error, is_read)
         };
         let broken = || Error::Connection("reset".to_owned()).into();
         let unreachable = || Failed { is_unsent: true, ..Error::Connection("refused".to_owned()).into() };

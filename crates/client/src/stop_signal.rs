@@ -7,8 +7,8 @@ use tokio::{signal, time::timeout};
 /// Some programs send SIGINT and SIGTERM together. This counts as one signal.
 const SAME_SIGNAL: Duration = Duration::from_millis(500);
 
-/// Resolves when the program is to end: at Ctrl-C, or when systemd, Kubernetes or a person sends it SIGTERM. Whoever asks
-/// again does not want to wait, so the program then ends at once.
+/// Resolves when the program is to end: at Ctrl-C, or when systemd, Kubernetes or a person sends it SIGTERM. A second
+/// signal ends the program at once.
 ///
 /// A signal that was ignored when the program started stays ignored. For example, scripts start their background jobs so that
 /// Ctrl-C does not end them.
@@ -34,18 +34,6 @@ pub async fn stop_signal() {
     });
 }
 
-/// Whether this program was started so that it ignores the signal with this number, for example by `nohup`. Only Linux tells.
-#[doc(hidden)]
-#[must_use]
-pub fn is_signal_ignored(signal: i32) -> bool {
-    let status = std::fs::read("/proc/self/status").unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // A bit for each signal, beginning with 1.
-    let ignored = ignored.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or(0);
-    signal > 0 && ignored.checked_shr(signal.cast_unsigned() - 1).is_some_and(|bits| bits & 1 == 1)
-}
-
 #[cfg(unix)]
 struct Signals {
     /// `None` if it is ignored.
@@ -57,7 +45,7 @@ struct Signals {
 impl Signals {
     fn new() -> io::Result<Self> {
         use signal::unix::{SignalKind, signal};
-        let listen = |kind: SignalKind| match is_signal_ignored(kind.as_raw_value()) {
+        let listen = |kind: SignalKind| match crate::os::is_signal_ignored(kind.as_raw_value()) {
             true => Ok(None),
             false => signal(kind).map(Some),
         };
@@ -121,12 +109,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_asks_twice_does_not_wait() {
+    async fn a_second_signal_exits_at_once() {
         if std::env::var_os(IS_PROGRAM).is_some() {
             return program().await;
         }
         let mut command = Command::new(std::env::current_exe().expect("this program"));
-        command.args(["--exact", "stop_signal::tests::whoever_asks_twice_does_not_wait"]).env(IS_PROGRAM, "1");
+        command.args(["--exact", "stop_signal::tests::a_second_signal_exits_at_once"]).env(IS_PROGRAM, "1");
         let mut running = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
         let mut said = BufReader::new(running.stderr.take().expect("a pipe")).lines();
         let mut ask = |after: &str| {
@@ -136,9 +124,12 @@ mod tests {
             let sent = Command::new("kill").args([&process, &process]).status().expect("`kill` is there");
             assert!(sent.success());
         };
+        let started = std::time::Instant::now();
         ask("it works");
         ask("it cleans up");
-        assert!(running.try_wait().expect("a state").is_none(), "it has some time to end");
+        // On a busy machine, the second pair can come late enough to count as a signal of its own.
+        let is_running = running.try_wait().expect("a state").is_none();
+        assert!(is_running || started.elapsed() >= SAME_SIGNAL, "it has some time to end");
         while running.try_wait().expect("a state").is_none() {
             let _sent = Command::new("kill").arg(running.id().to_string()).stderr(Stdio::null()).status();
             tokio::time::sleep(Duration::from_millis(50)).await;

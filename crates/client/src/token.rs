@@ -61,7 +61,7 @@ impl Authorization {
             last.made = Instant::now();
             match header(&self.token) {
                 Ok(header) => last.header = header,
-                // Somebody may just be replacing the file.
+                // The file may be in the middle of being replaced.
                 Err(error) => tracing::warn!(%error, "keeping the previous token"),
             }
         }

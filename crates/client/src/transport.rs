@@ -1,6 +1,9 @@
 //! Sends JSON over pooled HTTP connections.
 
-pub(crate) mod bundle;
+pub(crate) mod batching;
+pub(crate) mod connection;
+mod connector;
+mod http2;
 
 use std::{
     net::IpAddr,
@@ -26,16 +29,12 @@ use willow_api::{
     path::{segment, unescaped},
 };
 
-use crate::{
-    BackupError, Error, Options,
-    connection::{Download, Pool, Reply},
-    connector::Connector,
-    http2::Connections,
-    tls,
-    token::Authorization,
-};
+use crate::{BackupError, Error, Options, tls, token::Authorization};
+use connection::{Download, Pool, Reply};
+use connector::Connector;
+use http2::Connections;
 
-/// Sends calls to the server that answered last, and to the next one if that server fails.
+/// Sends calls to the server that responded last, and to the next one if that server fails.
 #[derive(Debug)]
 pub(crate) struct Transport {
     servers: Vec<Arc<Server>>,
@@ -50,7 +49,7 @@ struct Server {
     pool: Pool,
     /// HTTP/2 connections, if calls are to share them.
     shared: Option<Connections>,
-    bundles: bundle::Bundles,
+    batcher: batching::Batcher,
     scheme: Scheme,
     authority: Authority,
     host: HeaderValue,
@@ -75,14 +74,14 @@ struct Shared<'a> {
     tls: Option<ClientConfig>,
 }
 
-/// A failed try.
+/// A failed attempt.
 #[derive(Clone, Debug)]
 pub(crate) struct Failed {
     pub(crate) error: Error,
     /// Nothing was sent, so the call had no effect.
     pub(crate) is_unsent: bool,
-    /// The next try goes to another server.
-    pub(crate) goes_elsewhere: bool,
+    /// The next attempt goes to another server.
+    pub(crate) fails_over: bool,
 }
 
 /// A request that can be sent any number of times.
@@ -95,12 +94,12 @@ pub(crate) struct Call {
     pub(crate) idempotency_key: Option<uuid::Uuid>,
     /// How long the call asks the server to wait. Added to the client's own timeout.
     pub(crate) wait: Duration,
-    /// The call may be granted something, which must be given back if the answer is lost.
+    /// The call may be granted something, which must be given back if the response is lost.
     pub(crate) is_grant: bool,
-    /// The user chose the request id, and may repeat the call from elsewhere.
+    /// The user chose the request id, and may retry the call from elsewhere.
     pub(crate) has_own_id: bool,
-    /// Once the call waits in line, it is repeated until its time is over.
-    pub(crate) is_patient: bool,
+    /// Once the call is in the wait queue, it is retried until its time is over.
+    pub(crate) keeps_waiting: bool,
     /// Where to continue a stream of events.
     pub(crate) last_event_id: Option<String>,
     /// What the caller does not give back while the call waits, as text.
@@ -118,7 +117,7 @@ impl Call {
             wait: Duration::ZERO,
             is_grant: false,
             has_own_id: false,
-            is_patient: false,
+            keeps_waiting: false,
             last_event_id: None,
             within: None,
         }
@@ -145,7 +144,7 @@ impl Call {
     }
 
     /// Whether the server may say in between that the call still waits. The client then sends the same call again. The server
-    /// recognizes it by its request id, so it keeps its place in line.
+    /// recognizes it by its request id, so it keeps its position in the wait queue.
     pub(crate) fn waits_in_parts(&self) -> bool {
         !self.wait.is_zero() && (self.idempotency_key.is_some() || self.has_own_id)
     }
@@ -177,7 +176,7 @@ impl Transport {
         self.servers.len()
     }
 
-    /// Sends the call once, and waits for the reply for at most `limit`. `None` means that the call still waits in line.
+    /// Sends the call once, and waits for the reply for at most `limit`. `None` means that the call still is in the wait queue.
     pub(crate) async fn send(&self, call: &Call, limit: Duration) -> Result<Option<Bytes>, Failed> {
         let index = self.current.load(Ordering::Relaxed);
         let Some(server) = self.servers.get(index) else { return Err(Error::BadUrl(String::new()).into()) };
@@ -233,7 +232,7 @@ impl Transport {
         // Does nothing if another call has already switched.
         let _moved = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
         tracing::debug!(error = %failed.error, server = next, "switching to the next server");
-        Failed { goes_elsewhere: true, ..failed }
+        Failed { fails_over: true, ..failed }
     }
 }
 
@@ -251,7 +250,7 @@ fn is_the_servers_fault(error: &Error) -> bool {
 
 impl From<Error> for Failed {
     fn from(error: Error) -> Self {
-        Self { error, is_unsent: false, goes_elsewhere: false }
+        Self { error, is_unsent: false, fails_over: false }
     }
 }
 
@@ -286,7 +285,7 @@ impl Server {
         Ok(Self {
             pool: Pool::new(connector("http/1.1")?, options.idle_connections),
             shared: options.http2.then(|| connector("h2").map(Connections::new)).transpose()?,
-            bundles: bundle::Bundles::default(),
+            batcher: batching::Batcher::default(),
             scheme: scheme.clone(),
             authority: authority.clone(),
             host,
@@ -380,7 +379,7 @@ fn prefix(path: &str, space: Option<&str>) -> String {
     space.map_or_else(|| path.to_owned(), |space| format!("{path}/v1/spaces/{}", segment(space)))
 }
 
-/// The body of a reply, or the error that the server answers with.
+/// The body of a reply, or the error that the server responds with.
 fn accept(status: StatusCode, body: Bytes) -> Result<Bytes, Error> {
     if status.is_success() { Ok(body) } else { Err(refusal(status, &body)) }
 }
@@ -400,7 +399,7 @@ fn with_queue(error: Error, path: &str) -> Error {
 fn refusal(status: StatusCode, body: &[u8]) -> Error {
     match serde_json::from_slice::<Problem>(body) {
         Ok(problem) => Error::Refused(problem.into()),
-        // A proxy answers like this while the server behind it is away. With HTTP/2, Apache answers 500.
+        // A proxy responds like this while the server behind it is away. With HTTP/2, Apache responds with 500.
         Err(_) if matches!(status.as_u16(), 429 | 500 | 502..=504) => {
             Error::Connection(format!("a proxy answers {status}"))
         }

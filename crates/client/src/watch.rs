@@ -25,7 +25,7 @@ use crate::{Error, Items, guard::millis, lease::Hint};
 
 /// How long one call waits.
 const WAIT: Duration = Duration::from_secs(20);
-/// The shortest time between the beginnings of two calls.
+/// The shortest time between the starts of two calls.
 const BETWEEN_CALLS: Duration = Duration::from_millis(50);
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -110,7 +110,7 @@ impl Watcher {
         }
     }
 
-    /// `None` if there are none. Then the next delivery begins a new watch.
+    /// `None` if there are none. Then the next delivery starts a new watch.
     fn deliveries(&self) -> Option<Vec<(u64, Delivered)>> {
         let mut watches = self.items.client.inner.shared.watches.0.lock();
         let deliveries = &self.watch.deliveries.lock().by_number;
@@ -135,7 +135,7 @@ impl Watcher {
     }
 }
 
-/// If its runtime ends, deliveries in other runtimes can begin a new watch.
+/// If its runtime ends, deliveries in other runtimes can start a new watch.
 impl Drop for Watcher {
     fn drop(&mut self) {
         let mut watches = self.items.client.inner.shared.watches.0.lock();

@@ -1,10 +1,8 @@
-//! Tells the server within which work a call waits, so that it can find circles.
+//! Tells the server within which work a call waits, so that it can detect deadlocks.
 
 use std::{future::Future, sync::LazyLock};
 
 use willow_api::chain::{Holding, WITHIN_VARIABLE};
-
-use crate::{DeliveryGuard, HoldGuard, LockGuard};
 
 tokio::task_local! {
     static WITHIN: Vec<Holding>;
@@ -23,34 +21,9 @@ pub fn holdings() -> Vec<Holding> {
 }
 
 /// Runs work that must end before these holdings are given back. If the work then waits for a lock or a limit, the server can
-/// show this in chains, and refuses a wait that would close a circle. Tasks that the work spawns are not within them.
+/// show this in chains, and refuses a wait that would deadlock. Tasks that the work spawns are not within them.
 pub async fn within<F: Future>(more: impl IntoIterator<Item = Holding>, work: F) -> F::Output {
     let mut all = holdings();
     all.extend(more);
     WITHIN.scope(all, work).await
-}
-
-impl LockGuard {
-    /// Its locks, for [`within`].
-    #[must_use]
-    pub fn holdings(&self) -> Vec<Holding> {
-        let session = self.session().0.to_u128();
-        self.grants().iter().map(|grant| Holding::of_grant(grant.lock, grant.token, session)).collect()
-    }
-}
-
-impl HoldGuard {
-    /// Its hold, for [`within`].
-    #[must_use]
-    pub fn holdings(&self) -> Vec<Holding> {
-        vec![Holding::Hold(self.id())]
-    }
-}
-
-impl DeliveryGuard {
-    /// Its item, for [`within`]. The work of [`Worker::run`](crate::Worker::run) is within it already.
-    #[must_use]
-    pub fn holdings(&self) -> Vec<Holding> {
-        vec![Holding::Item(self.delivery().item)]
-    }
 }

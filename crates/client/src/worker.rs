@@ -2,9 +2,10 @@
 //!
 //! `run` does all of it for a program that gives it a function. With `take` and `finish`, a program does it itself.
 
-mod places;
+mod prefetch;
 mod run;
-mod settle;
+mod settling;
+mod tasks;
 
 use std::{
     sync::{
@@ -29,7 +30,7 @@ use crate::{
     transport::{Call, decode},
 };
 
-/// The first pause between two tries to reach a server.
+/// The first pause between two attempts to reach a server.
 const PAUSE: Duration = Duration::from_millis(500);
 /// How many bytes of a reason the server keeps.
 const MAX_REASON: usize = 256;
@@ -40,7 +41,7 @@ pub enum WorkEnd {
     /// It is done.
     #[default]
     Done,
-    /// It is done, and has returned this JSON of at most 16 KiB. Whoever has added the item can get it by
+    /// It is done, and has returned this JSON of at most 16 KiB. The producer of the item can get it by
     /// [`Items::result`](crate::Items::result).
     DoneWith(RawJson),
     /// It is done, and has to be done again after this time, which is at most 366 days. Earlier failures no longer count.
@@ -70,13 +71,13 @@ pub struct Worker {
     /// How many items `run` may hold besides those that it works on.
     prefetch: usize,
     next: Option<Next>,
-    /// The last call for an item, if its answer may have been lost.
-    unanswered: Option<CancelOnDrop>,
+    /// The last call for an item, if its response may have been lost.
+    unresolved: Option<CancelOnDrop>,
     /// Whether it has said that its query may be misspelt.
     is_noted: AtomicBool,
 }
 
-/// An item that has come, but nobody has begun to work on it. If this is dropped, the item goes back to the queue.
+/// An item that has come, but whose work has not started. If this is dropped, the item goes back to the queue.
 #[derive(Debug)]
 struct Next {
     delivery: Delivery,
@@ -90,16 +91,16 @@ impl Items {
     #[must_use]
     pub fn worker(&self, request: DequeueRequest) -> Worker {
         let request = DequeueRequest { max_items: Some(1), request_id: None, ..request };
-        Worker { items: self.clone(), request, prefetch: 0, next: None, unanswered: None, is_noted: false.into() }
+        Worker { items: self.clone(), request, prefetch: 0, next: None, unresolved: None, is_noted: false.into() }
     }
 }
 
 impl Worker {
-    /// Lets [`Worker::run`] hold so many items more than it works on, so that a place never waits for the server. This helps if
+    /// Lets [`Worker::run`] hold so many items more than it works on, so that a slot never waits for the server. This helps if
     /// the work on an item takes a few milliseconds at most. The default is 0, because these items count under limits (under a
     /// window even if they go back), and lose an attempt if the program dies or stands still.
     ///
-    /// The worker asks ahead only while items end quickly. An item that has not begun within 100 ms goes back to the queue,
+    /// The worker asks ahead only while items end quickly. An item that has not started within 100 ms goes back to the queue,
     /// which does not count as an attempt.
     #[must_use]
     pub fn prefetch(self, items: usize) -> Self {
@@ -115,28 +116,28 @@ impl Worker {
         loop {
             if self.next.is_none() {
                 let sent = Moment::now();
-                let reply = self.ask().await?;
+                let reply = self.dequeue().await?;
                 self.next = self.first_of(reply.items, sent);
             }
-            match self.begin().await {
+            match self.start_lease().await {
                 // If the machine has slept, for example, the item went back before this program knew of it.
                 Err(error) if is_gone(&error) => {}
-                begun => return begun,
+                started => return started,
             }
         }
     }
 
-    /// Asks for an item. The request id stays the same until there is an answer. So if one got lost, the next one brings the
+    /// Asks for an item. The request id stays the same until there is a response. So if one got lost, the next one brings the
     /// same item.
-    async fn ask(&mut self) -> Result<DequeueReply, Error> {
+    async fn dequeue(&mut self) -> Result<DequeueReply, Error> {
         let (client, mut call) = (&self.items.client, self.items.dequeue_call(&self.request)?);
-        let asking = self.unanswered.take();
-        let asking = asking.unwrap_or_else(|| CancelOnDrop::new(client, Some(Uuid::new_v4())));
-        call.idempotency_key = asking.request_id();
+        let pending = self.unresolved.take();
+        let pending = pending.unwrap_or_else(|| CancelOnDrop::new(client, Some(Uuid::new_v4())));
+        call.idempotency_key = pending.request_id();
         let reply = client.send(&call, true).await.and_then(|body| decode(&body));
         match &reply {
-            Err(error) if self.may_succeed_later(error) => self.unanswered = Some(asking),
-            _ => asking.ended(&reply),
+            Err(error) if self.may_succeed_later(error) => self.unresolved = Some(pending),
+            _ => pending.ended(reply.as_ref().err()),
         }
         if let Ok(reply) = &reply {
             self.note_misspelt(reply);
@@ -167,7 +168,7 @@ impl Worker {
     }
 
     /// Renews the lease of the item that has come, from now on.
-    async fn begin(&mut self) -> Result<Option<DeliveryGuard>, Error> {
+    async fn start_lease(&mut self) -> Result<Option<DeliveryGuard>, Error> {
         let Some(Next { delivery, sent, release }) = self.next.take() else { return Ok(None) };
         let sent = known_start(&delivery, sent);
         let item = self.items.keep_since(delivery, sent).await?;
@@ -199,9 +200,9 @@ impl Worker {
         reply.results.into_iter().next().ok_or_else(|| Error::Protocol("the reply has no result".into()))
     }
 
-    /// Sends a call until a server answers, or until `goes_on` returns false. The request id stays the same. So if an answer
+    /// Sends a call until a server responds, or until `goes_on` returns false. The request id stays the same. So if a response
     /// got lost, the next one brings the same item.
-    async fn insist<T: DeserializeOwned>(
+    async fn send_until_response<T: DeserializeOwned>(
         &self,
         mut call: Call,
         longest_pause: Duration,
@@ -217,7 +218,7 @@ impl Worker {
             }
             pause = longest_pause.min(pause * 2);
         };
-        cancel_on_drop.ended(&reply);
+        cancel_on_drop.ended(reply.as_ref().err());
         reply
     }
 
@@ -228,14 +229,14 @@ impl Worker {
     }
 }
 
-/// When the lease of a delivery began, at the earliest. After a long wait, this is unknown.
+/// When the lease of a delivery started, at the earliest. After a long wait, this is unknown.
 fn known_start(delivery: &Delivery, sent: Moment) -> Option<Moment> {
     (sent.elapsed() < Duration::from_millis(delivery.expires_in_ms) / 3).then_some(sent)
 }
 
 /// What to tell the server, now that the work has ended.
 fn settlement(work: &DeliveryGuard, end: WorkEnd) -> Settlement {
-    work.begin_to_end();
+    work.start_settling();
     let Delivery { item, lease_token, .. } = *work.delivery();
     let with = |action| Settlement::new(item, lease_token, action);
     match end {

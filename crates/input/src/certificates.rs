@@ -72,7 +72,7 @@ fn what_else(file: &[u8]) -> &'static str {
         Some([6, ..]) => {
             ", but a PKCS#7 file (.p7b); `openssl pkcs7 -inform der -print_certs -in OLD -out NEW` converts it"
         }
-        // A key with a passphrase begins with its algorithm (RFC 5958, 3).
+        // A key with a passphrase starts with its algorithm (RFC 5958, 3).
         Some(inside @ [0x30, ..]) if matches!(inside_of_der(inside), Some([6, ..])) => {
             " without a passphrase; `openssl pkey -inform der -in OLD -out NEW` makes a copy without one"
         }
@@ -82,7 +82,7 @@ fn what_else(file: &[u8]) -> &'static str {
     })
 }
 
-/// Whether the file begins with the version of PKCS#12 (RFC 7292, 4). Certificates and keys have lower ones.
+/// Whether the file starts with the version of PKCS#12 (RFC 7292, 4). Certificates and keys have lower ones.
 fn is_pkcs12(file: &[u8]) -> bool {
     matches!(inside_of_der(file), Some([2, 1, 3, ..]))
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path};
 
-/// Why nobody can mean a value like this, and how to correct it.
+/// Why such a value must be a mistake, and how to correct it.
 #[must_use]
 pub fn mistake(value: &str) -> Option<&'static str> {
     const QUOTES: [char; 2] = ['"', '\''];
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_that_nobody_means_are_refused_with_the_reason() {
+    fn mistaken_paths_are_refused_with_the_reason() {
         for (path, reason) in [
             ("\"/var/lib/willow\"", "quotes"),
             ("'data'", "quotes"),

@@ -22,7 +22,7 @@ const ERRORS: [&str; 7] = ["#DIV/0!", "#N/A", "#NAME?", "#NULL!", "#NUM!", "#REF
 pub enum Cell {
     /// Nothing.
     Empty,
-    /// What somebody has typed. It can be a number, a word or something else.
+    /// What the user has typed. It can be a number, a word or something else.
     Typed(String),
     /// Text, even if it looks like a number.
     Text(String),
@@ -50,7 +50,7 @@ pub struct Table {
     pub doubt: Option<String>,
 }
 
-/// What somebody knows about the file.
+/// What the user knows about the file.
 #[derive(Clone, Debug, Default)]
 pub struct Hints {
     /// The line of the header.
@@ -61,10 +61,10 @@ pub struct Hints {
     pub encoding: Option<String>,
 }
 
-/// Reads a table. What is unclear is refused, with the line and the cure.
+/// Reads a table. What is unclear is refused, with the line and the remedy.
 ///
 /// # Errors
-/// If this is no table, or if a line does not fit the header.
+/// If this is not a table, or if a line does not fit the header.
 pub fn read(bytes: &[u8], hints: &Hints) -> Result<Table, String> {
     let (lines, read_as) = if sheet::is_spreadsheet(bytes) {
         sheet::read(Cursor::new(bytes), hints.sheet.as_deref())?
@@ -87,14 +87,14 @@ fn filled(row: &Row) -> usize {
     row.cells.iter().filter(|cell| **cell != Cell::Empty).count()
 }
 
-/// The first line that is no title.
+/// The first line that is not a title.
 fn find_header(lines: &[Row]) -> Option<usize> {
     let is_wide = |than: usize| move |row: &Row| filled(row) * 2 > than;
     let widest = lines.iter().map(filled).max()?;
     let at = lines.iter().position(is_wide(widest))?;
-    // A single line with too many cells below a table is no header.
+    // A single line with too many cells below a table is not a header.
     let is_alone = !lines[at + 1..].iter().any(is_wide(widest));
-    let others = lines.iter().enumerate().filter(|(place, _)| *place != at).map(|(_, row)| filled(row)).max();
+    let others = lines.iter().enumerate().filter(|(position, _)| *position != at).map(|(_, row)| filled(row)).max();
     match others {
         Some(others) if is_alone && lines[..at].iter().any(|row| filled(row) > 1) => {
             lines.iter().position(is_wide(others))

@@ -24,7 +24,7 @@ pub fn read(file: &Path) -> io::Result<String> {
 /// Reads everything, such as standard input.
 ///
 /// # Errors
-/// If this is not possible, or it is no text.
+/// If this is not possible, or it is not text.
 pub fn read_from(mut input: impl Read) -> io::Result<String> {
     let mut bytes = Vec::new();
     input.read_to_end(&mut bytes)?;
@@ -49,7 +49,7 @@ pub fn as_utf8(mut input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>
 /// The text that these bytes stand for.
 ///
 /// # Errors
-/// If they are no text.
+/// If they are not text.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
     String::from_utf8(without_mark(bytes)?.into_owned()).map_err(|_| no_text())
 }

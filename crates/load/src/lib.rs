@@ -9,13 +9,13 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::Context;
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 
 /// The work that one client repeats.
 pub trait Client: Send + 'static {
@@ -34,7 +34,7 @@ pub trait Client: Send + 'static {
 /// How long to run.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
-    /// Time before the measurement begins.
+    /// Time before the measurement starts.
     pub warm_up: Duration,
     /// Time of the measurement.
     pub measured: Duration,
@@ -100,16 +100,16 @@ async fn drive<C: Client>(
 ) -> anyhow::Result<Histogram<u64>> {
     let mut latencies = histogram()?;
     loop {
-        let began = Instant::now();
-        if began >= end {
+        let sent = Instant::now();
+        if sent >= end {
             client.end().await?;
             return Ok(latencies);
         }
         client.cycle().await?;
         let now = Instant::now();
         done.fetch_add(1, Ordering::Relaxed);
-        if began >= start && now <= end {
-            latencies.saturating_record(u64::try_from((now - began).as_micros()).unwrap_or(u64::MAX));
+        if sent >= start && now <= end {
+            latencies.saturating_record(u64::try_from((now - sent).as_micros()).unwrap_or(u64::MAX));
         }
     }
 }
@@ -127,7 +127,7 @@ async fn show(label: &str, done: &AtomicU64, span: Span) {
     let bar = ProgressBar::new(total.as_millis() as u64).with_style(style).with_finish(ProgressFinish::AndClear);
     let is_terminal = std::io::stderr().is_terminal();
     let every = Duration::from_millis(if is_terminal { 200 } else { 1000 });
-    let began = Instant::now();
+    let started = Instant::now();
     let mut before = 0;
     loop {
         tokio::time::sleep(every).await;
@@ -136,9 +136,9 @@ async fn show(label: &str, done: &AtomicU64, span: Span) {
         before = now;
         if is_terminal {
             bar.set_message(line);
-            bar.set_position(began.elapsed().as_millis() as u64);
+            bar.set_position(started.elapsed().as_millis() as u64);
         } else {
-            eprintln!("{:>3} s  {line}", began.elapsed().as_secs());
+            eprintln!("{:>3} s  {line}", started.elapsed().as_secs());
         }
     }
 }
@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn every_client_works_until_the_time_is_over_and_then_ends() {
         let ended = Arc::new(AtomicU64::new(0));
         let clients = (0..3).map(|_| Sleeper(Arc::clone(&ended))).collect();

@@ -1,7 +1,7 @@
 //! The work of the active relay: takes rows, has them delivered, and records the results.
 //!
 //! Each queue has at most one batch in flight. The relay waits a moment for a batch, and then goes on with other queues, so that a slow
-//! one delays nobody. New rows of a queue that is busy meanwhile go into its lane.
+//! one delays no other. New rows of a queue that is busy meanwhile go into its lane.
 
 use std::{
     collections::HashSet,
@@ -19,7 +19,7 @@ use willow_client::Client;
 use crate::{
     Error, LOOK_EVERY,
     batch::{Batch, Progress, Settled},
-    deliver::{Trouble, deliver},
+    deliver::{DeliveryError, deliver},
     item::Content,
     lanes::{Candidate, Lane, Lanes, Plan},
     leadership,
@@ -44,8 +44,8 @@ const HAND_OVER_AFTER: Duration = Duration::from_secs(5);
 /// A batch after its calls.
 struct Delivered {
     batch: Batch,
-    began: Instant,
-    result: Result<(), Trouble>,
+    started: Instant,
+    result: Result<(), DeliveryError>,
 }
 
 pub(crate) struct Active<'a> {
@@ -141,7 +141,7 @@ impl<'a> Active<'a> {
         Ok(())
     }
 
-    /// Begins to resolve the rows that an earlier session has left in flight.
+    /// Starts to resolve the rows that an earlier session has left in flight.
     async fn recover(&mut self) -> Result<(), Error> {
         self.outbox.session.begin(Purpose::Take).await?;
         self.outbox.clear_foreign_positions().await?;
@@ -254,9 +254,9 @@ impl<'a> Active<'a> {
         let (client, source, calls) = (self.client.clone(), Arc::clone(&self.outbox.source), Arc::clone(&self.calls));
         self.running.spawn(async move {
             let _permit = calls.acquire().await;
-            let began = Instant::now();
+            let started = Instant::now();
             let result = deliver(&client, &source, &mut batch).await;
-            Delivered { batch, began, result }
+            Delivered { batch, started, result }
         });
     }
 
@@ -284,11 +284,11 @@ impl<'a> Active<'a> {
 
     async fn record(&mut self, ended: Vec<Delivered>) -> Result<(), Error> {
         let (mut settled, now) = (Settled::default(), Instant::now());
-        for Delivered { mut batch, began, result } in ended {
+        for Delivered { mut batch, started, result } in ended {
             let progress = batch.settle(&mut settled);
             self.floor = self.floor.max(i64::try_from(batch.last_position).unwrap_or(0));
             self.failing_since = match result {
-                Err(Trouble::Server(_)) => self.failing_since.or(Some(began)),
+                Err(DeliveryError::Server(_)) => self.failing_since.or(Some(started)),
                 _ => None,
             };
             self.report.delivered(&batch, &progress, result);

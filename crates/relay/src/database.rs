@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_sees_the_password() {
+    fn the_password_is_never_shown() {
         let database = database("postgres://a:secret@db/shop", &[]).unwrap();
         assert!(database.has_password() && !format!("{database:?}").contains("secret"));
     }

@@ -1,7 +1,7 @@
 //! Sends a batch to its queue, and finds out what became of each row.
 //!
 //! A row is sent with one position only until a call leaves it in doubt. Every row that was sent and not confirmed is resolved, even
-//! after a refusal, because the client repeats calls, and an earlier attempt may still arrive.
+//! after a refusal, because the client retries calls, and an earlier attempt may still arrive.
 
 use std::collections::HashSet;
 
@@ -14,28 +14,27 @@ use willow_client::{Client, Error};
 use crate::{
     batch::{Batch, Entry, Verdict},
     item::{sent_item, with_source},
-    lanes::Lane,
-    outbox::ROWS,
+    lanes::{Lane, ROWS},
 };
 
 /// Why rows are still in doubt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum DeliveryError {
     /// Willow does not serve this relay. Another relay may fare better.
     Server(String),
-    /// Willow answers, but not for this queue.
+    /// Willow responds, but not for this queue.
     Queue(String),
 }
 
 /// Sends the rows that have an item, and resolves those in doubt.
-pub(crate) async fn deliver(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), Trouble> {
+pub(crate) async fn deliver(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), DeliveryError> {
     let sent = send(client, source_name, batch).await;
     batch.entries.iter_mut().for_each(|entry| entry.item = None);
     sent?;
     resolve(client, source_name, batch).await
 }
 
-async fn send(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), Trouble> {
+async fn send(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), DeliveryError> {
     let items = client.queue(&batch.queue).items();
     // A malformed item fails its whole call. Calls then get smaller, so that many of them do not cost quadratic time.
     let mut at_once = ROWS;
@@ -56,12 +55,12 @@ async fn send(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(
                 }
                 at_once = ROWS.min(2 * at_once);
             }
-            Ok(_) => return Err(Trouble::Server(INCOMPLETE.to_owned())),
+            Ok(_) => return Err(DeliveryError::Server(INCOMPLETE.to_owned())),
             Err(Error::Refused(problem)) if !is_about_server(&problem) => {
                 at_once = call.len().div_ceil(2);
                 refuse_call(&mut call, &problem);
             }
-            Err(error) => return Err(Trouble::Server(error.to_string())),
+            Err(error) => return Err(DeliveryError::Server(error.to_string())),
         }
     }
 }
@@ -85,7 +84,7 @@ fn next_call(entries: &mut [Entry], most: usize) -> Vec<&mut Entry> {
     entries.iter_mut().filter(is_next).take(most).collect()
 }
 
-/// Notes the answer for the item at this place of a call.
+/// Notes the response for the item at this index of a call.
 fn record(entry: &mut Entry, at: usize, result: EnqueueResult) {
     entry.item = None;
     entry.was_answered =
@@ -93,7 +92,9 @@ fn record(entry: &mut Entry, at: usize, result: EnqueueResult) {
     entry.verdict = match result {
         EnqueueResult::Added(reply) => Verdict::Added(Some(reply)),
         // A large call is added in steps. If one fails, all its items get the error.
-        EnqueueResult::Refused(refused) if place(&refused.error).is_some_and(|place| place != at) => Verdict::Untried,
+        EnqueueResult::Refused(refused) if item_index(&refused.error).is_some_and(|index| index != at) => {
+            Verdict::Untried
+        }
         EnqueueResult::Refused(refused) => verdict(&refused.error),
     };
     entry.is_in_doubt = !matches!(entry.verdict, Verdict::Added(_));
@@ -103,7 +104,7 @@ fn record(entry: &mut Entry, at: usize, result: EnqueueResult) {
 fn refuse_call(call: &mut [&mut Entry], problem: &Problem) {
     let verdict = verdict(problem);
     let is_about_all = matches!(verdict, Verdict::QueueHeld(_)) || is_no_queue(problem) || call.len() == 1;
-    let refused = match place(problem) {
+    let refused = match item_index(problem) {
         _ if is_about_all => Some(call),
         Some(at) => call.get_mut(at..=at),
         None => None,
@@ -113,18 +114,20 @@ fn refuse_call(call: &mut [&mut Entry], problem: &Problem) {
     }
 }
 
-async fn resolve(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), Trouble> {
+async fn resolve(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), DeliveryError> {
     let items = client.queue(&batch.queue).items();
     let mut in_doubt: Vec<_> = batch.entries.iter_mut().filter(|entry| entry.is_in_doubt).collect();
     for call in in_doubt.chunks_mut(ROWS) {
         let sources = call.iter().map(|entry| sent_item(source_name, &entry.row)).collect();
         let results = match items.resolve_sources(&ResolveSourcesRequest { items: sources, request_id: None }).await {
             Ok(reply) if reply.results.len() == call.len() => reply.results,
-            Ok(_) => return Err(Trouble::Server(INCOMPLETE.to_owned())),
+            Ok(_) => return Err(DeliveryError::Server(INCOMPLETE.to_owned())),
             // A queue that does not exist has none of them.
             Err(Error::Refused(problem)) if is_no_queue(&problem) => Vec::new(),
-            Err(Error::Refused(problem)) if !is_about_server(&problem) => return Err(Trouble::Queue(detail(&problem))),
-            Err(error) => return Err(Trouble::Server(error.to_string())),
+            Err(Error::Refused(problem)) if !is_about_server(&problem) => {
+                return Err(DeliveryError::Queue(detail(&problem)));
+            }
+            Err(error) => return Err(DeliveryError::Server(error.to_string())),
         };
         for (entry, result) in call.iter_mut().zip(results) {
             batch.last_position = batch.last_position.max(result.last_position);
@@ -150,7 +153,7 @@ fn verdict(problem: &Problem) -> Verdict {
         C::EarlierItemRefused | C::PositionPassed => Verdict::Untried,
         C::BacklogFull | C::QueueDraining => Verdict::ChannelHeld(detail(problem)),
         // The relay's grant may be for other key values.
-        C::Forbidden if place(problem).is_some() => Verdict::ChannelHeld(detail(problem)),
+        C::Forbidden if item_index(problem).is_some() => Verdict::ChannelHeld(detail(problem)),
         _ if is_about_source(problem) => Verdict::QueueHeld(detail(problem)),
         C::InvalidJson
         | C::InvalidField
@@ -165,7 +168,7 @@ fn verdict(problem: &Problem) -> Verdict {
             // The advice is for callers of the API.
             Verdict::Refused(format!("{}: {}", problem.code, problem.facts.reason.as_ref().unwrap_or(&problem.detail)))
         }
-        // Everything else may pass: the queue has room again, or an administrator gives the relay its permission.
+        // Everything else may pass: the queue has capacity again, or an administrator gives the relay its permission.
         _ => Verdict::QueueHeld(detail(problem)),
     }
 }
@@ -179,7 +182,7 @@ fn detail(problem: &Problem) -> String {
 }
 
 /// The item of a call that an error is about: 3 for `items[3].key_values`.
-fn place(problem: &Problem) -> Option<usize> {
+fn item_index(problem: &Problem) -> Option<usize> {
     problem.facts.field.as_ref()?.strip_prefix("items[")?.split_once(']')?.0.parse().ok()
 }
 
@@ -192,7 +195,7 @@ fn is_about_source(problem: &Problem) -> bool {
 
 fn is_no_queue(problem: &Problem) -> bool {
     let is_bad_path = matches!(problem.code, ErrorCode::InvalidName | ErrorCode::InvalidId);
-    problem.code == ErrorCode::QueueNotFound || (is_bad_path && place(problem).is_none())
+    problem.code == ErrorCode::QueueNotFound || (is_bad_path && item_index(problem).is_none())
 }
 
 fn is_about_server(problem: &Problem) -> bool {

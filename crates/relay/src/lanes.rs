@@ -18,8 +18,10 @@ use std::{
     time::Instant,
 };
 
-use crate::{backoff::Backoff, outbox::ROWS};
+use crate::backoff::Backoff;
 
+/// The most rows that are taken at once. A queue keeps receipts for no more.
+pub(crate) const ROWS: usize = 1000;
 /// The fewest rows with which a lane is tried again.
 const SMALLEST_QUOTA: usize = 4;
 /// Blocked lanes that are checked in each step although no row waits for them.

@@ -14,7 +14,7 @@
 //! - A row that was sent keeps its position until the queue has said that it was not added there, and never will be. So no row is added
 //!   twice, whichever process dies, and even if a relay goes on sending because it does not know yet that it was replaced.
 //! - If the queue can say neither, the row is set aside.
-//! - The rows of a channel are sent in the order of their ids. A transaction that begins to write after another has committed gets higher
+//! - The rows of a channel are sent in the order of their ids. A transaction that starts to write after another has committed gets higher
 //!   ids. A row with a low id that commits late is sent late, and is not skipped.
 //!
 //! `active.rs` has the main loop, `outbox.rs` the states of a row, `deliver.rs` the calls to Willow, and `lanes.rs` the rows that wait.
@@ -74,7 +74,7 @@ pub enum Error {
     /// The address for metrics cannot be used.
     #[error("metrics cannot be served at {0}: {1}")]
     Metrics(SocketAddr, std::io::Error),
-    /// The database cannot be reached, or does not answer.
+    /// The database cannot be reached, or does not respond.
     #[error("{0}")]
     Unavailable(String),
     /// A statement or the connection has failed.
@@ -106,7 +106,7 @@ const AFTER_HANDOVER: Duration = Duration::from_secs(3);
 /// Brings rows over until it is dropped. That can be at any moment.
 ///
 /// # Errors
-/// If it cannot begin to work, or if something needs a person.
+/// If it cannot start to work, or if something needs a person.
 pub async fn run(database: &Database, client: &Client, settings: Settings) -> Result<(), Error> {
     let mut report = Report::new(settings.metrics_at.is_some());
     let _serving = match settings.metrics_at {

@@ -24,8 +24,6 @@ use crate::{
     session::{Purpose, Session},
 };
 
-/// The most rows that are taken at once. A queue keeps receipts for no more.
-pub(crate) const ROWS: usize = 1000;
 /// The most rows that are counted.
 const COUNTED: i64 = 1_000_000;
 /// Counting reads the whole table, so it pauses for this many times as long as it took, within these bounds.
@@ -145,8 +143,8 @@ impl Outbox {
 
     /// Counts what waits, unless this was done a moment ago. A count that takes too long only leaves the metrics stale.
     pub(crate) async fn measure_if_due(&mut self) -> Result<Option<Measures>, Error> {
-        let began = Instant::now();
-        if began < self.measure_at {
+        let started = Instant::now();
+        if started < self.measure_at {
             return Ok(None);
         }
         let count =
@@ -161,7 +159,7 @@ impl Outbox {
             row => Some(row?),
         };
         self.session.execute("ROLLBACK").await?;
-        self.measure_at = Instant::now() + (began.elapsed() * PAUSE_PER_COUNT).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
+        self.measure_at = Instant::now() + (started.elapsed() * PAUSE_PER_COUNT).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         Ok(row.map(|row| Measures {
             waiting: row.get(0),
             held: row.get(1),

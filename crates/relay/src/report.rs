@@ -10,7 +10,7 @@ use crate::{
     Error,
     backoff::Backoff,
     batch::{Batch, Progress, Settled},
-    deliver::Trouble,
+    deliver::DeliveryError,
     metrics::Metrics,
     outbox::Outbox,
 };
@@ -43,7 +43,7 @@ pub(crate) struct Report {
     summary_since: Instant,
 }
 
-/// If nobody can read stderr any more, the relay goes on.
+/// If stderr has no reader any more, the relay goes on.
 fn say(text: &str) {
     let _written = writeln!(std::io::stderr(), "{text}");
 }
@@ -61,7 +61,7 @@ impl Report {
         }
     }
 
-    /// A trouble begins, or goes on.
+    /// A failure starts, or goes on.
     fn begins(&mut self, what: &str, text: &str) {
         if self.troubles.insert(what.to_owned()) {
             say(text);
@@ -131,14 +131,14 @@ impl Report {
         Ok(())
     }
 
-    pub(crate) fn delivered(&mut self, batch: &Batch, progress: &Progress, result: Result<(), Trouble>) {
+    pub(crate) fn delivered(&mut self, batch: &Batch, progress: &Progress, result: Result<(), DeliveryError>) {
         let (queue, topic) = (&batch.queue, format!("queue {}", batch.queue));
         let queue_trouble = match result {
-            Err(Trouble::Server(reason)) => {
+            Err(DeliveryError::Server(reason)) => {
                 self.metrics.server_failed();
                 return self.begins("server", &format!("Willow does not answer, and the relay retries: {reason}"));
             }
-            Err(Trouble::Queue(reason)) => Some(reason),
+            Err(DeliveryError::Queue(reason)) => Some(reason),
             Ok(()) => progress.held.get(&batch.lane).cloned(),
         };
         self.ends("server", "the server answers again");

@@ -98,10 +98,10 @@ impl Session {
         self.in_time(self.client.batch_execute(sql)).await
     }
 
-    /// Begins a transaction. Its settings are local, because a connection pooler could give the connection to other programs.
+    /// Starts a transaction. Its settings are local, because a connection pooler could give the connection to other programs.
     ///
     /// # Errors
-    /// [`Error::Pooler`], if another process of the database answers.
+    /// [`Error::Pooler`], if another process of the database responds.
     pub(crate) async fn begin(&self, purpose: Purpose) -> Result<(), Error> {
         let settings = match purpose {
             Purpose::Count => String::new(),

@@ -8,7 +8,7 @@ use jiff::{
 
 use crate::{args, output::failure::Failure};
 
-/// Reads a time such as `2026-12-24 08:00`, or `08:00` for the next time that a clock shows this. The answer has its distance from
+/// Reads a time such as `2026-12-24 08:00`, or `08:00` for the next time that a clock shows this. The result has its offset from
 /// UTC, as the API wants it. Without a zone, it is that of this machine.
 pub(crate) fn read(text: &str, zone: Option<&str>) -> Result<String, Failure> {
     let now = ZonedDateTime::now().with_time_zone(self::zone(zone)?);
@@ -28,7 +28,7 @@ pub(crate) fn zone(name: Option<&str>) -> Result<TimeZone, Failure> {
 }
 
 /// Reads a time that has passed, such as `15:00` for the last time that a clock showed this. It stands for a whole second, minute
-/// or day, as exactly as it was written. `5m ago` is a moment. Returns how long ago this began and ended, in ms.
+/// or day, as exactly as it was written. `5m ago` is a moment. Returns how long ago this started and ended, in ms.
 pub(crate) fn read_past(text: &str, zone: &TimeZone) -> Result<(u64, u64), Failure> {
     read_past_at(text.trim(), &ZonedDateTime::now().with_time_zone(zone.clone()))
 }

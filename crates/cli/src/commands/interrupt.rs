@@ -1,5 +1,5 @@
 //! Calls that wait. They say what they wait for, and outlast a restart of their server. If Ctrl-C, SIGTERM or the end of the
-//! terminal ends them, the server is told, so that nobody waits behind a program that is gone.
+//! terminal ends them, the server is told, so that no client waits behind a program that is gone.
 
 use std::{cell::Cell, future::Future, time::Duration};
 
@@ -21,11 +21,11 @@ use crate::{
 
 /// A wait that takes longer says what it waits for.
 pub(crate) const QUIET: Duration = Duration::from_secs(1);
-/// How often a long wait looks whether the server still answers.
-const LOOK_EVERY: Duration = Duration::from_secs(15);
+/// How often a long wait checks whether the server still responds.
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
 
 /// How long we try to tell the server. After that, it notices by itself.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two attempts to reach a server that is down.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -47,73 +47,73 @@ pub(crate) async fn wait_with<T>(
     call: impl AsyncFn(Duration) -> Result<T, Error>,
     reason: impl AsyncFn() -> Result<String, Failure>,
 ) -> Result<T, Failure> {
-    let patience = Patience { end: Instant::now() + time, is_troubled: Cell::new(false) };
-    // If a signal comes, the call is dropped here. If it has no answer yet, this cancels it.
+    let waiting = RetryingWait { end: Instant::now() + time, is_unavailable: Cell::new(false) };
+    // If a signal comes, the call is dropped here. If it has no response yet, this cancels it.
     let signal = tokio::select! {
-        answer = patience.call(call) => return answer,
+        reply = waiting.call(call) => return reply,
         signal = signals.next_ending() => signal,
-        never = patience.say(reason) => never,
+        never = waiting.report(reason) => never,
     };
-    if timeout(GOODBYE, client.settled()).await.is_err() {
+    if timeout(CANCEL_TIMEOUT, client.settled()).await.is_err() {
         eprintln!("note: the server could not be notified in time; it will notice within a few seconds");
     }
     Err(Failure::Interrupted(signal.as_raw()))
 }
 
 /// A wait that goes on while its server is down.
-struct Patience {
+struct RetryingWait {
     end: Instant,
-    /// Whether we have said that the server does not answer.
-    is_troubled: Cell<bool>,
+    /// Whether we have said that the server does not respond.
+    is_unavailable: Cell<bool>,
 }
 
-impl Patience {
-    /// Repeats a call until it has an answer. If the call has a place in line, the client itself repeats it.
+impl RetryingWait {
+    /// Retries a call until it has a response. If the call has a position in the wait queue, the client itself retries it.
     async fn call<T>(&self, call: impl AsyncFn(Duration) -> Result<T, Error>) -> Result<T, Failure> {
         let mut left = self.end.saturating_duration_since(Instant::now());
         loop {
             let error = match call(left).await {
-                Ok(answer) => return Ok(answer),
+                Ok(reply) => return Ok(reply),
                 Err(error) => Failure::from(error),
             };
             left = self.end.saturating_duration_since(Instant::now() + PAUSE);
-            if left.is_zero() || !self.is_passing(&error) {
+            if left.is_zero() || !self.is_transient(&error) {
                 return Err(error);
             }
             sleep(PAUSE).await;
         }
     }
 
-    /// Says what the call waits for, and when the server does not answer.
-    async fn say<T>(&self, reason: impl AsyncFn() -> Result<String, Failure>) -> T {
-        let (mut pause, mut is_said) = (QUIET, false);
+    /// Says what the call waits for, and when the server does not respond.
+    async fn report<T>(&self, reason: impl AsyncFn() -> Result<String, Failure>) -> T {
+        let (mut pause, mut is_reported) = (QUIET, false);
         loop {
             sleep(pause).await;
-            pause = LOOK_EVERY;
+            pause = POLL_INTERVAL;
             match reason().await {
                 Ok(text) => {
                     // After an interruption, others may be in the way.
-                    let is_back = self.is_troubled.take();
-                    if (!is_said || is_back) && !text.is_empty() {
+                    let is_back = self.is_unavailable.take();
+                    if (!is_reported || is_back) && !text.is_empty() {
                         eprintln!("{text}");
                     }
-                    is_said = true;
+                    is_reported = true;
                 }
                 // Other errors do not matter here: the call itself reports what is wrong.
-                Err(failure) => _ = self.is_passing(&failure),
+                Err(failure) => _ = self.is_transient(&failure),
             }
         }
     }
 
     /// Whether the call may succeed when the server is back. Says so once.
-    fn is_passing(&self, failure: &Failure) -> bool {
+    fn is_transient(&self, failure: &Failure) -> bool {
         let Failure::Call(error) = failure else { return false };
-        let is_passing = failure.code() == code::UNAVAILABLE;
-        if is_passing && !self.is_troubled.replace(true) {
+        let is_transient = failure.code() == code::UNAVAILABLE;
+        if is_transient && !self.is_unavailable.replace(true) {
             let left = self.end.saturating_duration_since(Instant::now());
             eprintln!("note: {error}; retrying for {}", human_ms(ms(left)));
         }
-        is_passing
+        is_transient
     }
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn holders(client: &Client, wanted: &[KeyValues]) -> Result<Str
     Ok(lines.join("\n"))
 }
 
-/// The limits under which a call waits for room.
+/// The limits under which a call waits for capacity.
 pub(crate) async fn limits(client: &Client, key_values: KeyValues, amount: u64) -> Result<String, Failure> {
     let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), rules: Vec::new() };
     let denied_by = client.rules().explain(&request).await?.denied_by;
@@ -145,7 +145,7 @@ pub(crate) async fn limits(client: &Client, key_values: KeyValues, amount: u64) 
     })
 }
 
-/// Returns to the server what it has given to us, because the answer could not be written and nobody knows about it.
+/// Returns to the server what it has given to us, because the response could not be written, so the caller does not know about it.
 /// Returns `failure`.
 pub(crate) async fn give_back(failure: Failure, call: impl Future<Output = Result<(), Error>>) -> Failure {
     if let Err(error) = call.await {

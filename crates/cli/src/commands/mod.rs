@@ -18,22 +18,23 @@ use willow_query::KeyCount;
 
 use crate::{
     args::{QueryArguments, probe, query_of, read_query},
-    output::{Columns, Output, failure::Failure},
+    output::{Columns, Output, Response, erased, failure::Failure},
 };
+use diagnose::lookalikes::{self, Find, first_match};
 
 /// Sends a query, and prints one page or all pages. `noun` is the name of one result, and `fields` are those of the results.
-pub(crate) async fn answer<T: Serialize>(
+pub(crate) async fn print_query<T: Serialize>(
     query: &QueryArguments,
     pages: impl Fn(Query) -> Pages<T>,
     output: &Output,
     about: (&str, &Fields),
     columns: Columns,
 ) -> Result<(), Failure> {
-    answer_as(query, pages, output, about, columns, async |results| results).await
+    print_query_as(query, pages, output, about, columns, async |results| results).await
 }
 
-/// The same, with more about each result than the pages say.
-async fn answer_as<T: Serialize, R: Serialize>(
+/// The same, with rows that `rows` makes from the results.
+async fn print_query_as<T: Serialize, R: Serialize>(
     query: &QueryArguments,
     pages: impl Fn(Query) -> Pages<T>,
     output: &Output,
@@ -41,46 +42,61 @@ async fn answer_as<T: Serialize, R: Serialize>(
     columns: Columns,
     rows: impl AsyncFnOnce(Vec<T>) -> Vec<R>,
 ) -> Result<(), Failure> {
-    let (wanted, limit) = (query.read()?, query.limit()?);
-    let Some(mut page) = pages(wanted.clone()).next_page().await? else { return Ok(()) };
-    if let Some(token) = page.next_page_token.take_if(|_| query.all()) {
-        let most = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        // The first page has the count and the plan of the whole query.
-        let rest = Query { page_token: Some(token), count: false, explain: false, ..wanted.clone() };
-        add_pages(&mut page.items, pages(rest), most, noun).await?;
-    }
+    let wanted = query.read()?;
+    let Some(page) = fetch(query, &wanted, &pages, noun).await? else { return Ok(()) };
     let Page { items, next_page_token, count, plan, unknown_keys, other_values, restricted } = page;
-    let page = Page { items: rows(items).await, next_page_token, count, plan, unknown_keys, other_values, restricted };
-    if query.all() {
-        output.list(&page.items, columns)?;
-        output.about(&page)?;
-    } else {
-        output.page(&page, columns, limit.is_some())?;
-    }
+    let rows = rows(items).await;
+    let page = Page { items: erased(&rows), next_page_token, count, plan, unknown_keys, other_values, restricted };
+    print_page(query, &page, output, columns)?;
     note_unknown_keys(noun, fields, &page.unknown_keys);
-    if page.items.is_empty() {
-        note_other_value(noun, &wanted, pages).await;
+    if rows.is_empty() {
+        note_other_value(noun, &wanted, &|query| first_match(pages(query))).await;
     }
     Ok(())
 }
 
-/// Adds the results of further pages, until there are `most`.
-async fn add_pages<T>(results: &mut Vec<T>, mut pages: Pages<T>, most: usize, noun: &str) -> Result<(), Failure> {
-    let progress = ProgressBar::new_spinner().with_message(format!("{noun}s"));
-    while results.len() < most
-        && let Some(next) = pages.next_page().await?
-    {
-        results.extend(next.items);
-        progress.set_position(results.len() as u64);
+/// The first page. With `--all`, it also has the results of further pages, up to the `limit` of the query.
+async fn fetch<T>(
+    query: &QueryArguments,
+    wanted: &Query,
+    pages: &dyn Fn(Query) -> Pages<T>,
+    noun: &str,
+) -> Result<Option<Page<T>>, Failure> {
+    let most = query.limit()?.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    let Some(mut page) = pages(wanted.clone()).next_page().await? else { return Ok(None) };
+    if let Some(token) = page.next_page_token.take_if(|_| query.all()) {
+        // The first page has the count and the plan of the whole query.
+        let mut rest = pages(Query { page_token: Some(token), count: false, explain: false, ..wanted.clone() });
+        let progress = ProgressBar::new_spinner().with_message(format!("{noun}s"));
+        while page.items.len() < most
+            && let Some(mut next) = rest.next_page().await?
+        {
+            page.items.append(&mut next.items);
+            progress.set_position(page.items.len() as u64);
+        }
+        page.items.truncate(most);
+        progress.finish_and_clear();
     }
-    results.truncate(most);
-    progress.finish_and_clear();
-    Ok(())
+    Ok(Some(page))
 }
 
-/// Says if a query that finds nothing would find something with another value that looks like this one.
-async fn note_other_value<T: Serialize>(noun: &str, query: &Query, pages: impl FnOnce(Query) -> Pages<T>) {
-    if let Some(meant) = diagnose::twins::meant(query, pages).await
+fn print_page(
+    query: &QueryArguments,
+    page: &Page<&Response<'_>>,
+    output: &Output,
+    columns: Columns,
+) -> Result<(), Failure> {
+    if query.all() {
+        output.erased_list(&page.items, columns)?;
+        output.about(page)
+    } else {
+        output.page(page, columns, query.limit()?.is_some())
+    }
+}
+
+/// Prints a note if a query that finds nothing would find something with a lookalike value.
+async fn note_other_value(noun: &str, query: &Query, find: &Find<'_>) {
+    if let Some(meant) = lookalikes::meant(query, find).await
         && let Some(other) = query_of(&meant.pairs)
     {
         let article = if noun.starts_with(['a', 'e', 'i', 'o', 'u']) { "an" } else { "a" };
@@ -88,8 +104,8 @@ async fn note_other_value<T: Serialize>(noun: &str, query: &Query, pages: impl F
     }
 }
 
-/// If a query selects nothing, one of its keys or values may be misspelled. This is only a hint: not everybody who may change something
-/// may look at it.
+/// If a query selects nothing, one of its keys or values may be misspelled. This is only a hint, because write permission
+/// does not imply read permission.
 async fn note_misspelt<T: Serialize>(
     noun: &str,
     fields: &Fields,
@@ -99,7 +115,7 @@ async fn note_misspelt<T: Serialize>(
     let query = Query { limit: 1, ..read_query(query)? };
     let page = pages(query.clone()).next_page().await.unwrap_or_default();
     note_unknown_keys(noun, fields, &page.map(|page| page.unknown_keys).unwrap_or_default());
-    note_other_value(noun, &query, pages).await;
+    note_other_value(noun, &query, &|query| first_match(pages(query))).await;
     Ok(())
 }
 
@@ -139,7 +155,7 @@ pub(crate) async fn id_of<T: Serialize>(
         ErrorCode::CounterNotFound => none("counter", "willow counter list"),
         _ => format!("the lock {key_values} is not held; `willow lock list` shows all held locks"),
     };
-    let problem = Problem::new(missing, detail + &diagnose::twins::hint(&key_values, pages).await);
+    let problem = Problem::new(missing, detail + &lookalikes::hint(&key_values, pages).await);
     Err(Error::Refused(Box::new(problem)).into())
 }
 

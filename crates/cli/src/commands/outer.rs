@@ -1,5 +1,5 @@
-//! What the commands around this one hold. `lock run` and `hold run` tell it to their commands. So whoever would wait for itself
-//! hears so at once.
+//! What the commands around this one hold. `lock run` and `hold run` tell it to their commands. So a command that would wait for itself
+//! fails at once.
 
 use serde::{Deserialize, Serialize};
 use willow_api::{
@@ -59,7 +59,7 @@ impl Outer {
         (VARIABLE, serde_json::to_string(self).unwrap_or_default())
     }
 
-    /// Whether a command around this one has the lock in such a way that we cannot get it. Errors do not matter: whoever wants
+    /// Whether a command around this one has the lock in such a way that we cannot get it. Errors do not matter: the call that acquires
     /// the lock gets them anyway.
     pub(crate) async fn keeps_lock(&self, client: &Client, key_values: &KeyValues, wanted: &LockOptions) -> bool {
         if self.locks.is_empty() {
@@ -79,7 +79,7 @@ impl Outer {
         false
     }
 
-    /// The name of a limit under which there cannot be room before the commands around this one have ended.
+    /// The name of a limit under which there cannot be capacity before the commands around this one have ended.
     pub(crate) async fn fills_limit(&self, client: &Client, key_values: &KeyValues, amount: u64) -> Option<String> {
         let item = variable(ITEM).and_then(|id| id.parse::<Id>().ok());
         if self.holds.is_empty() && item.is_none() {
@@ -112,7 +112,7 @@ pub(crate) fn within(more: &[Holding]) -> (String, String) {
     (WITHIN_VARIABLE.to_owned(), Holding::write_list(&[&willow_client::holdings(), more].concat()))
 }
 
-/// Whether nobody can get the lock like this beside the holder.
+/// Whether this mode conflicts with the holder.
 fn excludes(holder: &Holder, wanted: &LockOptions) -> bool {
     match (holder.mode, wanted.mode) {
         (LockMode::Shared, LockMode::Shared) => false,
@@ -124,9 +124,9 @@ fn excludes(holder: &Holder, wanted: &LockOptions) -> bool {
     }
 }
 
-/// How much of a limit these holds and this item use. `None` if they are not the reason why it has no room.
+/// How much of a limit these holds and this item use. `None` if they are not the reason why it has no capacity.
 fn used_by(limit: &Blocking, holds: &[&OuterHold], item: Option<Id>) -> Option<u64> {
-    // What has begun within a window leaves it by itself.
+    // What has started within a window leaves it by itself.
     let bucket = limit.bucket.as_ref().filter(|_| !limit.has_window())?;
     let counts = |hold: &&&OuterHold| bucket.iter().all(|(key, value)| hold.key_values.get(key) == Some(value));
     let by_holds = holds.iter().filter(counts).map(|hold| hold.amount);

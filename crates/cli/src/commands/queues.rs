@@ -11,5 +11,6 @@ pub(crate) mod item;
 pub(crate) mod queue;
 pub(super) mod result;
 pub(crate) mod schedule;
+pub(super) mod when;
 pub(crate) mod which;
 pub(crate) mod work;

@@ -1,4 +1,4 @@
-//! `willow lock run` and `willow hold run`: run a command while holding a lock, or room under the limits.
+//! `willow lock run` and `willow hold run`: run a command while holding a lock, or capacity under the limits.
 //!
 //! ```text
 //!  acquire ─► start the command (see `job`) ─► it ends ─► release ─► its exit code
@@ -6,10 +6,10 @@
 //!                ├ the lease cannot be renewed:
 //!                │     lease end - margin: SIGTERM to everything ──► margin/2 later: SIGKILL ──► exit code 6
 //!                ├ it was taken away by force: SIGTERM at once ──► margin/2 later: SIGKILL ──► exit code 6
-//!                └ others need the room that it has borrowed: SIGTERM at once ──► it ends within the lease ─► release ─► its exit code
+//!                └ others need the capacity that it has borrowed: SIGTERM at once ──► it ends within the lease ─► release ─► its exit code
 //! ```
 //! The time of the lease counts from the moment before the last successful heartbeat was sent. So everything that the command has
-//! started has ended before the server can give the lock to somebody else.
+//! started has ended before the server can grant the lock to another client.
 
 use std::{
     ffi::OsString,
@@ -22,21 +22,21 @@ use rustix::process::{Signal, kill_current_process_group};
 use tokio::time::{Instant, sleep};
 use willow_api::{
     ErrorCode, Id, KeyValues,
-    item::{SettleAction, SettleRequest, Settlement},
+    item::{Delivery, SettleAction, SettleRequest, Settlement},
     keys::{LeaseToken, SessionId},
     lock::Grant,
 };
 use willow_client::{Client, DeliveryGuard, Error, HoldGuard, HoldOptions, Lease, LockGuard, LockOptions};
+use willow_model::{Holding, ValueRef};
 
 use super::{
-    diagnose::twins,
+    diagnose::lookalikes,
     interrupt,
-    locks::lock::Mode,
     outer::{Outer, within},
-    queues::work,
 };
 use crate::{
-    args::{self, duration, groups::Also, owner},
+    args::{self, duration, groups::Also, lock_mode::Mode, owner},
+    connection::TRACEPARENT,
     exec::{
         job::{Change, Job},
         signals::{PASSED_ON, Signals},
@@ -181,7 +181,7 @@ impl Guard {
         while matches!(released, Err(Error::Connection(_) | Error::TimedOut)) && Instant::now() < give_up {
             sleep(Duration::from_millis(500)).await;
             released = held.give_back(client).await;
-            // An earlier try may have done it, although its answer was lost.
+            // An earlier attempt may have done it, although its response was lost.
             if let Err(Error::Refused(problem)) = &released
                 && matches!(problem.code, ErrorCode::SessionExpired | ErrorCode::HoldNotFound | ErrorCode::StaleLease)
             {
@@ -198,7 +198,7 @@ impl Guard {
             Self::Hold(hold) => {
                 return vec![("WILLOW_HOLD_ID".to_owned(), hold.id().to_string()), within(&hold.holdings())];
             }
-            Self::Item(item, queue) => return work::environment(queue, item.delivery()),
+            Self::Item(item, queue) => return item_env(queue, item.delivery()),
         };
         let list = |of: fn(&Grant) -> String| lock.grants().iter().map(of).collect::<Vec<_>>().join(" ");
         let variables = [
@@ -210,6 +210,28 @@ impl Guard {
         ];
         variables.map(|(name, value)| (name.to_owned(), value)).into_iter().chain([within(&lock.holdings())]).collect()
     }
+}
+
+/// The environment variables that describe an item to its command.
+pub(crate) fn item_env(queue: &str, delivery: &Delivery) -> Vec<(String, String)> {
+    // Two keys must never share a variable. Otherwise, a producer that may not set a key could hide its value.
+    let is_name = |key: &str| key.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
+    let keys = delivery.key_values.iter().filter(|(key, _)| is_name(key)).map(|(key, value)| {
+        let value = if let ValueRef::String(text) = value { text.to_owned() } else { value.to_string() };
+        (format!("WILLOW_KEY_{key}"), value)
+    });
+    let facts = [
+        ("WILLOW_QUEUE", queue.to_owned()),
+        ("WILLOW_ITEM", delivery.item.to_string()),
+        ("WILLOW_CHANNEL", delivery.channel.to_string()),
+        ("WILLOW_KEY_VALUES", delivery.key_values.to_string()),
+        ("WILLOW_ATTEMPT", delivery.attempt.to_string()),
+        ("WILLOW_LEASE_TOKEN", delivery.lease_token.to_string()),
+        ("WILLOW_FENCING_TOKEN", delivery.lease_token.revision.to_string()),
+    ];
+    let within = within(&[Holding::Item(delivery.item)]);
+    let trace = delivery.traceparent.clone().map(|traceparent| (TRACEPARENT.to_owned(), traceparent));
+    keys.chain(facts.map(|(name, value)| (name.to_owned(), value))).chain(trace).chain([within]).collect()
 }
 
 /// The ids by which something can be given back.
@@ -261,7 +283,7 @@ pub(crate) async fn with_lock(client: &Client, arguments: LockArguments) -> Resu
     let lock = interrupt::wait_with(&mut signals, client, arguments.wait, acquire, holders).await;
     let lock = lock.map_err(|failure| arguments.conflict(failure))?;
     outer.add_lock(&lock);
-    twins::note_other_locks(client, &locks).await;
+    lookalikes::note_other_locks(client, &locks).await;
     run(client, Guard::Lock(lock), (arguments.ttl, &arguments.command), signals, &outer).await
 }
 
@@ -282,7 +304,7 @@ pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Resu
     };
     let hold = interrupt::wait_with(&mut signals, client, arguments.wait, hold, limits).await;
     let hold = hold.map_err(|failure| arguments.conflict(failure))?;
-    twins::note_unlimited(client, &key_values).await;
+    lookalikes::note_unlimited(client, &key_values).await;
     outer.add_hold(&hold, key_values, amount);
     run(client, Guard::Hold(hold), (arguments.ttl, &arguments.command), signals, &outer).await
 }
@@ -304,7 +326,7 @@ pub(crate) async fn run(
 ) -> Result<ExitCode, Failure> {
     signals.also(Signal::TSTP)?;
     let margin = margin(lease);
-    // The machine may have slept since the answer came.
+    // The machine may have slept since the response came.
     let Some(lease_end) = with_time_left(held.lease(), margin).await else {
         return Err(Failure::Lost(held.noun()));
     };
@@ -313,7 +335,7 @@ pub(crate) async fn run(
     let mut job = match Job::start(command, Deadline::before(lease_end, margin)).await {
         Ok(job) => job,
         Err(error) => {
-            // Nothing runs, so the next in line should not have to wait until the lease ends.
+            // Nothing runs, so the next waiter should not have to wait until the lease ends.
             give_back(client, held, &mut signals).await;
             return Err(anyhow::Error::from(error).into());
         }
@@ -392,7 +414,7 @@ pub(crate) async fn watch(
                 None => {
                     is_held = false;
                     eprintln!("the {noun} was revoked, or its lease has expired: stopping the command");
-                    // Somebody else may have it already. So the command does not get more time than at the end of a lease.
+                    // Another client may hold it already. So the command does not get more time than at the end of a lease.
                     job.end_now(margin / 2);
                 }
             }

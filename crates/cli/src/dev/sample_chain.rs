@@ -41,7 +41,7 @@ pub(crate) async fn run(client: Client) -> anyhow::Result<()> {
         let lock = within(work.holdings(), client.lock(KeyValues::parse(Origin::User, LOCK)?, options.clone()));
         let lock = tokio::select! {
             lock = lock => lock,
-            // Somebody has cancelled the item.
+            // The item was cancelled.
             () = work.lost() => continue,
         };
         let end = match lock {

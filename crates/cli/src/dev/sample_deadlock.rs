@@ -1,5 +1,5 @@
-//! Two programs that wait for each other, so that `willow dev` has a circle to show. A builder has the one place of a branch and wants a
-//! lock, and the holder of this lock wants the place. When somebody ends the circle, both finish their work.
+//! Two programs that wait for each other, so that `willow dev` has a deadlock to show. A builder has the only slot of a branch and wants a
+//! lock, and the holder of this lock wants the slot. When the user resolves the deadlock, both finish their work.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use willow_model::{KeyValues, Origin};
 
 use crate::dev::{BRANCH_RULE, there};
 
-const PLACE: &str = "repo=willow branch=fix-typo";
+const SLOT: &str = "repo=willow branch=fix-typo";
 const LOCK: &str = "database=users";
 const BUILDER: &str = "builder-3";
 const MIGRATOR: &str = "migrator-1";
@@ -20,19 +20,19 @@ const WORK: Duration = Duration::from_secs(5);
 /// The time between two looks at whether both wait.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Willow refuses a call that would close a circle. So this one comes about as real ones do: a limit is lowered while both wait.
+/// Willow refuses a call that would deadlock. So this one comes about as real ones do: a limit is lowered while both wait.
 pub(crate) async fn run(url: &str) -> anyhow::Result<()> {
-    // By default, a client repeats a long wait after some seconds. Willow would refuse the repeat, and so end the circle.
+    // By default, a client retries a long wait after some seconds. Willow would refuse the retry, and so resolve the deadlock.
     let client = Client::with_options(url, Options { wait_part: WAIT, ..Options::default() })?;
-    let (place, database) = (KeyValues::parse(Origin::User, PLACE)?, KeyValues::parse(Origin::User, LOCK)?);
+    let (slot, database) = (KeyValues::parse(Origin::User, SLOT)?, KeyValues::parse(Origin::User, LOCK)?);
     let hold = |owner: &str| {
-        client.hold_with(place.clone(), HoldOptions { wait: WAIT, owner: Some(owner.into()), ..HoldOptions::default() })
+        client.hold_with(slot.clone(), HoldOptions { wait: WAIT, owner: Some(owner.into()), ..HoldOptions::default() })
     };
     let lock = |owner: &str| {
         client.lock(database.clone(), LockOptions { wait: WAIT, owner: Some(owner.into()), ..LockOptions::default() })
     };
 
-    let two = CreateOverrideRequest::new(OVERRIDE, KeyValues::parse(Origin::Pattern, PLACE)?, Limit::At(2));
+    let two = CreateOverrideRequest::new(OVERRIDE, KeyValues::parse(Origin::Pattern, SLOT)?, Limit::At(2));
     there(client.overrides(BRANCH_RULE).create(&two).await)?;
     let (first_place, second_place, held) = (hold(BUILDER).await?, hold("builder-4").await?, lock(MIGRATOR).await?);
     let id = held.grants()[0].lock;

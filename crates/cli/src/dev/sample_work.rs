@@ -20,7 +20,7 @@ const CHECKS: [&str; 3] = ["format", "lint", "test"];
 const RUNNERS: u64 = 4;
 /// The time between two new checks. That is more than the runners can do under the limit, so some wait.
 const PAUSE: Duration = Duration::from_millis(900);
-/// What is wrong with one in eight commits. Their checks fail in each attempt, until they are given up.
+/// What is wrong with one in eight commits. Their checks fail in each attempt, until they become dead letters.
 const MISTAKES: [&str; 3] = ["a test fails", "the code is not formatted", "it does not compile"];
 /// When a failed check is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
@@ -81,7 +81,7 @@ async fn work(client: Client, runner: u64) -> anyhow::Result<()> {
     let mut worker = client.queue(QUEUE).items().worker(request);
     for number in 0.. {
         let Some(work) = worker.take().await? else { continue };
-        // If somebody has cancelled the check, this is refused. That does no harm.
+        // If the check was cancelled, this is refused. That does no harm.
         let _ = work.report(&format!("https://ci.example.com/logs/runner-{runner}/{}", number + 1)).await;
         tokio::time::sleep(Duration::from_millis(1000 + (number * 1700 + runner * 900) % 6000)).await;
         let data = work.delivery().data.as_ref();

@@ -1,4 +1,4 @@
-//! The exit code of a command that has failed. `item work` writes it into the reason of the failure, and whoever waits for the item
+//! The exit code of a command that has failed. `item work` writes it into the reason of the failure, and a command that waits for the item
 //! ends with the same code.
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};

@@ -60,7 +60,7 @@ pub(crate) enum Change {
 impl Job {
     /// Starts a command that was made by `supervisor::of`.
     pub(crate) async fn start(command: Command, deadline: Deadline) -> io::Result<Self> {
-        processes::adopt_orphans();
+        crate::os::adopt_orphans();
         let job = Self::start_in_background(command, io::stdin(), deadline).await?;
         let job = Self { terminal: File::open("/dev/tty").ok(), adopts_orphans: true, ..job };
         // In a pipeline, another program such as `less` may need the terminal. Then the command gets it only if it asks
@@ -79,7 +79,7 @@ impl Job {
     ) -> io::Result<Self> {
         let (mut channel, theirs) = Channel::open(stdin.as_fd())?;
         let supervisor = command.stdin(theirs).process_group(0).spawn()?;
-        // It still has the other end of the channel. Without this, nobody would notice that the supervisor has gone.
+        // It still has the other end of the channel. Without this, we would not notice that the supervisor has gone.
         drop(command);
         channel.send(Order::End(deadline));
         let group = match channel.receive().await {
@@ -142,7 +142,7 @@ impl Job {
     async fn end_orphans(&self) {
         let _gone = kill_process_group(self.group, Signal::KILL);
         while self.adopts_orphans && processes::signal(&processes::descendants(self.group), Signal::KILL) {
-            sleep(processes::LOOK_EVERY).await;
+            sleep(processes::POLL_INTERVAL).await;
         }
     }
 
@@ -154,7 +154,7 @@ impl Job {
             return true;
         }
         if !self.take_terminal_back() && (self.terminal.is_none() || signal == Signal::STOP.as_raw()) {
-            // The signal did not come from the keyboard. Whoever has sent it will continue the command.
+            // The signal did not come from the keyboard. Its sender will continue the command.
             return false;
         }
         // Stop our whole group, because the terminal would also have stopped a script that has called us. We do not use

@@ -1,6 +1,6 @@
 //! Finds everything that a command has started, also what has left its process group or session.
 //!
-//! A process that adopts orphans gets each of its descendants as a child when the parents of this one have ended. So nobody gets
+//! A process that adopts orphans gets each of its descendants as a child when the parents of this one have ended. So no process gets
 //! away from it by becoming a daemon. Only Linux has this. Elsewhere, the process group stands for all.
 
 use std::time::Duration;
@@ -10,8 +10,10 @@ use rustix::{
     process::{Pid, Signal, WaitOptions, getsid, kill_process, kill_process_group, test_kill_process_group, waitpid},
 };
 
-/// How often to look whether processes have ended that were told to.
-pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(20);
+use crate::os;
+
+/// How often to check whether signalled processes have exited.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,23 +35,14 @@ impl Process {
 /// In a container, this is 0 for whatever was started from outside, for example by `docker exec`. `getsid` of `rustix` takes this
 /// for impossible.
 fn our_session() -> Option<i32> {
-    if cfg!(target_os = "linux") {
-        return parse(&String::from_utf8_lossy(&std::fs::read("/proc/self/stat").ok()?)).map(|process| process.session);
+    if os::HAS_PROCESS_TREE {
+        return parse(&os::own_stat()?).map(|process| process.session);
     }
     getsid(None).ok().map(Pid::as_raw_pid)
 }
 
-/// From now on, this process gets the orphans among its descendants.
-pub(crate) fn adopt_orphans() {
-    #[cfg(target_os = "linux")]
-    {
-        // This can only fail with a kernel from before 2012.
-        let _adopts = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
-    }
-}
-
-/// Takes note of orphans that have ended, so that the system can forget them. `child` is not one of them.
-pub(crate) fn bury_orphans(child: Pid) {
+/// Reaps orphans that have exited, so that the system can forget them. `child` is not one of them.
+pub(crate) fn reap_orphans(child: Pid) {
     let this = std::process::id().cast_signed();
     for orphan in all().iter().filter(|process| process.has_ended && process.parent == this && process.id != child) {
         let _status = waitpid(Some(orphan.id), WaitOptions::NOHANG);
@@ -58,7 +51,7 @@ pub(crate) fn bury_orphans(child: Pid) {
 
 /// Everything that descends from this process and runs. `group` is the process group of its command.
 pub(crate) fn descendants(group: Pid) -> Vec<Process> {
-    if !cfg!(target_os = "linux") {
+    if !os::HAS_PROCESS_TREE {
         let session = our_session().unwrap_or_default();
         let of_group = Process { id: group, parent: 0, session, has_ended: false };
         return test_kill_process_group(group).map_or_else(|_| Vec::new(), |()| vec![of_group]);
@@ -76,7 +69,7 @@ pub(crate) fn descendants(group: Pid) -> Vec<Process> {
 
 /// Sends a signal to all of them. Returns false if there is none that could get it. The processes of other users cannot.
 pub(crate) fn signal(processes: &[Process], signal: Signal) -> bool {
-    let send = if cfg!(target_os = "linux") { kill_process } else { kill_process_group };
+    let send = if os::HAS_PROCESS_TREE { kill_process } else { kill_process_group };
     let is_refused = |process: &&Process| send(process.id, signal) == Err(Errno::PERM);
     processes.iter().filter(is_refused).count() < processes.len()
 }
@@ -90,10 +83,7 @@ pub(crate) fn terminate(processes: &[Process]) {
 
 /// All processes of this machine.
 fn all() -> Vec<Process> {
-    let folders = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    // The other entries have no such file.
-    let read = folders.filter_map(|folder| std::fs::read(folder.path().join("stat")).ok());
-    read.filter_map(|stat| parse(&String::from_utf8_lossy(&stat))).collect()
+    os::process_stats().filter_map(|stat| parse(&stat)).collect()
 }
 
 /// Reads `/proc/PID/stat` (see proc(5)).

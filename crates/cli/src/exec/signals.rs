@@ -55,7 +55,7 @@ impl Signals {
         .await
     }
 
-    /// Waits until somebody ends the program. Other signals have no effect.
+    /// Waits until a signal ends the program. Other signals have no effect.
     pub(crate) async fn next_ending(&mut self) -> Signal {
         loop {
             let signal = self.next().await;

@@ -48,7 +48,7 @@ async fn copy(mut stderr: ChildStderr, kept: Arc<Mutex<Vec<u8>>>) {
             let old = kept.len().saturating_sub(KEPT);
             kept.drain(..old);
         }
-        // A terminal can make us wait. Heartbeats must go on in this time. And if nobody reads our stderr any more, the
+        // A terminal can make us wait. Heartbeats must go on in this time. And if our stderr has no reader any more, the
         // command must still be able to write.
         let chunk = buffer[..read].to_vec();
         let _written = spawn_blocking(move || std::io::stderr().write_all(&chunk)).await;

@@ -6,7 +6,7 @@
 //!   has the terminal                 SIGTERM at `term_at`, SIGKILL at `kill_at`
 //! ```
 //! So everything ends before the lease does, also if `willow` is killed, stopped or hangs. If `willow` has gone, the supervisor
-//! sends SIGTERM at once. It has a process group of its own, so that it survives when somebody kills that of `willow`. If it is
+//! sends SIGTERM at once. It has a process group of its own, so that it survives when that of `willow` is killed. If it is
 //! killed, too, the system still ends the command itself, but not what that has started.
 
 mod program;
@@ -91,8 +91,7 @@ pub(crate) enum Event {
 
 /// This program, also if the file was replaced or deleted in the meantime.
 fn this_program() -> io::Result<Command> {
-    let path = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
-    let mut program = Command::new(path);
+    let mut program = Command::new(crate::os::this_program()?);
     program.arg0("willow");
     Ok(program)
 }
@@ -125,9 +124,9 @@ impl Channel {
         Ok((Self { received: BufReader::new(net::UnixStream::from_std(ours)?).lines(), sending }, theirs.into()))
     }
 
-    /// Sends an order. If the supervisor has gone, nobody needs it.
+    /// Sends an order. If the supervisor has exited, it is not needed.
     pub(crate) fn send(&mut self, order: Order) {
-        // It is short, and the supervisor reads all the time. So there is room for it.
+        // It is short, and the supervisor reads all the time. So the socket buffer can hold it.
         let _sent = self.sending.write_all(&line(&order));
     }
 

@@ -75,7 +75,7 @@ fn quoted(text: &str, quote: char) -> String {
     quoted
 }
 
-/// With line breaks in cells, nobody could be sure where the columns end.
+/// With line breaks in cells, it would be unclear where the columns end.
 fn is_one_line(text: &str) -> bool {
     !text.contains(char::is_control)
 }
@@ -149,7 +149,7 @@ mod tests {
             assert_eq!(write(value.as_ref()), cell);
             assert_eq!(read(&read_cell(cell).unwrap()), Ok(value), "{cell}");
         }
-        // What only looks like a literal is text, as somebody has typed it.
+        // What only looks like a literal is text, as it was typed.
         for typed in ["5\" pipe", "\"a\" and \"b\"", ":u8=x", ": a=b"] {
             assert_eq!(read(&Cell::Typed(typed.to_owned())), Ok(text(typed)));
         }

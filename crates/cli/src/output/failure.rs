@@ -13,11 +13,11 @@ use crate::{output, quote};
 pub(crate) enum Failure {
     /// An argument is wrong.
     Usage(String),
-    /// The server has refused the call, or has not answered.
+    /// The server has refused the call, or has not responded.
     Call(Box<Error>),
     /// Others hold what `lock run` or `hold run` needs. The number is the exit code for this case.
     Conflict(Box<Error>, u8),
-    /// The same for somebody who wants only this exit code.
+    /// The same for a caller that wants only this exit code.
     Silent(u8),
     /// The command that has called this one holds what it needs, such as `the lock a=b`. The number is the exit code.
     HeldByCaller(String, u8),
@@ -168,7 +168,7 @@ fn explain(problem: &Problem) -> String {
     }
     if let Some(denied_by) = &facts.denied_by {
         text += &format!("\n{}", output::table_of(denied_by, output::BLOCKING));
-        // What has begun within a window may have ended.
+        // What has started within a window may have ended.
         let in_use = denied_by.iter().filter(|limit| limit.used > 0 && !limit.has_window());
         for bucket in in_use.filter_map(|limit| limit.bucket.as_ref()) {
             text += &format!("\n  to see who uses it: willow limit explain {}", quote::arguments(bucket));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_with_a_window_says_when_it_has_room_again() {
+    fn a_limit_with_a_window_says_when_it_has_capacity_again() {
         let limit = json!({"rule_name": "mail", "bucket": {"team": "a"}, "used": 100, "requested": 1, "limit": 100,
                            "per_ms": 60_000, "waiting": 0, "retry_after_ms": 12_300});
         let problem = limit_reached().with(|facts| {

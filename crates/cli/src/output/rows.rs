@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use serde_json::{Value, value::RawValue};
 
 use willow_model::KeyValues;
 
-use super::{Columns, PAIRS, WHOLE, at, pairs};
+use super::{Columns, PAIRS, Response, WHOLE, at, pairs};
 use super::{cells, failure::Failure};
 
 /// JSON without white space between its parts. All else stays, digit for digit.
@@ -22,35 +21,35 @@ pub(crate) fn on_one_line(json: &str) -> String {
     json.chars().filter(belongs).collect()
 }
 
-/// The answer as JSON. Data are text, because numbers in them can have more digits than a float.
-pub(super) fn with_exact_data(answer: &impl Serialize) -> Result<Value, serde_json::Error> {
-    let mut row = serde_json::to_value(answer)?;
+/// The response as JSON. Data are text, because numbers in them can have more digits than a float.
+pub(super) fn with_exact_data(response: &Response<'_>) -> Result<Value, serde_json::Error> {
+    let mut row = serde_json::to_value(response)?;
     if let Some(data) = row.get_mut("data").filter(|data| !data.is_string() && !data.is_null()) {
-        *data = exact_data(answer)?.into();
+        *data = exact_data(response)?.into();
     }
     Ok(row)
 }
 
 /// The JSON of the data, digit for digit.
-fn exact_data(answer: &impl Serialize) -> Result<Option<String>, serde_json::Error> {
-    let text = serde_json::to_string(answer)?;
+fn exact_data(response: &Response<'_>) -> Result<Option<String>, serde_json::Error> {
+    let text = serde_json::to_string(response)?;
     let exact: BTreeMap<String, &RawValue> = serde_json::from_str(&text)?;
     Ok(exact.get("data").map(|data| on_one_line(data.get())))
 }
 
-/// A header and a line for each answer. Each key has a column of its own.
-pub(crate) fn csv(answers: &[impl Serialize], columns: Option<Columns>) -> Result<String, Failure> {
+/// A header and a line for each response. Each key has a column of its own.
+pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Result<String, Failure> {
     let (mut header, mut rows) = (Vec::<(usize, String)>::new(), Vec::new());
     let fields: Vec<&str> = columns.unwrap_or_default().iter().map(|path| last(path)).collect();
-    if answers.is_empty() {
+    if responses.is_empty() {
         let always = fields.iter().filter(|name| !IF_PRESENT.contains(name) && **name != "key_values");
         header.extend(always.map(|name| (0, (*name).to_owned())));
     }
-    for answer in answers {
-        let row = with_exact_data(answer).map_err(anyhow::Error::from)?;
-        let data = if row.get("data").is_some() { exact_data(answer).map_err(anyhow::Error::from)? } else { None };
+    for &response in responses {
+        let row = with_exact_data(response).map_err(anyhow::Error::from)?;
+        let data = if row.get("data").is_some() { exact_data(response).map_err(anyhow::Error::from)? } else { None };
         let mut cells = Vec::new();
-        for (place, path) in columns.unwrap_or(&[""]).iter().enumerate() {
+        for (position, path) in columns.unwrap_or(&[""]).iter().enumerate() {
             let known = cells.len();
             match &data {
                 Some(data) if *path == "data" => cells.push(("data".to_owned(), cells::write_data(data))),
@@ -58,14 +57,14 @@ pub(crate) fn csv(answers: &[impl Serialize], columns: Option<Columns>) -> Resul
             }
             for (name, _) in &cells[known..] {
                 if !header.iter().any(|(_, other)| other == name) {
-                    header.push((place, name.clone()));
+                    header.push((position, name.clone()));
                 }
             }
         }
         rows.push(cells);
     }
     // Rows can have different keys. All of them are in one place.
-    header.sort_by_key(|(place, _)| *place);
+    header.sort_by_key(|(position, _)| *position);
     let mut writer = csv::Writer::from_writer(Vec::new());
     let cell = |row: &[(String, String)], name: &String| {
         row.iter().find(|(other, _)| other == name).map(|(_, text)| text.clone()).unwrap_or_default()
@@ -136,7 +135,7 @@ mod tests {
             json!({"id": "7", "key_values": {"branch": "=1+1", "cpu": {"u8": 4}, "state": {"any": true}}, "state": "waiting", "age_ms": 1500}),
             json!({"id": "8", "key_values": {"os": "a, \"b\"", "id": -5}, "state": "dead", "data": {"n": 1.5}}),
         ];
-        let written = csv(&items, Some(columns)).unwrap();
+        let written = csv(&crate::output::erased(&items), Some(columns)).unwrap();
         let expected = "id,branch,cpu,key_values.state,key_values.id,os,state,waiting,age_ms,data\n\
                         7,'=1+1,:u8=4,*,,,waiting,,1500,\n\
                         8,,,,-5,\"a, \"\"b\"\"\",dead,,,\"{\"\"n\"\":1.5}\"";

@@ -21,7 +21,7 @@ pub(crate) fn detail(problem: &Problem) -> String {
     let facts = &problem.facts;
     match (problem.code, &facts.field, &facts.bounds) {
         (ErrorCode::OutOfBounds, Some(field), Some(bounds)) => out_of_bounds(field, bounds),
-        // The client has already repeated it with the same id, which nobody else knows.
+        // The client has already retried it with the same id, which no other client knows.
         (ErrorCode::OutcomeUnknown, ..) => {
             let reason = facts.reason.as_ref().unwrap_or(&problem.detail);
             format!("{reason}; check whether the change was applied before you retry")

@@ -1,4 +1,4 @@
-//! When items begin, and what other limits or workers would have changed.
+//! When items start, and what other limits or workers would have changed.
 
 use willow_api::{
     Id,

@@ -77,7 +77,7 @@ impl Items {
         Events::new(&self.client, &format!("/v1/queues/{}/items/events", self.queue), query)
     }
 
-    /// Explains why nobody works on an item yet, and how many items are delivered before it.
+    /// Explains why an item is not in flight yet, and how many items are delivered before it.
     ///
     /// # Errors
     /// See [`Error`].

@@ -14,7 +14,7 @@ fn bodies(fake: &Fake, path: &str) -> Vec<Value> {
 }
 
 fn answers(answers: &[Value]) -> Does {
-    Does::Answers(200, json!({"answers": answers}).to_string())
+    Does::Responds(200, json!({"answers": answers}).to_string())
 }
 
 fn granted() -> Value {
@@ -27,10 +27,10 @@ async fn until_requests(fake: &Fake, count: usize) {
     }
 }
 
-/// A server and its client, which has four calls on their way that never end.
+/// A server and its client, which has four calls in flight that never end.
 async fn busy(then: Vec<Does>) -> (Fake, Client) {
     let fake = Fake::start(Does::InTurn([vec![Does::Hangs; 4], then].concat())).await;
-    let client = Client::new(&fake.url).unwrap();
+    let client = client(false, &[&fake], true);
     for _ in 0..4 {
         let client = client.clone();
         tokio::spawn(async move { acquire(&client, 0).await });
@@ -40,7 +40,7 @@ async fn busy(then: Vec<Does>) -> (Fake, Client) {
 }
 
 #[tokio::test]
-async fn calls_share_a_request_and_each_has_its_own_answer() {
+async fn batched_calls_each_get_their_own_response() {
     let held = json!({"status": 409, "body": Problem::new(ErrorCode::LockHeld, "")});
     let not_shared = json!({"status": 400, "body": Problem::new(ErrorCode::InvalidField, "").at("calls")});
     let (fake, client) = busy(vec![answers(&[granted(), held, not_shared]), ok()]).await;
@@ -55,7 +55,7 @@ async fn calls_share_a_request_and_each_has_its_own_answer() {
 
 #[tokio::test]
 async fn calls_go_alone_to_a_server_that_does_not_take_them_together() {
-    for refusal in [refuses(ErrorCode::RouteNotFound), Does::Answers(403, "<html>".to_owned())] {
+    for refusal in [refuses(ErrorCode::RouteNotFound), Does::Responds(403, "<html>".to_owned())] {
         let (fake, client) = busy(vec![refusal, ok()]).await;
         for _ in 0..2 {
             assert!(join_all((0..3).map(|_| acquire(&client, 0))).await.iter().all(Result::is_ok));
@@ -65,7 +65,7 @@ async fn calls_go_alone_to_a_server_that_does_not_take_them_together() {
 }
 
 #[tokio::test]
-async fn calls_keep_their_request_ids_if_their_answer_is_lost() {
+async fn calls_keep_their_request_ids_if_their_response_is_lost() {
     let (fake, client) = busy(vec![Does::HangsUp, Does::Hangs]).await;
     tokio::select! {
         _ = join_all((0..2).map(|_| acquire(&client, 0))) => panic!("nobody answers"),
@@ -79,7 +79,7 @@ async fn calls_keep_their_request_ids_if_their_answer_is_lost() {
             }
         } => {}
     }
-    // Their callers have given up, so what they may have got goes back.
+    // Their callers have dropped them, so what they may have got goes back.
     while bodies(&fake, "/v1/requests/cancel").len() < 2 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

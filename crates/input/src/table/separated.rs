@@ -61,7 +61,7 @@ fn records(text: &str, separator: u8) -> impl Iterator<Item = Result<StringRecor
 
 pub(super) fn cell(text: &str) -> Cell {
     let text = text.trim();
-    // Spreadsheets would run text that begins like a formula. So it is exported with an apostrophe in front.
+    // Spreadsheets would run text that starts like a formula. So it is exported with an apostrophe in front.
     match text.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])) {
         _ if text.is_empty() => Cell::Empty,
         Some(text) => Cell::Text(text.to_owned()),
@@ -69,7 +69,7 @@ pub(super) fn cell(text: &str) -> Cell {
     }
 }
 
-/// A cell that begins with a quote ends with one. If this is missing, the cell would have the next lines in it, too.
+/// A cell that starts with a quote ends with one. If this is missing, the cell would have the next lines in it, too.
 fn check_quotes(text: &str, separator: u8) -> Result<(), String> {
     let mut line = 1;
     let mut opened = None;

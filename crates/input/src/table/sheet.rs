@@ -6,7 +6,7 @@ use calamine::{Data, ExcelDateTime, Reader as _, Sheets, open_workbook_auto_from
 
 use super::{Cell, Row};
 
-/// Whether the file is a ZIP archive or an old Office document. No text begins like this.
+/// Whether the file is a ZIP archive or an old Office document. No text starts like this.
 pub(super) fn is_spreadsheet(bytes: &[u8]) -> bool {
     bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0")
 }
@@ -40,9 +40,9 @@ pub(super) fn read(file: Cursor<&[u8]>, wanted: Option<&str>) -> Result<(Vec<Row
         let line = first as usize + at + 1;
         let mut row = vec![Cell::Empty; indent as usize];
         for (column, value) in cells.iter().enumerate() {
-            let place = (first + at as u32, indent + column as u32);
+            let position = (first + at as u32, indent + column as u32);
             // Programs that write spreadsheets do not calculate.
-            if *value == Data::Empty && formulas.get_value(place).is_some_and(|formula| !formula.is_empty()) {
+            if *value == Data::Empty && formulas.get_value(position).is_some_and(|formula| !formula.is_empty()) {
                 return Err(format!("line {line}: a formula has no result; open the file, and save it again"));
             }
             row.push(cell(value));

@@ -78,7 +78,7 @@ fn data_in_the_place_of_the_header_are_noticed() {
 
 /// As when files are written one behind the other.
 #[test]
-fn a_header_that_is_repeated_is_no_item() {
+fn a_repeated_header_is_not_an_item() {
     let table = read(b"app,region\nshop,eu\nApp,Region\nblog,us\n", &Hints::default()).unwrap();
     assert_eq!(shown(&table), "app region\n2: shop eu\n4: blog us");
     assert!(table.read_as.ends_with("with the header in 2 lines"), "{}", table.read_as);

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use tokio_postgres::{Row, types::Type};
 
-use super::{Outbox, ROWS};
+use super::Outbox;
 use crate::{
     Error,
     item::Content,
-    lanes::{Candidate, Lane},
+    lanes::{Candidate, Lane, ROWS},
     session::Parameter,
 };
 

@@ -564,7 +564,7 @@ mod tests {
     }
 
     #[test]
-    fn never_is_no_duration() {
+    fn never_is_not_a_duration() {
         assert_eq!((expiry("never"), expiry("90d")), (Ok(0), Ok(7_776_000_000)));
         assert!(expiry("0s").is_err() && expiry("90").is_err());
     }

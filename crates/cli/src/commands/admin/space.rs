@@ -77,7 +77,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
 
 /// Waits until a space has arrived at its nodes, and shows it.
 pub(crate) async fn arrived(client: &Client, mut space: Space, place: &Place, output: &Output) -> Result<(), Failure> {
-    let (began, mut is_told) = (Instant::now(), false);
+    let (started, mut is_told) = (Instant::now(), false);
     let mut wanted = place.nodes.clone();
     wanted.sort_unstable();
     let group = loop {
@@ -91,7 +91,7 @@ pub(crate) async fn arrived(client: &Client, mut space: Space, place: &Place, ou
         if place.no_wait || space.moving_to.is_none() && group.as_ref().is_some_and(has_arrived) {
             break group;
         }
-        if !is_told && began.elapsed() > PATIENCE {
+        if !is_told && started.elapsed() > PATIENCE {
             is_told = true;
             eprintln!(
                 "still moving; check with `willow cluster status` that the nodes work. Ctrl-C ends only this command"

@@ -47,7 +47,7 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
     Ok(())
 }
 
-/// The id of a lock, which nobody needs to hold any more.
+/// The id of a lock, which need not be held any more.
 fn lock_id(named: &[String]) -> Result<Id, Failure> {
     if let [only] = named
         && let Ok(id) = only.parse()

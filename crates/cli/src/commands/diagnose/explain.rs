@@ -2,16 +2,16 @@
 
 use serde::Serialize;
 use willow_api::{
-    QueryInput,
-    channel::{ChannelExplanation, ItemsAhead, PauseScope, QueryTaints, Reason, Taint},
+    Id, QueryInput,
+    channel::{ChannelExplanation, ItemExplanation, ItemsAhead, PauseScope, QueryTaints, Reason, Taint},
     item::{Item, ItemState, TaintEffect},
     limiter::{Blocking, LimitHolder, LimitHolderKind},
 };
 use willow_client::Client;
 
 use crate::{
-    args::{quoted, word},
-    output::{self, Columns, Output, channels, failure::Failure, human_ms},
+    output::{self, Columns, EXPLAINED_ITEM, Format, Output, channels, failure::Failure, human_ms},
+    quote::{quoted, word},
 };
 
 const REASONS: Columns = &["reason", "details"];
@@ -23,7 +23,7 @@ struct Row {
     details: Vec<String>,
 }
 
-/// All reasons. If a consumer would get an item, it is no reason that none waits. `queue` is for commands that help.
+/// All reasons. If a consumer would get an item, the lack of a waiting one is not a reason. `queue` is for commands that help.
 fn rows(explanation: &ChannelExplanation, queue: &str) -> Vec<Row> {
     let explains = |reason: &&Reason| !explanation.eligible || **reason != Reason::NoConsumerMatches { waiting: 0 };
     explanation.reasons.iter().filter(explains).map(|reason| row(reason, queue)).collect()
@@ -90,7 +90,7 @@ pub(in crate::commands) async fn print(
     Ok(())
 }
 
-/// Prints reasons below another answer, if there are any.
+/// Prints reasons below another response, if there are any.
 pub(in crate::commands) fn print_more<'a>(
     reasons: impl Iterator<Item = &'a Reason>,
     queue: &str,
@@ -166,7 +166,7 @@ pub(in crate::commands) fn query_option(query: Option<&QueryInput>) -> String {
     text.map(|query| format!(" --query {}", quoted(&query))).unwrap_or_default()
 }
 
-/// Why nobody has begun with a waiting item, in a few words.
+/// Why a waiting item has not started, in a few words.
 pub(in crate::commands) fn in_short(explanation: &ChannelExplanation, queue: &str) -> Option<String> {
     let reasons = rows(explanation, queue);
     let text = |row: &Row| row.details.first().map(|details| format!("{}: {}", row.reason, details.trim_start()));
@@ -230,13 +230,38 @@ fn shortage(blocking: &Blocking) -> String {
     let hint = blocking.never_fits().map(|hint| format!("; {hint}")).unwrap_or_default();
     let length = each.map(|period| period.as_str().to_owned()).or_else(|| per_ms.map(human_ms));
     let window = length.map(|length| format!(" per {length}")).unwrap_or_default();
-    let room = retry_after_ms
+    let free_in = retry_after_ms
         .filter(|_| blocking.has_window())
         .map(|after_ms| format!(", capacity in {}", human_ms(after_ms)));
-    let room = room.unwrap_or_default();
+    let free_in = free_in.unwrap_or_default();
     let lent = blocking.share.as_ref().zip(blocking.lent);
     let lent = lent.map(|(share, lent)| format!(", {lent} of them lent by its share {share}")).unwrap_or_default();
-    format!("{name}{bucket}: {used} used{lent}, {requested} more needed, limit {limit}{window}{room}{line}{hint}")
+    format!("{name}{bucket}: {used} used{lent}, {requested} more needed, limit {limit}{window}{free_in}{line}{hint}")
+}
+
+/// Prints an item, and why it is not in flight.
+pub(in crate::commands) async fn item(client: &Client, queue: &str, item: Id, output: &Output) -> Result<(), Failure> {
+    let explanation = client.queue(queue).items().explain(item).await?;
+    if output.format() != Format::Table {
+        return output.one(&explanation);
+    }
+    output.list(std::slice::from_ref(&explanation.item), EXPLAINED_ITEM)?;
+    let ItemExplanation { item, ahead, channel } = explanation;
+    match (item.state, channel) {
+        (ItemState::Dead, _) => {
+            eprintln!("it is a dead letter; to retry it, use `willow dead-letter redrive {} {}`", word(queue), item.id);
+        }
+        (ItemState::InFlight, _) if item.cancelled => {
+            eprintln!("it was cancelled; the worker that has it is told so when it renews the lease");
+        }
+        (ItemState::InFlight, _) => eprintln!("a worker has it"),
+        (ItemState::Waiting | ItemState::Delayed, Some(channel)) => {
+            print(client, &channel, queue, output).await?;
+        }
+        (ItemState::Waiting | ItemState::Delayed, None) => {}
+    }
+    ahead.into_iter().for_each(|ahead| eprintln!("{}", self::ahead(ahead)));
+    Ok(())
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use willow_client::{Error, Events};
 
 use crate::output::{Format, Output, failure::Failure};
 
-/// The pause before the next try if no server answers.
+/// The pause before the next attempt if no server responds.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// A resource on one line.
@@ -65,12 +65,12 @@ pub(crate) async fn watch<T: Line + Serialize + DeserializeOwned>(
     mut events: Events<T>,
     output: &Output,
 ) -> Result<(), Failure> {
-    let (mut has_begun, mut is_anything_there) = (false, false);
+    let (mut has_started, mut is_anything_there) = (false, false);
     loop {
         let event = match events.next().await {
             Ok(event) => event,
             Err(error)
-                if has_begun && (error.retryable() || matches!(error, Error::Connection(_) | Error::TimedOut)) =>
+                if has_started && (error.retryable() || matches!(error, Error::Connection(_) | Error::TimedOut)) =>
             {
                 eprintln!("note: {error}; retrying");
                 sleep(PAUSE).await;
@@ -84,12 +84,12 @@ pub(crate) async fn watch<T: Line + Serialize + DeserializeOwned>(
             match &event {
                 Event::Changed { resource } => output.line(&resource.line())?,
                 Event::Removed { id, key_values } => output.line(&T::gone(*id, key_values))?,
-                Event::Reset if has_begun => eprintln!("note: some changes were missed; this is the current state:"),
+                Event::Reset if has_started => eprintln!("note: some changes were missed; this is the current state:"),
                 Event::Ready if !is_anything_there => eprintln!("note: nothing matches now; waiting for it"),
                 Event::Reset | Event::Ready => {}
             }
         }
         is_anything_there = !matches!(event, Event::Reset);
-        has_begun = true;
+        has_started = true;
     }
 }

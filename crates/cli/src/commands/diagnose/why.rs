@@ -11,10 +11,9 @@ use willow_api::{
 use willow_client::Client;
 
 use super::explain;
-use crate::commands::queues::{find_item::WhichItem, item::explain_found};
 use crate::{
-    args::{arguments, word},
     output::{Format, Output, failure::Failure, human_ms, printable},
+    quote::{arguments, word},
 };
 
 #[derive(Subcommand)]
@@ -24,7 +23,7 @@ pub(crate) enum DeadlockVerb {
     List,
 }
 
-/// The answer of `willow why` for programs.
+/// The response of `willow why` for programs.
 #[derive(Serialize)]
 struct Why {
     #[serde(flatten)]
@@ -35,8 +34,8 @@ struct Why {
 }
 
 /// `willow why`
-pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output) -> Result<(), Failure> {
-    let (items, id) = (client.queue(&which.queue).items(), which.find_next(client).await?);
+pub(crate) async fn of_item(client: &Client, queue: &str, id: Id, output: &Output) -> Result<(), Failure> {
+    let items = client.queue(queue).items();
     let item = items.get(id).await?;
     let nothing = Chain { links: Vec::new(), end: ChainEnd::Works, back_to: None };
     let chain = if item.state == ItemState::Dead { nothing } else { items.chain(id).await? };
@@ -49,13 +48,13 @@ pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output)
         (ItemState::InFlight, None) => format!("a worker has {}, and", item.key_values),
         _ if chain.links.is_empty() && chain.end == ChainEnd::Works => {
             eprintln!("it is not blocked by a lock or limit");
-            return explain_found(client, &which.queue, id, output).await;
+            return explain::item(client, queue, id, output).await;
         }
         _ if item.weight > 1 => format!("{}, with the weight {},", item.key_values, item.weight),
         _ => item.key_values.to_string(),
     };
     output.line(&text(&who, &chain))?;
-    // The chain has one limit. If nobody uses it, only the explanation says why it has no room.
+    // The chain has one limit. If it has no holder, only the explanation says why it has no capacity.
     let has_holder = chain.links.first().is_some_and(|link| link.party.is_some());
     let is_news = |reason: &&Reason| match reason {
         Reason::Limited { denied_by } => denied_by.len() > 1 || !has_holder,
@@ -64,7 +63,7 @@ pub(crate) async fn of_item(client: &Client, which: &WhichItem, output: &Output)
     };
     let channel = explanation.and_then(|explanation| explanation.channel);
     let reasons = channel.iter().flat_map(|channel| &channel.reasons);
-    explain::print_more(reasons.filter(is_news), &which.queue, output)
+    explain::print_more(reasons.filter(is_news), queue, output)
 }
 
 /// `willow lock why`
@@ -84,8 +83,8 @@ pub(crate) async fn deadlocks(client: &Client, output: &Output) -> Result<(), Fa
     } else if found.circles.is_empty() {
         eprintln!("no deadlocks among the requests that declare the work they belong to");
     } else {
-        let last = |circle: &Chain| circle.links.last().and_then(|link| Some(link.party.as_ref()?.to_string()));
-        let texts = found.circles.iter().map(|circle| text(&last(circle).unwrap_or_default(), circle));
+        let last = |cycle: &Chain| cycle.links.last().and_then(|link| Some(link.party.as_ref()?.to_string()));
+        let texts = found.circles.iter().map(|cycle| text(&last(cycle).unwrap_or_default(), cycle));
         output.line(&texts.collect::<Vec<_>>().join("\n\n"))?;
     }
     if found.is_cut_short {
@@ -117,10 +116,10 @@ fn text(who: &str, chain: &Chain) -> String {
         }
         ChainEnd::Hidden => say("waits for something that you do not have permission to see"),
         ChainEnd::Circle => {
-            let circle = chain.links.get(chain.back_to.unwrap_or(0) as usize..).unwrap_or_default();
-            say(&format!("waits for {}: deadlock", circle.first().map(ChainLink::awaited).unwrap_or_default()));
+            let cycle = chain.links.get(chain.back_to.unwrap_or(0) as usize..).unwrap_or_default();
+            say(&format!("waits for {}: deadlock", cycle.first().map(ChainLink::awaited).unwrap_or_default()));
             lines.push("None of them can proceed. Any one of these resolves the deadlock:".to_owned());
-            lines.extend(circle.iter().flat_map(cures).map(|cure| format!("  {cure}")));
+            lines.extend(cycle.iter().flat_map(remedies).map(|remedy| format!("  {remedy}")));
         }
     }
     lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
@@ -141,8 +140,8 @@ fn party(link: &ChainLink) -> Option<String> {
     Some(format!("{party}{time}{others}"))
 }
 
-/// Commands that break a circle at this link.
-fn cures(link: &ChainLink) -> Vec<String> {
+/// Commands that resolve a deadlock at this link.
+fn remedies(link: &ChainLink) -> Vec<String> {
     let Some(party) = link.party.as_ref().filter(|party| party.kind != PartyKind::FirstInLine) else {
         return Vec::new();
     };

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use willow_client::Client;
 use willow_model::fields;
 
-use crate::commands::answer;
+use crate::commands::print_query;
 use crate::{
     args::QueryArguments,
     output::{BUCKETS, Output, failure::Failure},
@@ -20,5 +20,5 @@ pub(crate) enum Verb {
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     let Verb::Query(query) = verb;
     let buckets = client.buckets();
-    answer(&query, |query| buckets.query_all(query), output, ("bucket", &fields::BUCKETS), BUCKETS).await
+    print_query(&query, |query| buckets.query_all(query), output, ("bucket", &fields::BUCKETS), BUCKETS).await
 }

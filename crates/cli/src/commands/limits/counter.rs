@@ -11,9 +11,8 @@ use willow_client::Client;
 use willow_model::fields;
 
 use crate::commands::{
-    answer,
-    diagnose::{keys::KeysArguments, twins},
-    id_of,
+    diagnose::{keys::KeysArguments, lookalikes},
+    id_of, print_query,
 };
 use crate::{
     args::{self, QueryArguments, duration, ms},
@@ -112,7 +111,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             };
             let limits = async || interrupt::limits(client, key_values.clone(), amount).await;
             increment(client, request, wait, limits, output).await?;
-            twins::note_other_counter(client, &key_values).await;
+            lookalikes::note_other_counter(client, &key_values).await;
             Ok(())
         }
         Verb::Decrement { key_values: pairs, amount } => {
@@ -146,12 +145,13 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Keys(keys) => keys.show(async |request| counters.facets(request).await, output).await,
         Verb::Query(query) => {
-            answer(&query, |query| counters.query_all(query), output, ("counter", &fields::COUNTERS), COUNTERS).await
+            print_query(&query, |query| counters.query_all(query), output, ("counter", &fields::COUNTERS), COUNTERS)
+                .await
         }
     }
 }
 
-/// What has begun in the windows that apply to a counter, by the name of the rule or override.
+/// What has started in the windows that apply to a counter, by the name of the rule or override.
 async fn windows(client: &Client, key_values: &KeyValues) -> Result<Vec<(String, u64)>, Failure> {
     let request = ExplainRequest { key_values: key_values.clone().into(), amount: None, rules: Vec::new() };
     let rules = client.rules().explain(&request).await?.rules;
@@ -185,7 +185,7 @@ async fn increment(
     let counters = client.counters();
     let has_id = request.request_id.is_some();
     let call = async |left| {
-        // If the request has an id, somebody else may repeat it, and it must be the same then.
+        // If the request has an id, another client may retry it, and it must be the same then.
         let wait_ms = if has_id { request.wait_ms } else { Some(ms(left)) };
         counters.increment(&IncrementRequest { wait_ms, ..request.clone() }).await
     };
@@ -209,7 +209,7 @@ pub(crate) async fn run_hold(client: &Client, verb: HoldVerb, output: &Output) -
         HoldVerb::Run(_) => unreachable!("the caller handles it, because it has its own exit codes"),
         HoldVerb::Query(query) => {
             let holds = client.holds();
-            answer(&query, |query| holds.query_all(query), output, ("hold", &fields::HOLDS), HOLDS).await
+            print_query(&query, |query| holds.query_all(query), output, ("hold", &fields::HOLDS), HOLDS).await
         }
         HoldVerb::Heartbeat { hold, ttl } => {
             let request = HeartbeatHoldRequest { hold, ttl_ms: ttl.map(ms), request_id: None };

@@ -14,8 +14,9 @@ use willow_model::{Origin, reserved::QUEUE_WAITING};
 use willow_query::Query;
 
 use crate::commands::{
-    NO_FIELDS, answer, as_many_keys,
-    diagnose::{explain, keys::KeysArguments, twins},
+    NO_FIELDS, as_many_keys,
+    diagnose::{explain, keys::KeysArguments, lookalikes},
+    print_query,
 };
 use crate::{
     args::{QueryArguments, Window, limit, pattern, probe, query_of, window},
@@ -72,7 +73,7 @@ impl Which {
         self.find(named, pages, |found| (found.id, &found.name, &found.key_values), ErrorCode::OverrideNotFound).await
     }
 
-    /// The same for a share. It also has the keys of its rule, which nobody has to name.
+    /// The same for a share. It also has the keys of its rule, which need not be named.
     pub(in crate::commands) async fn share(&self, client: &Client, rule: &str) -> Result<String, Failure> {
         let mut named = self.named.clone();
         if named.iter().all(|pair| pair.contains('=')) {
@@ -123,7 +124,7 @@ impl Which {
                 )));
             }
         }
-        let hint = twins::hint(&key_values, &pages).await;
+        let hint = lookalikes::hint(&key_values, &pages).await;
         let detail = format!(
             "nothing here has exactly the key values {key_values}; give all of them, as `list` shows them{hint}"
         );
@@ -301,7 +302,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 return output.one(&rules.ensure(&request).await?);
             }
             let made = match rules.create(&request).await {
-                // Whoever gives it another name wants both.
+                // A different name means that the user wants both.
                 Err(error) if error.code() == Some(ErrorCode::AlreadyExists) => {
                     rules.create(&CreateRuleRequest { beside: Some(true), ..request }).await
                 }
@@ -326,7 +327,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             Ok(rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?)
         }
         Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
-        Verb::Query(query) => answer(&query, |query| rules.query_all(query), output, ("rule", &NO_FIELDS), RULES).await,
+        Verb::Query(query) => {
+            print_query(&query, |query| rules.query_all(query), output, ("rule", &NO_FIELDS), RULES).await
+        }
     }
 }
 
@@ -355,7 +358,7 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
         }
         OverrideVerb::Query { rule, query } => {
             let overrides = client.overrides(&rule);
-            answer(&query, |query| overrides.query_all(query), output, ("override", &NO_FIELDS), OVERRIDES).await
+            print_query(&query, |query| overrides.query_all(query), output, ("override", &NO_FIELDS), OVERRIDES).await
         }
     }
 }
@@ -378,8 +381,8 @@ pub(crate) async fn run_limit(client: &Client, verb: LimitVerb, output: &Output)
     if explanation.allowed {
         eprintln!("{what} {amount} would succeed");
         match what_if.is_empty() {
-            true if twins::is_limited(&explanation) => twins::note_other_counter(client, &counted).await,
-            true => eprintln!("{}", twins::unlimited(client, &counted).await),
+            true if lookalikes::is_limited(&explanation) => lookalikes::note_other_counter(client, &counted).await,
+            true => eprintln!("{}", lookalikes::unlimited(client, &counted).await),
             false => {}
         }
     } else {

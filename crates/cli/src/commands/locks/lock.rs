@@ -6,18 +6,17 @@ use clap::Subcommand;
 use willow_api::{
     ErrorCode, Id, KeyValues, Revision,
     keys::SessionId,
-    lock::{AcquireRequest, HeldLockRequest, LockMode, LockSpec, ValidateRequest},
+    lock::{AcquireRequest, HeldLockRequest, LockSpec, ValidateRequest},
 };
 use willow_client::Client;
 use willow_model::fields;
 
 use crate::commands::{
-    answer,
-    diagnose::{keys::KeysArguments, twins, watch::watch},
-    id_of,
+    diagnose::{keys::KeysArguments, lookalikes, watch::watch},
+    id_of, print_query,
 };
 use crate::{
-    args::{QueryArguments, duration, groups::Also, key_values, ms, owner, read_query},
+    args::{QueryArguments, duration, groups::Also, key_values, lock_mode::Mode, ms, owner, read_query},
     commands::{interrupt, run_command},
     output::{Format, GRANTS, LOCKS, Output, failure::Failure, human_ms},
 };
@@ -69,34 +68,6 @@ pub(crate) enum Verb {
     },
     /// Run a command while holding a lock; the command is stopped before the lease can expire
     Run(run_command::LockArguments),
-}
-
-/// How to hold a lock.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Mode {
-    /// Acquire a shared (read) lock instead of an exclusive one (mutex)
-    #[arg(long, conflicts_with = "permits")]
-    shared: bool,
-    /// Acquire this many permits of a semaphore
-    #[arg(long, requires = "max_permits")]
-    permits: Option<u32>,
-    /// Total number of permits of the semaphore
-    #[arg(long, requires = "permits")]
-    max_permits: Option<u32>,
-}
-
-impl Mode {
-    pub(crate) fn mode(&self) -> LockMode {
-        match (self.shared, self.permits) {
-            (true, _) => LockMode::Shared,
-            (false, Some(_)) => LockMode::Semaphore,
-            (false, None) => LockMode::Exclusive,
-        }
-    }
-
-    pub(crate) fn permits(&self) -> (Option<u32>, Option<u32>) {
-        (self.permits, self.max_permits)
-    }
 }
 
 #[derive(clap::Args)]
@@ -173,7 +144,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Why(lock) => crate::commands::diagnose::why::of_lock(client, lock.id(client).await?, output).await,
         Verb::History(arguments) => super::lock_history::run(client, arguments, output).await,
         Verb::Query(query) => {
-            answer(&query, |query| locks.query_all(query), output, ("lock", &fields::LOCKS), LOCKS).await
+            print_query(&query, |query| locks.query_all(query), output, ("lock", &fields::LOCKS), LOCKS).await
         }
         Verb::Keys(keys) => keys.show(async |request| locks.facets(request).await, output).await,
         Verb::Watch { query } => watch(locks.follow(&read_query(&query)?), output).await,
@@ -191,7 +162,7 @@ async fn take(client: &Client, acquire: Acquire, output: &Output) -> Result<(), 
     let (permits, max_permits) = acquire.mode.permits();
     let has_id = acquire.request_id.is_some();
     // An existing session has an owner. The owner of a new one is the shell that called, because this program ends. If
-    // the request has an id, somebody else may repeat it, and it must be the same then.
+    // the request has an id, another client may retry it, and it must be the same then.
     let owner = acquire.owner.or_else(|| (acquire.session.is_none() && !has_id).then(|| owner(parent_id())));
     let wanted = acquire.also.with(key_values(&acquire.key_values)?)?;
     let mode = Some(acquire.mode.mode());
@@ -236,7 +207,7 @@ async fn take(client: &Client, acquire: Acquire, output: &Output) -> Result<(), 
         }
         shown => shown?,
     }
-    twins::note_other_locks(client, &wanted).await;
+    lookalikes::note_other_locks(client, &wanted).await;
     if output.format() == Format::Table {
         eprintln!("session {}, lease expires in {}", reply.session, human_ms(reply.expires_in_ms));
         for grant in &reply.locks {

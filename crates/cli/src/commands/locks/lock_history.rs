@@ -85,7 +85,7 @@ fn locks(arguments: &Arguments) -> Result<KeyValues, Failure> {
         if word.starts_with('@') {
             return Err(Failure::usage(format!(
                 "{word} is about a field; write --query {}",
-                args::word(&as_query(word))
+                crate::quote::word(&as_query(word))
             )));
         }
         if let Some(day) = arguments.at.as_ref().filter(|_| word.contains(':') && !word.contains('=')) {

@@ -7,7 +7,7 @@ use willow_api::{keys::SessionId, lock::CreateSessionRequest};
 use willow_client::Client;
 use willow_model::fields;
 
-use crate::commands::answer;
+use crate::commands::print_query;
 use crate::{
     args::{QueryArguments, duration, ms},
     output::{Output, SESSIONS, failure::Failure},
@@ -48,7 +48,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Query(query) => {
             let fields = ("session", &fields::SESSIONS);
-            answer(&query, |query| sessions.query_all(query), output, fields, SESSIONS).await
+            print_query(&query, |query| sessions.query_all(query), output, fields, SESSIONS).await
         }
         Verb::Heartbeat { session } => output.one(&sessions.heartbeat(session).await?),
         Verb::End { session } => output.one(&sessions.end(session).await?),

@@ -15,9 +15,9 @@ use willow_api::{
 use willow_client::Client;
 use willow_query::Query;
 
-use super::{item::note_misspelt_query, which::Which};
+use super::which::{Which, note_misspelt_query};
 use crate::{
-    args::{duration, ms, owner, read_query, word},
+    args::{duration, ms, owner, read_query},
     commands::{
         interrupt,
         outer::Outer,
@@ -28,6 +28,7 @@ use crate::{
         failure::{Failure, code},
         table_of,
     },
+    quote::word,
 };
 
 /// Borrowers that a message lists.
@@ -102,7 +103,7 @@ pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<ExitCod
         return Err(Failure::NoneFree(why, conflict_exit_code));
     };
     let thing = items.keep(delivery, None).await?;
-    // Not everybody who may take items may look at them.
+    // Permission to dequeue items does not imply permission to read them.
     if let Ok(item) = items.get(thing.delivery().item).await
         && let Some(danger) = danger(&item, &queue)
     {
@@ -130,7 +131,7 @@ fn danger(item: &Item, queue: &str) -> Option<String> {
     Some(format!("{how}; {cure}"))
 }
 
-/// Who has the things that match. `None` if nobody has one.
+/// Who has the things that match. `None` if none is borrowed.
 async fn borrowers(client: &Client, queue: &str, wanted: &Query) -> Result<Option<String>, Failure> {
     let items = client.queue(queue).items().in_states(&[ItemState::InFlight]);
     let wanted = Query { limit: LISTED, order_by: vec![], ..wanted.clone() };

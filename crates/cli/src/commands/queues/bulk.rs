@@ -15,8 +15,9 @@ use willow_query::Query;
 use super::find_item::{WhichItem, find_live};
 use crate::commands::note_misspelt;
 use crate::{
-    args::{duration, ms, read_query, some_query, time, word},
+    args::{duration, ms, read_query, some_query, time},
     output::{Format, Output, failure::Failure},
+    quote::word,
 };
 
 /// One item, or all that a query selects.
@@ -36,7 +37,7 @@ pub(crate) struct SomeItems {
 }
 
 impl SomeItems {
-    /// Nobody should change a whole queue by a forgotten argument.
+    /// A forgotten argument must not change a whole queue.
     fn check(&self) -> Result<(), Failure> {
         if self.item.is_empty() && self.query.is_none() {
             let hint =
@@ -144,7 +145,7 @@ impl Change {
     }
 }
 
-/// Removes the items that match, or all. `with_running` also cancels the work on those that somebody has.
+/// Removes the items that match, or all. `with_running` also cancels the work on those in flight.
 pub(in crate::commands) async fn remove(
     client: &Client,
     queue: &str,
@@ -159,7 +160,7 @@ pub(in crate::commands) async fn remove(
     note_nothing(client, queue, query, removed.items).await
 }
 
-/// Prints the answer to an action on many items. People get the rest of it as a note.
+/// Prints the response to an action on many items. People get the rest of it as a note.
 pub(in crate::commands) fn report(
     reply: &impl Serialize,
     items: u64,

@@ -12,9 +12,8 @@ use willow_client::{Channels, Client};
 use willow_model::fields;
 
 use crate::commands::{
-    answer,
     diagnose::{explain, keys::KeysArguments},
-    id_of,
+    id_of, print_query,
 };
 use crate::{
     args::{QueryArguments, key_values, metadata},
@@ -111,7 +110,8 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Query { queue, query } => {
             let channels = client.queue(&queue).channels();
-            answer(&query, |query| channels.query_all(query), output, ("channel", &fields::CHANNELS), CHANNELS).await
+            print_query(&query, |query| channels.query_all(query), output, ("channel", &fields::CHANNELS), CHANNELS)
+                .await
         }
         Verb::Keys { queue, keys } => {
             keys.show(async |request| client.queue(&queue).channels().facets(request).await, output).await

@@ -8,7 +8,7 @@ use willow_model::fields;
 use willow_query::Query;
 
 use super::{bulk::report, find_item::find_dead, item::json};
-use crate::commands::{answer, diagnose::keys::KeysArguments, note_misspelt};
+use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_query};
 use crate::{
     args::{QueryArguments, some_query},
     output::{DEAD_LETTERS, Output, failure::Failure},
@@ -93,7 +93,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Query { queue, query, data } => {
             let letters = letters(&queue);
             let letters = if data { letters.with_data() } else { letters };
-            answer(
+            print_query(
                 &query,
                 |query| letters.query_all(query),
                 output,

@@ -7,13 +7,14 @@ use willow_api::{
 use willow_client::{Client, Error, Pages};
 use willow_query::Query;
 
-use crate::commands::{as_many_keys, diagnose::twins, find_all};
+use crate::commands::{as_many_keys, diagnose::lookalikes, find_all};
 use crate::{
-    args::{arguments, key_values, query_of, quoted, word},
+    args::{key_values, query_of},
     output::{
         failure::{Failure, code},
         human_ms, printable,
     },
+    quote::{arguments, quoted, word},
 };
 
 /// Items that an error lists.
@@ -23,7 +24,7 @@ const LISTED: usize = 10;
 #[derive(clap::Args)]
 pub(crate) struct WhichItem {
     /// Queue name
-    pub(in crate::commands) queue: String,
+    pub(crate) queue: String,
     /// The item's key values, such as repo=willow branch=main, or its id
     #[arg(required = true, value_name = "KEY=VALUE")]
     pub(in crate::commands) item: Vec<String>,
@@ -43,8 +44,8 @@ impl WhichItem {
         }
     }
 
-    /// The id of the item that somebody waits for. If several have these key values, it is the one that waits and is next.
-    pub(in crate::commands) async fn find_next(&self, client: &Client) -> Result<Id, Failure> {
+    /// The id of the item that the user waits for. If several have these key values, it is the one that waits and is next.
+    pub(crate) async fn find_next(&self, client: &Client) -> Result<Id, Failure> {
         for state in [ItemState::Waiting, ItemState::Delayed] {
             let items = client.queue(&self.queue).items().in_states(&[state]);
             if let Some(next) = self.first("order by @priority desc, @revision", |query| items.query_all(query)).await?
@@ -92,7 +93,7 @@ impl WhichItem {
         Ok(Some(item.id))
     }
 
-    /// The id of the item whose result somebody wants. It is the newest with these key values, and may have ended lately.
+    /// The id of the item whose result the user wants. It is the newest with these key values, and may have ended lately.
     pub(in crate::commands) async fn find_newest(&self, client: &Client) -> Result<Id, Failure> {
         let items = client.queue(&self.queue).items();
         if let Some(newest) = self.first("order by @revision desc", |query| items.query_all(query)).await? {
@@ -164,7 +165,7 @@ async fn only(named: &[String], noun: &str, all: impl Fn(Query) -> Pages<Item>) 
     match &*find_all(&key_values, &all, |item| &item.key_values, LISTED + 1).await? {
         [] => {
             let list = if noun == "dead letter" { "willow dead-letter list" } else { "willow item list" };
-            let hint = twins::hint(&key_values, &all).await;
+            let hint = lookalikes::hint(&key_values, &all).await;
             let detail =
                 format!("there is no {noun} {key_values}; give all its key values, as `{list}` shows them{hint}");
             Err(Error::Refused(Box::new(Problem::new(ErrorCode::ItemNotFound, detail))).into())

@@ -9,10 +9,11 @@ use willow_client::Client;
 use willow_model::{Key, Value, fields};
 use willow_query::{Filter, Op};
 
-use crate::commands::answer;
+use crate::commands::print_query;
 use crate::{
-    args::{QueryArguments, read_query, word},
+    args::{QueryArguments, read_query},
     output::{HISTORY, Output, failure::Failure, human_ms, printable},
+    quote::word,
 };
 
 #[derive(Subcommand)]
@@ -100,7 +101,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let history = client.queue(&queue).history();
             let conditions = only.conditions()?;
             note_if_off(client, &queue).await;
-            answer(
+            print_query(
                 &query,
                 |query| history.query_all(narrowed(query, conditions.clone())),
                 output,

@@ -3,7 +3,7 @@
 
 mod copies;
 mod exported;
-mod place;
+mod location;
 mod present;
 mod read;
 
@@ -34,7 +34,7 @@ use crate::{
     },
 };
 use copies::{Copies, in_order};
-use place::Source;
+use location::Source;
 use read::{Choice, Found, Read};
 
 /// The most items in one call, and about the most bytes.
@@ -114,7 +114,7 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
     add(client, &queue, items, &named, &source, advice, output).await
 }
 
-/// `willow item enqueue-batch`. Who repeats it wants the items once more.
+/// `willow item enqueue-batch`. Running it again adds the items again.
 pub(crate) async fn enqueue_batch(client: &Client, queue: &str, output: &Output) -> Result<(), Failure> {
     let wrong = |reason: String| Failure::usage(format!("standard input: {reason}"));
     let bytes = read_bytes("-".as_ref()).map_err(|error| wrong(error.to_string()))?;
@@ -131,7 +131,7 @@ fn read_bytes(file: &std::path::Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// What to say, depending on what a repeat of the command does.
+/// What to say, depending on what a rerun of the command does.
 struct Advice {
     if_stopped: &'static str,
     if_repeated: &'static str,
@@ -160,7 +160,7 @@ impl<'a> Preview<'a> {
     }
 }
 
-/// Gives each item an idempotency key that says what is in it, and how many equal ones were before it. So a repeat adds only what is
+/// Gives each item an idempotency key that says what is in it, and how many equal ones were before it. So a rerun adds only what is
 /// not there yet, even if the file was corrected in between. Returns these keys, without those that the file has itself.
 fn name_repeats(items: &mut [Found]) -> Result<HashSet<String>, Failure> {
     let mut seen: HashMap<blake3::Hash, u32> = HashMap::new();
@@ -205,8 +205,8 @@ struct Part {
 fn next_part(rest: &mut Peekable<IntoIter<Found>>, copies: &mut Copies, done: &mut Vec<Done>) -> Part {
     let (mut part, mut bytes) = (Part::default(), 0);
     while let Some(Found { line, mut item, bytes: of_item, id, .. }) = rest.next_if(|next| {
-        let has_room = part.items.len() < CALL_ITEMS && bytes + next.bytes <= CALL_BYTES;
-        part.items.is_empty() || has_room && !copies.must_wait(&next.item)
+        let has_capacity = part.items.len() < CALL_ITEMS && bytes + next.bytes <= CALL_BYTES;
+        part.items.is_empty() || has_capacity && !copies.must_wait(&next.item)
     }) {
         if let Err(refused) = copies.rename(&mut item) {
             let error = format!("it depends on the item in line {refused}, which was refused");
@@ -222,7 +222,7 @@ fn next_part(rest: &mut Peekable<IntoIter<Found>>, copies: &mut Copies, done: &m
     part
 }
 
-/// `named` has the idempotency keys that only say what is in an item. Any other key is the user's word that a repeat adds nothing.
+/// `named` has the idempotency keys that only say what is in an item. Any other key is the user's word that a rerun adds nothing.
 async fn add(
     client: &Client,
     queue: &str,
@@ -287,7 +287,7 @@ async fn add(
                     Done { line, item: Some(reply.item), status: Some(reply.status), error: None }
                 }
                 EnqueueResult::Refused(refused) => {
-                    // This has another place if one item is the reason why others were refused.
+                    // This has another index if one item is the reason why others were refused.
                     let problem = source.locate(*refused.error, &lines);
                     Done { line, item: None, status: None, error: Some(source.reason(&problem)) }
                 }
@@ -297,9 +297,9 @@ async fn add(
         }
     }
     progress.finish_and_clear();
-    // Not everybody who may add items may look at them.
-    for place in present::restore(client, queue, &repeated).await.unwrap_or_default() {
-        done[place].status = Some(EnqueueStatus::Updated);
+    // Permission to enqueue items does not imply permission to read them.
+    for index in present::restore(client, queue, &repeated).await.unwrap_or_default() {
+        done[index].status = Some(EnqueueStatus::Updated);
     }
     report(&done, advice, output)
 }

@@ -5,7 +5,6 @@ use std::{cell::Cell, time::Duration};
 use clap::{Subcommand, ValueEnum};
 use willow_api::{
     Id,
-    channel::ItemExplanation,
     item::{
         CalendarPeriod, DequeueRequest, Earlier, ExtendRequest, IfFailed, ItemState, LeaseRequest, NackRequest,
         NewItem, RawJson, SettleAction, SettleRequest, Settlement,
@@ -15,25 +14,25 @@ use willow_api::{
 };
 use willow_client::{Client, Error, Items, QueueHandle};
 use willow_model::{Origin, fields};
-use willow_query::Query;
 
 use super::{
     bulk::{Change, SomeItems},
     find_item::{WhichItem, find_live},
     import::{self, Import},
     queue::note_pauses,
-    result,
-    which::Which,
+    result, when,
+    which::{Which, note_misspelt_query},
 };
 use crate::commands::{
-    NO_FIELDS, answer, answer_as,
-    diagnose::{explain, keys::KeysArguments, twins, watch::watch, when},
-    find_all, note_other_value, note_unknown_keys,
+    NO_FIELDS,
+    diagnose::{explain, keys::KeysArguments, lookalikes, watch::watch},
+    find_all, note_unknown_keys, print_query, print_query_as,
 };
 use crate::{
-    args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time, word},
+    args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time},
     commands::interrupt,
-    output::{DELIVERIES, EXPLAINED_ITEM, EXPORTED_ITEMS, Format, ITEMS, Output, failure::Failure},
+    output::{DELIVERIES, EXPORTED_ITEMS, Format, ITEMS, Output, failure::Failure},
+    quote::word,
 };
 
 #[derive(Subcommand)]
@@ -273,7 +272,7 @@ pub(crate) struct Delivered {
 }
 
 impl Delivered {
-    /// The item. Only one that somebody has can be meant.
+    /// The item. Only one in flight can be meant.
     async fn find(&self, client: &Client) -> Result<(Items, Id), Failure> {
         let id = find_live(client, &self.queue, &self.item, &[ItemState::InFlight]).await?;
         Ok((client.queue(&self.queue).items(), id))
@@ -329,7 +328,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Get(which) => output.one(&items(&which.queue).get(which.find(client).await?).await?),
         Verb::When(which) => when::show(client, &which, output).await,
-        Verb::Explain(which) => explain_found(client, &which.queue, which.find_next(client).await?, output).await,
+        Verb::Explain(which) => explain::item(client, &which.queue, which.find_next(client).await?, output).await,
         Verb::Keys { queue, keys } => {
             keys.show(async |request| client.queue(&queue).items().facets(request).await, output).await
         }
@@ -355,7 +354,7 @@ async fn list(
     let items = if with_data { items.with_data() } else { items };
     let (pages, about) = (|query| items.query_all(query), ("item", &fields::ITEMS));
     if output.format() != Format::Table {
-        return answer(
+        return print_query(
             query,
             pages,
             output,
@@ -364,7 +363,7 @@ async fn list(
         )
         .await;
     }
-    answer_as(query, pages, output, about, ITEMS, async |found| when::rows(&items, found).await).await?;
+    print_query_as(query, pages, output, about, ITEMS, async |found| when::rows(&items, found).await).await?;
     note_pauses(client, queue).await;
     Ok(())
 }
@@ -387,7 +386,7 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
 
 /// Says if an item waits for nothing, although it should: a key may be misspelt.
 async fn note_missing_others(queue: &QueueHandle, item: Id, others: &[Earlier]) {
-    // This is only a hint. Not everybody who may add items may look at them.
+    // This is only a hint. Permission to enqueue items does not imply permission to read them.
     if let Ok(item) = queue.items().get(item).await
         && item.after.is_empty()
         && item.state != ItemState::Dead
@@ -395,7 +394,7 @@ async fn note_missing_others(queue: &QueueHandle, item: Id, others: &[Earlier]) 
         let mut hint = String::new();
         let (channels, dead_letters) = (queue.channels(), queue.dead_letters());
         for other in others.iter().filter_map(|other| other.key_values.as_ref()?.check(Origin::User).ok()) {
-            hint += &twins::hint(&other, |query| channels.query_all(query)).await;
+            hint += &lookalikes::hint(&other, |query| channels.query_all(query)).await;
             let failed = find_all(&other, |query| dead_letters.query_all(query), |item| &item.key_values, 1).await;
             if failed.is_ok_and(|failed| !failed.is_empty()) {
                 hint += &format!("; {other} has failed before, and is a dead letter");
@@ -428,35 +427,6 @@ async fn progress(client: &Client, text: String) -> Result<(), Failure> {
         Some(problem) => Err(Error::Refused(problem).into()),
         None => Ok(()),
     }
-}
-
-pub(in crate::commands) async fn explain_found(
-    client: &Client,
-    queue: &str,
-    item: Id,
-    output: &Output,
-) -> Result<(), Failure> {
-    let explanation = client.queue(queue).items().explain(item).await?;
-    if output.format() != Format::Table {
-        return output.one(&explanation);
-    }
-    output.list(std::slice::from_ref(&explanation.item), EXPLAINED_ITEM)?;
-    let ItemExplanation { item, ahead, channel } = explanation;
-    match (item.state, channel) {
-        (ItemState::Dead, _) => {
-            eprintln!("it is a dead letter; to retry it, use `willow dead-letter redrive {} {}`", word(queue), item.id);
-        }
-        (ItemState::InFlight, _) if item.cancelled => {
-            eprintln!("it was cancelled; the worker that has it is told so when it renews the lease");
-        }
-        (ItemState::InFlight, _) => eprintln!("a worker has it"),
-        (ItemState::Waiting | ItemState::Delayed, Some(channel)) => {
-            explain::print(client, &channel, queue, output).await?;
-        }
-        (ItemState::Waiting | ItemState::Delayed, None) => {}
-    }
-    ahead.into_iter().for_each(|ahead| eprintln!("{}", explain::ahead(ahead)));
-    Ok(())
 }
 
 fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
@@ -533,18 +503,6 @@ async fn take(client: &Client, dequeue: Dequeue, output: &Output) -> Result<(), 
     }
     if reply.items.is_empty() && output.format() == Format::Table {
         eprintln!("there is no item for you now; `willow channel explain` says why a channel gives none");
-    }
-    Ok(())
-}
-
-/// If no channel matches, says which keys of the query none has, or which value has another type.
-pub(crate) async fn note_misspelt_query(client: &Client, queue: &str, query: &Query) -> Result<(), Error> {
-    let channels = client.queue(queue).channels();
-    let page = channels.query_all(Query { limit: 1, ..query.clone() }).next_page().await?;
-    let Some(page) = page else { return Ok(()) };
-    note_unknown_keys("channel", &NO_FIELDS, &page.unknown_keys);
-    if page.items.is_empty() {
-        note_other_value("channel", query, |query| channels.query_all(query)).await;
     }
     Ok(())
 }

@@ -18,13 +18,14 @@ use super::{bulk, channel::Taints, history};
 use crate::commands::{
     NO_FIELDS,
     admin::space::{Place, arrived},
-    answer,
+    diagnose::lookalikes::first_match,
     diagnose::{explain, keys::KeysArguments},
-    note_other_value, note_unknown_keys,
+    note_other_value, note_unknown_keys, print_query,
 };
 use crate::{
-    args::{ItemOptions, QueryArguments, bytes, key_values, limit, read_query, some_query, word},
+    args::{ItemOptions, QueryArguments, bytes, key_values, limit, read_query, some_query},
     output::{CONSUMERS, Output, QUEUES, failure::Failure},
+    quote::word,
 };
 
 /// Settings of a queue.
@@ -203,12 +204,12 @@ async fn note_nothing_there(client: &Client, some: &Part) -> Result<(), Failure>
     let Some(query) = &some.query else { return Ok(()) };
     let (query, queue) = (read_query(query)?, client.queue(&some.queue));
     let channels = queue.channels();
-    // Not everybody who may do this may look at the channels.
+    // Permission to do this does not imply permission to read the channels.
     if let Ok(Some(page)) = channels.query_all(Query { limit: 1, ..query.clone() }).next_page().await
         && page.items.is_empty()
     {
         eprintln!("note: nothing matches now; this applies to future matches");
-        note_other_value("channel", &query, |query| channels.query_all(query)).await;
+        note_other_value("channel", &query, &|query| first_match(channels.query_all(query))).await;
     }
     Ok(())
 }
@@ -231,7 +232,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Activity { queue } => history::activity(client, &queue, output).await,
         Verb::Consumers { queue, query } => {
             let (consumers, fields) = (client.queue(&queue).consumers(), ("consumer", &fields::CONSUMERS));
-            answer(&query, |query| consumers.query_all(query), output, fields, CONSUMERS).await
+            print_query(&query, |query| consumers.query_all(query), output, fields, CONSUMERS).await
         }
         Verb::Update { queue, settings, if_match } => {
             let request = PatchQueueRequest {
@@ -251,7 +252,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Query(query) => {
             let queues = client.queues();
-            answer(&query, |query| queues.query_all(query), output, ("queue", &fields::QUEUES), QUEUES).await
+            print_query(&query, |query| queues.query_all(query), output, ("queue", &fields::QUEUES), QUEUES).await
         }
         Verb::Keys(keys) => keys.show(async |request| client.queues().facets(request).await, output).await,
         Verb::Pause(some) => {

@@ -58,7 +58,7 @@ async fn result(
         if now.ended {
             return Ok(String::new());
         }
-        // Not everybody who may add items may look at them.
+        // Permission to enqueue items does not imply permission to read them.
         let explained = if now.state == Some(ItemState::Waiting) { items.explain(item).await.ok() } else { None };
         let why = explained.and_then(|explained| explain::in_short(&explained.channel?, queue));
         Ok(format!("waiting: {}{}", so_far(&now), why.map(|why| format!(" ({why})")).unwrap_or_default()))

@@ -11,10 +11,11 @@ use willow_api::{
 use willow_client::{Client, Error};
 
 use super::item;
-use crate::commands::{NO_FIELDS, answer, diagnose::twins, find};
+use crate::commands::{NO_FIELDS, diagnose::lookalikes, find, print_query};
 use crate::{
-    args::{ItemOptions, QueryArguments, duration, key_values, ms, word},
+    args::{ItemOptions, QueryArguments, duration, key_values, ms},
     output::{Output, SCHEDULES, failure::Failure},
+    quote::word,
 };
 
 #[derive(Subcommand)]
@@ -108,14 +109,14 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             if let Some(found) = find(&wanted, pages, |schedule| &schedule.key_values).await? {
                 return output.one(&found);
             }
-            let hint = twins::hint(&wanted, pages).await;
+            let hint = lookalikes::hint(&wanted, pages).await;
             let list = format!("`willow schedule list {}` shows all", word(&which.queue));
             let detail = format!("no schedule for {wanted}; {list}{hint}");
             Err(Error::Refused(Box::new(Problem::new(ErrorCode::ScheduleNotFound, detail))).into())
         }
         Verb::Query { queue, query } => {
             let schedules = schedules(&queue);
-            answer(&query, |query| schedules.query_all(query), output, ("schedule", &NO_FIELDS), SCHEDULES).await
+            print_query(&query, |query| schedules.query_all(query), output, ("schedule", &NO_FIELDS), SCHEDULES).await
         }
         Verb::Run(which) => match schedules(&which.queue).run(&which.request()?).await {
             Ok(item) => output.one(&item),
@@ -134,7 +135,7 @@ async fn missing(error: Error, which: &Which, client: &Client) -> Failure {
         && let Ok(wanted) = key_values(&which.key_values)
     {
         let schedules = client.queue(&which.queue).schedules();
-        let hint = twins::hint(&wanted, |query| schedules.query_all(query)).await;
+        let hint = lookalikes::hint(&wanted, |query| schedules.query_all(query)).await;
         if !hint.is_empty() {
             eprintln!("note: {}", hint.trim_start_matches("; "));
         }

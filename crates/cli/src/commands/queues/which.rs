@@ -2,9 +2,12 @@
 
 use clap::ValueEnum;
 use willow_api::item::{DequeueOrder, DequeueRequest, Fair, FairWeight, RoundRobin, Toleration, TolerationOperator};
+use willow_client::{Client, Error};
+use willow_query::Query;
 
 use crate::{
     args::{key_values, read_query},
+    commands::{NO_FIELDS, diagnose::lookalikes::first_match, note_other_value, note_unknown_keys},
     output::failure::Failure,
 };
 
@@ -97,4 +100,16 @@ fn toleration(text: &str) -> Toleration {
         None => (text, TolerationOperator::Exists, None),
     };
     Toleration { key: Some(key.to_owned()), operator, value, effect: None }
+}
+
+/// If no channel matches, says which keys of the query none has, or which value has another type.
+pub(crate) async fn note_misspelt_query(client: &Client, queue: &str, query: &Query) -> Result<(), Error> {
+    let channels = client.queue(queue).channels();
+    let page = channels.query_all(Query { limit: 1, ..query.clone() }).next_page().await?;
+    let Some(page) = page else { return Ok(()) };
+    note_unknown_keys("channel", &NO_FIELDS, &page.unknown_keys);
+    if page.items.is_empty() {
+        note_other_value("channel", query, &|query| first_match(channels.query_all(query))).await;
+    }
+    Ok(())
 }

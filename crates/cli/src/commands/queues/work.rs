@@ -6,7 +6,7 @@
 //!             └ the lease is lost, or the work was cancelled: the command is stopped, as by `lock run`
 //! ```
 //! With `--until-empty`, a worker that finds nothing waits as long as a command of another one runs. This command may add
-//! items, or make room under a limit.
+//! items, or free capacity under a limit.
 //!
 //! Ctrl-C and SIGTERM let running commands finish, and take no new items. The second one stops the commands, and returns
 //! their items. Other signals reach the commands.
@@ -34,12 +34,12 @@ use tokio::{
 };
 use willow_api::item::{Delivery, DequeueRequest, RawJson, SettleStatus};
 use willow_client::{Client, DeliveryGuard, Error, WorkEnd, Worker};
-use willow_model::{Holding, ValueRef, limits::OUTPUT_BYTES};
+use willow_model::limits::OUTPUT_BYTES;
 
-use super::{item::note_misspelt_query, which::Which};
+use super::which::{Which, note_misspelt_query};
 use crate::{
     args::{WORKER, duration, ms, owner, read_query},
-    commands::{outer, run_command},
+    commands::run_command::{self, item_env},
     connection::TRACEPARENT,
     exec::{
         exit_code::{ExitCode, codes},
@@ -216,10 +216,10 @@ impl Work {
     /// Takes one item after the other, and counts them.
     async fn repeat(&self, count: &mut Count) -> Result<(), Failure> {
         let mut worker = self.worker(if self.until_empty { Duration::ZERO } else { WAIT });
-        let (mut phase, mut trouble) = (self.phase.clone(), Trouble::default());
+        let (mut phase, mut outage) = (self.phase.clone(), Outage::default());
         let mut is_connected = false;
         loop {
-            // If the wait is given up, the client tells the server.
+            // If the wait is dropped, the client tells the server.
             let taken = tokio::select! {
                 taken = self.take(&mut worker) => taken,
                 _ = phase.wait_for(|phase| *phase > Phase::Working) => return Ok(()),
@@ -232,11 +232,11 @@ impl Work {
                 // Without a server from the beginning, something is wrong.
                 Err(error) if self.until_empty && !is_connected => return Err(error.into()),
                 Err(error) => {
-                    trouble.pause(error).await?;
+                    outage.pause(error).await?;
                     continue;
                 }
             };
-            trouble = Trouble::default();
+            outage = Outage::default();
             let (item, key_values) = (delivery.delivery().item, delivery.delivery().key_values.to_string());
             let end = match self.run(&delivery).await {
                 Ok(Some(end)) => end,
@@ -269,7 +269,7 @@ impl Work {
                     (_, Some(error)) => eprintln!("note: item {item}: {error}"),
                     _ => {}
                 },
-                Err(error) => trouble.pause(error).await?,
+                Err(error) => outage.pause(error).await?,
             }
             if is_last {
                 return Ok(());
@@ -304,7 +304,7 @@ impl Work {
             if let Some(delivery) = taken? {
                 return Ok(Some(delivery));
             }
-            // An item may have been on its way to the wait that has just ended. Then it is back now, and we look once more.
+            // An item may have been in flight to the wait that has just ended. Then it is back now, and we look once more.
             self.client.settled().await;
         }
     }
@@ -316,7 +316,7 @@ impl Work {
         // Otherwise, the command would continue the trace in which the worker was started.
         command.env_remove(TRACEPARENT).envs(self.consumer.iter().map(|name| (WORKER, name)));
         let returned = NamedTempFile::new().map_err(anyhow::Error::from)?;
-        command.envs(environment(&self.queue, delivery)).env("WILLOW_OUTPUT", returned.path()).stderr(Stdio::piped());
+        command.envs(item_env(&self.queue, delivery)).env("WILLOW_OUTPUT", returned.path()).stderr(Stdio::piped());
         let (stdin, data_end) = std::io::pipe().map_err(anyhow::Error::from)?;
         let lease = Duration::from_millis(delivery.expires_in_ms);
         let Some(lease_end) = run_command::with_time_left(work.lease(), run_command::margin(lease)).await else {
@@ -410,13 +410,13 @@ fn output(file: &Path) -> Result<Option<RawJson>, Failure> {
     Ok(Some(json))
 }
 
-/// A server that does not answer.
+/// A server that does not respond.
 #[derive(Default)]
-struct Trouble {
+struct Outage {
     is_said: bool,
 }
 
-impl Trouble {
+impl Outage {
     /// Pauses after an error that may pass, and returns others.
     async fn pause(&mut self, error: Error) -> Result<(), Failure> {
         let text = error.to_string();
@@ -444,26 +444,4 @@ async fn feed(stdin: PipeWriter, data: Vec<u8>) {
     if let Ok(mut stdin) = pipe::Sender::from_owned_fd(stdin.into()) {
         let _read = stdin.write_all(&data).await;
     }
-}
-
-/// What the command learns about an item.
-pub(crate) fn environment(queue: &str, delivery: &Delivery) -> Vec<(String, String)> {
-    // Two keys must never share a variable. Otherwise, somebody who may not set a key could hide its value.
-    let is_name = |key: &str| key.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
-    let keys = delivery.key_values.iter().filter(|(key, _)| is_name(key)).map(|(key, value)| {
-        let value = if let ValueRef::String(text) = value { text.to_owned() } else { value.to_string() };
-        (format!("WILLOW_KEY_{key}"), value)
-    });
-    let facts = [
-        ("WILLOW_QUEUE", queue.to_owned()),
-        ("WILLOW_ITEM", delivery.item.to_string()),
-        ("WILLOW_CHANNEL", delivery.channel.to_string()),
-        ("WILLOW_KEY_VALUES", delivery.key_values.to_string()),
-        ("WILLOW_ATTEMPT", delivery.attempt.to_string()),
-        ("WILLOW_LEASE_TOKEN", delivery.lease_token.to_string()),
-        ("WILLOW_FENCING_TOKEN", delivery.lease_token.revision.to_string()),
-    ];
-    let within = outer::within(&[Holding::Item(delivery.item)]);
-    let trace = delivery.traceparent.clone().map(|traceparent| (TRACEPARENT.to_owned(), traceparent));
-    keys.chain(facts.map(|(name, value)| (name.to_owned(), value))).chain(trace).chain([within]).collect()
 }

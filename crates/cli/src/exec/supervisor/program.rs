@@ -21,16 +21,17 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::{Errno, FdFlags, fcntl_setfd},
     net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg},
-    process::{Pid, Signal, WaitId, WaitIdOptions, waitid},
+    process::{Pid, Signal, WaitId, WaitIdOptions, getppid, waitid},
 };
 
 use super::{Deadline, Event, Order, SUPERVISE, line, this_program};
 use crate::{
     exec::{
         boot_clock,
-        processes::{self, LOOK_EVERY, Process},
+        processes::{self, POLL_INTERVAL, Process},
         signals::PASSED_ON,
     },
+    os,
     output::failure::Failure,
 };
 
@@ -58,24 +59,17 @@ pub(crate) fn run_if_asked() -> Option<ExitCode> {
 }
 
 /// Replaces this process by a command that the system ends together with its parent. Returns only if this fails.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has a parent death signal"))]
 fn become_command(parent: i32, program: OsString, arguments: impl Iterator<Item = OsString>) -> Failure {
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::process::{getppid, set_parent_process_death_signal};
-        let is_set = set_parent_process_death_signal(Some(Signal::KILL)).is_ok();
-        if is_set && getppid().map(Pid::as_raw_pid) != Some(parent) {
-            return Failure::Other(anyhow::anyhow!("the parent process has ended"));
-        }
+    if os::die_with_parent() && getppid().map(Pid::as_raw_pid) != Some(parent) {
+        return Failure::Other(anyhow::anyhow!("the parent process has ended"));
     }
     let error = Command::new(&program).args(arguments).exec();
     Failure::NotStarted(program, error)
 }
 
 fn supervise(command: impl Iterator<Item = OsString>) -> io::Result<()> {
-    // This is the name that `killall` knows. Whoever kills all `willow` does not mean the supervisor.
-    #[cfg(target_os = "linux")]
-    rustix::thread::set_name(c"supervisor")?;
+    // `killall willow` must not kill the supervisor.
+    os::set_process_name(c"supervisor")?;
     // `willow` decides which signals reach the command, so this process does nothing at all with them.
     for signal in PASSED_ON.iter().filter(|signal| !willow_client::is_signal_ignored(signal.as_raw())) {
         signal_hook::flag::register(signal.as_raw(), Arc::default())?;
@@ -87,20 +81,20 @@ fn supervise(command: impl Iterator<Item = OsString>) -> io::Result<()> {
     let (mut willow, stdin) = Willow::take_over()?;
     // Without a deadline, nothing may run.
     let Some(Order::End(deadline)) = willow.first_order() else { return Ok(()) };
-    processes::adopt_orphans();
+    os::adopt_orphans();
     let mut program = this_program()?;
     program.arg(END_WITH_PARENT).arg(std::process::id().to_string()).args(command);
     let child = match program.stdin(stdin).process_group(0).spawn() {
         Ok(child) => child,
         Err(error) => {
-            willow.tell(&Event::NotStarted(error.raw_os_error().unwrap_or_default()));
+            willow.send(&Event::NotStarted(error.raw_os_error().unwrap_or_default()));
             return Ok(());
         }
     };
     // Only the command has its standard input now.
     drop(program);
     let Some(id) = Pid::from_raw(child.id().cast_signed()) else { return Ok(()) };
-    willow.tell(&Event::Started(id.as_raw_pid()));
+    willow.send(&Event::Started(id.as_raw_pid()));
     let mut supervisor = Supervisor { child, id, changes, willow, deadline, is_ending: false };
     if let Err(error) = supervisor.watch() {
         eprintln!("the supervisor of the command has failed, so the command is stopped: {error}");
@@ -109,7 +103,7 @@ fn supervise(command: impl Iterator<Item = OsString>) -> io::Result<()> {
         processes::signal(&processes::descendants(id), Signal::KILL);
     }
     let status = supervisor.finish()?;
-    supervisor.willow.tell(&Event::Finished(status.into_raw()));
+    supervisor.willow.send(&Event::Finished(status.into_raw()));
     Ok(())
 }
 
@@ -171,9 +165,9 @@ impl Willow {
         }
     }
 
-    fn tell(&mut self, event: &Event) {
-        // If `willow` has gone, nobody needs it.
-        let _told = self.connection.write_all(&line(event));
+    fn send(&mut self, event: &Event) {
+        // If `willow` has exited, it is not needed.
+        let _sent = self.connection.write_all(&line(event));
     }
 }
 
@@ -208,20 +202,20 @@ impl Supervisor {
                 }
                 self.deadline.term_at = boot_clock::now();
             }
-            if self.has_changes() && !has_ended && self.look()? {
+            if self.has_changes() && !has_ended && self.check()? {
                 has_ended = true;
-                self.willow.tell(&Event::Ended);
+                self.willow.send(&Event::Ended);
             }
             let now = boot_clock::now();
             if !self.is_ending && now >= self.deadline.term_at {
                 self.is_ending = true;
-                self.willow.tell(&Event::Ending);
+                self.willow.send(&Event::Ending);
                 processes::terminate(&processes::descendants(self.id));
             }
             if self.is_ending && now >= self.deadline.kill_at.max(next_kill) {
                 let has_effect = processes::signal(&processes::descendants(self.id), Signal::KILL);
                 // What has started in the meantime is next.
-                next_kill = now + if has_effect { LOOK_EVERY } else { GRACE };
+                next_kill = now + if has_effect { POLL_INTERVAL } else { GRACE };
             }
         }
         Ok(())
@@ -234,12 +228,10 @@ impl Supervisor {
         if !self.willow.has_gone {
             awaited.push(PollFd::new(&self.willow.connection, PollFlags::IN));
         }
-        #[cfg(target_os = "linux")]
-        let timer = boot_clock::timer(time)?;
-        #[cfg(target_os = "linux")]
-        awaited.push(PollFd::new(&timer, PollFlags::IN));
-        // Other systems have no such timer, so we look every second.
-        let timeout = (cfg!(not(target_os = "linux")) && time > boot_clock::now()).then_some(INTERVAL);
+        let timer = os::boot_timer(time)?;
+        awaited.extend(timer.iter().map(|timer| PollFd::new(timer, PollFlags::IN)));
+        // Without a timer, poll the clock every second.
+        let timeout = (timer.is_none() && time > boot_clock::now()).then_some(INTERVAL);
         match poll(&mut awaited, timeout.as_ref()) {
             Ok(_) | Err(Errno::INTR) => Ok(()),
             Err(error) => Err(error.into()),
@@ -256,17 +248,17 @@ impl Supervisor {
     }
 
     /// Looks what has happened to our children. Returns whether the command has ended.
-    fn look(&mut self) -> io::Result<bool> {
-        processes::bury_orphans(self.id);
-        let look = |what| waitid(WaitId::Pid(self.id), what | WaitIdOptions::NOHANG);
-        if look(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?.is_some() {
+    fn check(&mut self) -> io::Result<bool> {
+        processes::reap_orphans(self.id);
+        let check = |what| waitid(WaitId::Pid(self.id), what | WaitIdOptions::NOHANG);
+        if check(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?.is_some() {
             return Ok(true);
         }
         // An error means that the command has ended just now, which is the next change.
-        if let Ok(Some(status)) = look(WaitIdOptions::STOPPED)
+        if let Ok(Some(status)) = check(WaitIdOptions::STOPPED)
             && let Some(signal) = status.stopping_signal()
         {
-            self.willow.tell(&Event::Stopped(signal));
+            self.willow.send(&Event::Stopped(signal));
         }
         Ok(false)
     }
@@ -277,7 +269,7 @@ impl Supervisor {
         let mut kill_at = self.deadline.kill_at;
         let leftover = self.leftover();
         if !self.is_ending && !leftover.is_empty() {
-            self.willow.tell(&Event::Leftover);
+            self.willow.send(&Event::Leftover);
             processes::terminate(&leftover);
             kill_at = kill_at.min(boot_clock::now() + GRACE);
         }
@@ -287,7 +279,7 @@ impl Supervisor {
             if leftover.is_empty() || is_late && !processes::signal(&leftover, Signal::KILL) {
                 return Ok(status);
             }
-            sleep(LOOK_EVERY);
+            sleep(POLL_INTERVAL);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  browser ─► provider ─┬─► http://127.0.0.1:7077/callback?code=… ──────────┬─► the server ─► token
-//!                       └─► on another machine: somebody pastes the address ┘
+//!                       └─► on another machine: the user pastes the address ┘
 //! ```
 
 use std::{
@@ -26,7 +26,7 @@ use crate::output::{failure::Failure, human_ms};
 
 /// Many providers accept only ports that they were told.
 const PORT: u16 = 7077;
-/// How long somebody may take to log in.
+/// How long the user may take to log in.
 const PATIENCE: Duration = Duration::from_secs(600);
 /// Most bytes in the request of a browser. It sends the cookies of all programs on this machine.
 const REQUEST_BYTES: u64 = 128 * 1024;
@@ -54,7 +54,7 @@ impl Arguments {
     }
 }
 
-/// The answer of the provider: what follows the `?`. A browser waits for a page, unless somebody has pasted it.
+/// The response of the provider: what follows the `?`. A browser waits for a page, unless the user has pasted it.
 struct Answer {
     query: String,
     browser: Option<TcpStream>,
@@ -137,9 +137,8 @@ async fn listen(port: Option<u16>) -> anyhow::Result<TcpListener> {
 /// Starts a browser, if there is one.
 fn open(url: &str) -> bool {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    let program = match variable("BROWSER") {
+    let program = match variable("BROWSER").or_else(|| crate::os::URL_OPENER.map(Into::into)) {
         Some(program) => program,
-        None if cfg!(target_os = "macos") => "open".into(),
         // Without a screen, it would start a browser in this terminal.
         None if variable("DISPLAY").or_else(|| variable("WAYLAND_DISPLAY")).is_some() => "xdg-open".into(),
         None => return false,
@@ -147,7 +146,7 @@ fn open(url: &str) -> bool {
     Command::new(program).arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().is_ok()
 }
 
-/// What follows the `?` in an address, if it is the answer to the login with this state.
+/// What follows the `?` in an address, if it is the response to the login with this state.
 fn query<'a>(address: &'a str, state: &str) -> Option<&'a str> {
     let (_, query) = address.trim().split('#').next()?.split_once('?')?;
     form_urlencoded::parse(query.as_bytes()).any(|(name, value)| name == "state" && value == state).then_some(query)
@@ -157,7 +156,7 @@ fn query<'a>(address: &'a str, state: &str) -> Option<&'a str> {
 fn read_pasted(state: String, redirect_uri: String, answers: mpsc::UnboundedSender<Answer>) {
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok).filter(|line| !line.trim().is_empty()) {
-            // The address at which the login begins has the state, too.
+            // The address at which the login starts has the state, too.
             match query(&line, &state).filter(|query| !query.contains("code_challenge=")) {
                 Some(query) => return drop(answers.send(Answer { query: query.to_owned(), browser: None })),
                 None => eprintln!(
@@ -225,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_address_with_the_state_is_the_answer() {
+    fn only_an_address_with_the_state_is_the_response() {
         for answer in ["/callback?code=c&state=s", " http://127.0.0.1:7077/callback?code=c&state=s#_=_\r"] {
             assert_eq!(query(answer, "s"), Some("code=c&state=s"), "{answer}");
         }

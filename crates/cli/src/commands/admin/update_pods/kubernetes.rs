@@ -80,7 +80,7 @@ impl Kubernetes {
         self.read::<Value>(request.force_send_body().send(options.to_string())?).map(drop)
     }
 
-    /// Deletes a pod if its PodDisruptionBudget allows it. So this and somebody who drains a machine cannot stop two nodes at
+    /// Deletes a pod if its PodDisruptionBudget allows it. So this command and a node drain cannot stop two nodes at
     /// the same time.
     pub(super) fn evict(&self, pod: &Pod) -> anyhow::Result<()> {
         let eviction = json!({
@@ -104,8 +104,8 @@ impl Kubernetes {
         self.read(request.call()?)
     }
 
-    fn read<T: DeserializeOwned>(&self, mut answer: Response<Body>) -> anyhow::Result<Option<T>> {
-        let (status, text) = (answer.status(), answer.body_mut().read_to_string()?);
+    fn read<T: DeserializeOwned>(&self, mut response: Response<Body>) -> anyhow::Result<Option<T>> {
+        let (status, text) = (response.status(), response.body_mut().read_to_string()?);
         if status.is_success() {
             return serde_json::from_str(&text).context("the answer of Kubernetes").map(Some);
         }

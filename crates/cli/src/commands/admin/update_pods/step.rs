@@ -4,7 +4,7 @@ use std::fmt;
 
 use willow_client::api::cluster::{Cluster, HealthState, Node};
 
-/// A node that lacks no more entries than this has caught up. Some are always on their way.
+/// A node that lacks no more entries than this has caught up. Some are always in flight.
 const ENTRIES_ON_THEIR_WAY: u64 = 1000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(super) fn next_step(pods: &[Pod]) -> Step<'_> {
         return Step::WaitFor(pod);
     }
     let mut older = pods.iter().rev().filter(|pod| !pod.is_newest && pod.state != PodState::Missing);
-    // These do not wait for others. Otherwise, a cluster could never begin after a mistake in its first settings.
+    // These do not wait for others. Otherwise, a cluster could never start after a mistake in its first settings.
     if let Some(pod) = older.clone().find(|pod| pod.state == PodState::CannotStart) {
         return Step::Delete(pod);
     }

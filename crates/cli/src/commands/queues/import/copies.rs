@@ -24,7 +24,7 @@ impl Copies {
         Self(items.iter().filter_map(|found| Some((found.id?, Copy::Expected))).collect())
     }
 
-    /// Whether the item has to wait for the answer of the call that is being made.
+    /// Whether the item has to wait for the response of the call that is being made.
     pub(super) fn must_wait(&self, item: &NewItem) -> bool {
         item.after.iter().filter_map(|other| self.0.get(&other.item?)).any(|copy| matches!(copy, Copy::Expected))
     }
@@ -54,8 +54,9 @@ impl Copies {
 /// and others keep theirs.
 pub(super) fn in_order(mut items: Vec<Found>) -> Vec<Found> {
     items.sort_by_key(|found| found.revision);
-    let places: HashMap<Id, usize> = items.iter().enumerate().filter_map(|(at, found)| Some((found.id?, at))).collect();
-    let others = |at: usize| items[at].item.after.iter().filter_map(|other| places.get(&other.item?).copied());
+    let indexes: HashMap<Id, usize> =
+        items.iter().enumerate().filter_map(|(at, found)| Some((found.id?, at))).collect();
+    let others = |at: usize| items[at].item.after.iter().filter_map(|other| indexes.get(&other.item?).copied());
     if (0..items.len()).all(|at| others(at).all(|other| other < at)) {
         return items;
     }

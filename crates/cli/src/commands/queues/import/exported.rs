@@ -7,14 +7,20 @@ use willow_api::{
 use willow_input::table::{Cell, Row};
 use willow_model::{KeyValues, Origin};
 
-use super::read::Before;
 use crate::output::{DEAD_LETTERS, EXPORTED_ITEMS, cells};
 
 pub(super) const WITHOUT_DATA: &str =
     "the data of this item is not in the file; export it with `willow item list --data`";
 
-/// Columns that only such a table has together. Somebody may have removed one of them in a spreadsheet, as others.
+/// Columns that only such a table has together. The user may have removed one of them in a spreadsheet, as others.
 const USUAL: [&str; 5] = ["id", "attempts", "priority", "age_ms", "data_bytes"];
+
+/// What is known of an item that was exported.
+#[derive(Default)]
+pub(super) struct Before {
+    pub(super) id: Option<Id>,
+    pub(super) revision: u64,
+}
 
 pub(super) fn is_list(columns: &[String]) -> bool {
     USUAL.iter().filter(|name| columns.iter().any(|column| column == *name)).count() >= USUAL.len() - 2

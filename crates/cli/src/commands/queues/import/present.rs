@@ -37,7 +37,7 @@ pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<Found>) -
 }
 
 /// Rows that were added before, but whose items have got other data since, because the file had another version in between. They are
-/// added once more. Returns their places.
+/// added once more. Returns their indexes.
 pub(super) async fn restore(
     client: &Client,
     queue: &str,
@@ -53,7 +53,7 @@ pub(super) async fn restore(
         let items = part.iter().map(|(_, _, item)| NewItem { idempotency_key: None, ..item.clone() }).collect();
         client.queue(queue).items().enqueue_batch(&EnqueueBatchRequest { items, request_id: None }).await?;
     }
-    Ok(outdated.into_iter().map(|(place, _, _)| *place).collect())
+    Ok(outdated.into_iter().map(|(index, _, _)| *index).collect())
 }
 
 /// The items with these ids that the queue has.

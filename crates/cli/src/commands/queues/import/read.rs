@@ -16,10 +16,13 @@ use willow_input::{
 };
 use willow_model::{KeyValues, Origin, Value, limits::ITEM_DATA_BYTES, text};
 
-use super::{exported, place::Source};
+use super::{
+    exported::{self, Before},
+    location::Source,
+};
 use crate::{
-    args::word,
     output::cells::{self, is_json},
+    quote::word,
 };
 
 /// An item, and where it is in the file.
@@ -31,13 +34,6 @@ pub(super) struct Found {
     /// Its id when it was exported.
     pub(super) id: Option<Id>,
     /// Its revision when it was exported, by which exported items keep their order. 0 for others.
-    pub(super) revision: u64,
-}
-
-/// What is known of an item that was exported.
-#[derive(Default)]
-pub(super) struct Before {
-    pub(super) id: Option<Id>,
     pub(super) revision: u64,
 }
 

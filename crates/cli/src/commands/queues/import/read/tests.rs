@@ -145,7 +145,7 @@ proptest! {
     #[test]
     fn what_is_exported_is_imported_as_the_same(listed in prop::collection::vec(listed(), 1..5)) {
         let lines: Vec<String> = listed.iter().map(|item| serde_json::to_string(item).unwrap()).collect();
-        for file in [csv(&listed, Some(EXPORTED_ITEMS)).unwrap(), lines.join("\n")] {
+        for file in [csv(&crate::output::erased(&listed), Some(EXPORTED_ITEMS)).unwrap(), lines.join("\n")] {
             let found = items(file.as_bytes(), &Choice::default(), &Hints::default());
             let found = found.map_err(|error| TestCaseError::fail(format!("{error}\n{file}")))?.items;
             prop_assert_eq!(found.len(), listed.len());

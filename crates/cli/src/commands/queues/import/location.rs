@@ -1,4 +1,4 @@
-//! Where a refused item is in the file. The server only knows its place in the call.
+//! Where a refused item is in the file. The server only knows its index in the call.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub(super) struct Source {
     pub(super) data: Vec<String>,
 }
 
-/// The columns, for whoever wants to check them.
+/// The columns, so that the user can check them.
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.keys.is_empty() {
@@ -25,11 +25,11 @@ impl fmt::Display for Source {
 }
 
 impl Source {
-    /// The same refusal of a call, with its place in the file. `lines` has the line of each item of the call.
+    /// The same refusal of a call, with its location in the file. `lines` has the line of each item of the call.
     pub(super) fn locate(&self, problem: Problem, lines: &[usize]) -> Problem {
         let field = problem.facts.field.clone().unwrap_or_default();
-        let place = field.strip_prefix("items[").and_then(|rest| rest.split_once(']'));
-        let Some((at, field)) = place else { return problem };
+        let index = field.strip_prefix("items[").and_then(|rest| rest.split_once(']'));
+        let Some((at, field)) = index else { return problem };
         let Some(line) = at.parse().ok().and_then(|at: usize| lines.get(at)) else { return problem };
         let mut problem = problem.with(|facts| facts.field = Some(field.trim_start_matches('.').to_owned()));
         problem.detail = problem.detail.replace(&format!("items[{at}]."), "");

@@ -70,7 +70,7 @@ impl Client {
         self.change(Call::new(Method::DELETE, issuer(name)), None).await
     }
 
-    /// Whether you, or somebody else, may do something, and why.
+    /// Whether you, or another identity, may do something, and why.
     ///
     /// # Errors
     /// `IDENTITY_NOT_FOUND`, `INVALID_GRANT`. For others, see [`Error`].

@@ -1,4 +1,4 @@
-//! Ends the work on several items with one call, which also takes the next ones.
+//! Shared settle requests: one call settles several items, and fetches the next ones.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use willow_api::item::{Delivery, DequeueRequest, SettleReply, SettleRequest, Set
 use super::{Item, PAUSE, Worker};
 use crate::{Error, clock::Moment, policy::SETTLE_ITEM_BYTES};
 
-/// An item whose end the server does not know yet.
-pub(super) struct Ended {
+/// A finished item that is not settled yet.
+pub(super) struct Finished {
     pub(super) settlement: Settlement,
-    /// `None` if its work has not begun.
+    /// `None` if its work has not started.
     pub(super) item: Option<Item>,
 }
 
-impl Ended {
+impl Finished {
     /// About how long its JSON is, at most.
     pub(super) fn bytes(&self) -> usize {
         let output = self.settlement.output.as_ref().map_or(0, |output| output.get().len());
@@ -24,8 +24,8 @@ impl Ended {
     }
 }
 
-/// The items that a call has brought.
-pub(super) struct Taken {
+/// The items that a call has fetched.
+pub(super) struct Fetched {
     pub(super) deliveries: Vec<Delivery>,
     /// When the call was sent.
     pub(super) sent: Moment,
@@ -33,25 +33,25 @@ pub(super) struct Taken {
 
 impl Worker {
     /// Settles items, and takes up to `wanted` others.
-    pub(super) async fn settle_together(self: Arc<Self>, ended: Vec<Ended>, wanted: u32) -> Taken {
+    pub(super) async fn settle_together(self: Arc<Self>, finished: Vec<Finished>, wanted: u32) -> Fetched {
         let sent = Moment::now();
-        let settlements = ended.iter().map(|ended| ended.settlement.clone()).collect();
-        let reply = self.send_settlements(settlements, wanted, || ended.iter().any(is_valid)).await;
+        let settlements = finished.iter().map(|finished| finished.settlement.clone()).collect();
+        let reply = self.send_settlements(settlements, wanted, || finished.iter().any(is_valid)).await;
         let deliveries = match reply {
             // The server, or a proxy, may have refused only one of them, or their size.
-            Err(error) if ended.len() > 1 && !self.may_succeed_later(&error) && !error.is_unknown() => {
-                let alone = |ended| async {
-                    let Ended { settlement, .. }: &Ended = ended;
-                    next_of(self.send_settlements(vec![settlement.clone()], 0, || is_valid(ended)).await)
+            Err(error) if finished.len() > 1 && !self.may_succeed_later(&error) && !error.is_unknown() => {
+                let alone = |finished| async {
+                    let Finished { settlement, .. }: &Finished = finished;
+                    next_of(self.send_settlements(vec![settlement.clone()], 0, || is_valid(finished)).await)
                 };
-                join_all(ended.iter().map(alone)).await;
+                join_all(finished.iter().map(alone)).await;
                 Vec::new()
             }
             reply => next_of(reply),
         };
         // The work may have left an item to a task that still runs.
-        ended.iter().flat_map(|ended| &ended.item).for_each(|item| item.lease().end());
-        Taken { deliveries, sent }
+        finished.iter().flat_map(|finished| &finished.item).for_each(|item| item.lease().end());
+        Fetched { deliveries, sent }
     }
 
     /// As long as a lease lasts, a result still counts when the server is back. So this goes on trying while `is_valid`.
@@ -64,7 +64,7 @@ impl Worker {
         let next = || DequeueRequest { wait_ms: None, max_items: Some(wanted), ..self.request.clone() };
         let mut request = SettleRequest { items, next: (wanted > 0).then(next), request_id: None };
         loop {
-            let reply = self.insist(self.items.settle_call(&request)?, PAUSE, |_| is_valid()).await;
+            let reply = self.send_until_response(self.items.settle_call(&request)?, PAUSE, |_| is_valid()).await;
             match (reply, &mut request.items[..]) {
                 // The work is done all the same.
                 (Err(Error::Refused(problem)), [only]) if only.output.is_some() && !problem.retryable => {
@@ -78,13 +78,13 @@ impl Worker {
     }
 }
 
-fn is_valid(ended: &Ended) -> bool {
-    ended.item.as_ref().is_some_and(|item| item.lease().valid_until().is_some())
+fn is_valid(finished: &Finished) -> bool {
+    finished.item.as_ref().is_some_and(|item| item.lease().valid_until().is_some())
 }
 
 /// Reports what has gone wrong, and returns the next items.
 fn next_of(reply: Result<SettleReply, Error>) -> Vec<Delivery> {
-    let Ok(reply) = reply.inspect_err(note_repeat) else { return Vec::new() };
+    let Ok(reply) = reply.inspect_err(log_redelivery) else { return Vec::new() };
     for result in reply.results {
         if let Some(error) = result.error {
             tracing::warn!(item = %result.item, error = error.detail, "the server refuses the result of an item");
@@ -93,6 +93,6 @@ fn next_of(reply: Result<SettleReply, Error>) -> Vec<Delivery> {
     reply.next
 }
 
-pub(super) fn note_repeat(error: &Error) {
+pub(super) fn log_redelivery(error: &Error) {
     tracing::warn!(%error, "an item will be redelivered, because its lease expired or its result did not arrive");
 }

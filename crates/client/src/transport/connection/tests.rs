@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
 };
 
 use super::*;
@@ -170,8 +170,10 @@ async fn a_call_that_is_dropped_closes_its_connection() {
 
 #[tokio::test]
 async fn connecting_to_a_closed_port_is_an_error() {
-    let (listener, pool) = listen().await;
-    drop(listener);
+    // Bound without a listener, so that no other test gets the port.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let pool = Pool::new(Connector::new(&socket.local_addr().unwrap().to_string(), Duration::from_secs(30)), 8);
     let failed = pool.send(request("a")).await.unwrap_err();
     assert!(matches!(failed.error, Error::Connection(_)) && failed.is_unsent, "{failed:?}");
 }

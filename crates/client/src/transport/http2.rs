@@ -5,7 +5,7 @@
 //!  call ─┼─ streams ─► connection ─ one task reads and writes the socket, and sends pings
 //!  call ─┘
 //! ```
-//! Calls that begin together leave in one write. A call that is dropped resets its stream, and the others go on. If the
+//! Calls that start together leave in one write. A call that is dropped resets its stream, and the others go on. If the
 //! server accepts no more streams on a connection, the next call opens another one. So calls never wait for each other,
 //! however long some of them take.
 
@@ -29,16 +29,14 @@ use http::Request;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::{
-    Error,
+use super::{
     connection::{REPLY_BYTES, Reply},
     connector::Connector,
-    tls,
-    transport::Failed,
 };
+use crate::{Error, tls, transport::Failed};
 
-/// How often the server is asked whether it is still there, and how long it may take to answer. Together, this is less
-/// than the 15 s for which a cluster keeps the place of a waiting call.
+/// How often the server is asked whether it is still there, and how long it may take to respond. Together, this is less
+/// than the 15 s for which a cluster keeps the position of a waiting call.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of a reply the server may send before the call has read it.
@@ -63,8 +61,8 @@ struct Connection {
     calls: AtomicUsize,
 }
 
-/// The place of one call in a connection.
-struct Place {
+/// The slot of one call in a connection.
+struct Slot {
     connection: Arc<Connection>,
     is_new: bool,
 }
@@ -82,11 +80,11 @@ impl Connections {
     /// Sends a request, on an open connection if possible.
     pub(crate) async fn send(&self, request: impl Fn() -> Result<Request<Bytes>, Error>) -> Result<Reply, Failed> {
         loop {
-            let place = self.place().await.map_err(|error| Failed { is_unsent: true, ..error.into() })?;
-            match place.connection.exchange(request()?).await {
+            let slot = self.slot().await.map_err(|error| Failed { is_unsent: true, ..error.into() })?;
+            match slot.connection.exchange(request()?).await {
                 Err(Broken::Closed(error)) => {
-                    self.open.lock().retain(|open| !Arc::ptr_eq(open, &place.connection));
-                    if place.is_new {
+                    self.open.lock().retain(|open| !Arc::ptr_eq(open, &slot.connection));
+                    if slot.is_new {
                         return Err(Failed { is_unsent: true, ..connection_error(&error).into() });
                     }
                 }
@@ -96,14 +94,14 @@ impl Connections {
         }
     }
 
-    async fn place(&self) -> Result<Place, Error> {
-        if let Some(place) = self.free_place() {
-            return Ok(place);
+    async fn slot(&self) -> Result<Slot, Error> {
+        if let Some(slot) = self.free_slot() {
+            return Ok(slot);
         }
         let failures = self.failures.load(Relaxed);
         let mut last_error = self.opening.lock().await;
-        if let Some(place) = self.free_place() {
-            return Ok(place);
+        if let Some(slot) = self.free_slot() {
+            return Ok(slot);
         }
         if self.failures.load(Relaxed) != failures {
             return Err(Error::Connection(last_error.clone()));
@@ -111,9 +109,9 @@ impl Connections {
         match self.connect().await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
-                let place = Place::new(&connection, true);
+                let slot = Slot::new(&connection, true);
                 self.open.lock().push(connection);
-                Ok(place)
+                Ok(slot)
             }
             Err(error) => {
                 *last_error = error.clone();
@@ -123,11 +121,11 @@ impl Connections {
         }
     }
 
-    /// A place in the first connection that has one.
-    fn free_place(&self) -> Option<Place> {
+    /// A slot in the first connection that has one.
+    fn free_slot(&self) -> Option<Slot> {
         let open = self.open.lock();
-        let has_room = |open: &&Arc<Connection>| open.calls.load(Relaxed) < open.sender.current_max_send_streams();
-        open.iter().find(has_room).map(|open| Place::new(open, false))
+        let has_capacity = |open: &&Arc<Connection>| open.calls.load(Relaxed) < open.sender.current_max_send_streams();
+        open.iter().find(has_capacity).map(|open| Slot::new(open, false))
     }
 
     async fn connect(&self) -> Result<Connection, String> {
@@ -142,14 +140,14 @@ impl std::fmt::Debug for Connections {
     }
 }
 
-impl Place {
+impl Slot {
     fn new(connection: &Arc<Connection>, is_new: bool) -> Self {
         connection.calls.fetch_add(1, Relaxed);
         Self { connection: Arc::clone(connection), is_new }
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.connection.calls.fetch_sub(1, Relaxed);
     }
@@ -175,7 +173,7 @@ impl From<h2::Error> for Broken {
 }
 
 impl Connection {
-    /// Starts the task that reads and writes the socket. It ends when nobody uses the connection any more.
+    /// Starts the task that reads and writes the socket. It ends when the connection is no longer used.
     async fn start<T: AsyncRead + AsyncWrite + Unpin + Send + 'static>(socket: T) -> Result<Self, h2::Error> {
         let mut builder = Builder::new();
         builder.enable_push(false);

@@ -37,7 +37,7 @@ impl Client {
         self.read(Call::new(Method::GET, "/v1/access/providers".into())).await
     }
 
-    /// Begins a login. Send the browser to the URL in the reply.
+    /// Starts a login. Send the browser to the URL in the reply.
     ///
     /// # Errors
     /// `IDENTITY_NOT_FOUND`. For others, see [`Error`].
@@ -45,7 +45,7 @@ impl Client {
         self.read(Call::new(Method::POST, "/v1/access/login/begin".into()).json(request)?).await
     }
 
-    /// Finishes a login with the answer of the provider, and returns a token for the person.
+    /// Finishes a login with the response of the provider, and returns a token for the person.
     ///
     /// # Errors
     /// `UNAUTHENTICATED` if the provider does not vouch for them, `FORBIDDEN` if none of their groups has a grant. For others, see

@@ -12,7 +12,7 @@ use willow_api::{
 use willow_client::{Client, Items};
 use willow_model::limits::QUERY_IDS;
 
-use crate::commands::queues::find_item::WhichItem;
+use super::find_item::WhichItem;
 use crate::output::{Format, Output, failure::Failure, printable};
 
 /// A list does not wait longer for its estimates.
@@ -37,7 +37,7 @@ pub(in crate::commands) async fn show(client: &Client, which: &WhichItem, output
     output.line(&sentence(&start, &ZonedDateTime::now()))
 }
 
-/// Adds when the waiting items begin. The list is worth showing without this: the server may be older, or the caller may see only
+/// Adds when the waiting items start. The list is worth showing without this: the server may be older, or the caller may see only
 /// a part of the queue.
 pub(in crate::commands) async fn rows(queue: &Items, items: Vec<Item>) -> Vec<ItemRow> {
     let waiting = items.iter().filter(|item| matches!(item.state, ItemState::Waiting | ItemState::Delayed));

@@ -6,7 +6,7 @@ use willow_api::cluster::{Cluster, LeaderReply, LeavingReply, TransferLeaderRequ
 use crate::{Client, Error, transport::Call};
 
 impl Client {
-    /// The nodes and groups of the cluster, as the answering node sees them.
+    /// The nodes and groups of the cluster, as the responding node sees them.
     ///
     /// # Errors
     /// See [`Error`].

@@ -7,7 +7,7 @@ use h2::server::{self, SendResponse};
 use http::{Response, StatusCode};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
 };
 
 use super::*;
@@ -147,7 +147,7 @@ async fn waiting_calls_never_keep_others_from_the_server() {
         let mut first: Server<_> = server::Builder::new().max_concurrent_streams(2).handshake(socket).await.unwrap();
         ok(expect(&mut first, "/a").await);
         let waiting = [expect(&mut first, "/long").await, expect(&mut first, "/long").await];
-        // There is no room for a third call, so it comes on a connection of its own.
+        // There is no capacity for a third call, so it comes on a connection of its own.
         let mut second = serve(&mut first, accept(&listener)).await;
         ok(serve(&mut first, expect(&mut second, "/b")).await);
         serve(&mut first, finish(&mut second)).await;
@@ -279,13 +279,13 @@ async fn a_broken_connection_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_does_not_answer_pings_is_given_up() {
-    // The other end stays open, but nobody reads.
+async fn a_connection_is_closed_if_pings_time_out() {
+    // The other end stays open, but does not read.
     let (client, _server) = tokio::io::duplex(1 << 20);
     let connection = Connection::start(client).await.unwrap();
-    let began = tokio::time::Instant::now();
+    let started = tokio::time::Instant::now();
     assert!(connection.exchange(request("/")().unwrap()).await.is_err());
-    assert_eq!(began.elapsed().as_secs(), (PING_INTERVAL + PING_TIMEOUT).as_secs());
+    assert_eq!(started.elapsed().as_secs(), (PING_INTERVAL + PING_TIMEOUT).as_secs());
 }
 
 #[tokio::test(start_paused = true)]
@@ -305,8 +305,11 @@ async fn a_call_may_wait_for_as_long_as_the_server_answers_pings() {
 
 #[tokio::test]
 async fn calls_that_wait_for_a_connection_share_its_error() {
-    let (listener, connections) = listen().await;
-    drop(listener);
+    // Bound without a listener, so that no other test gets the port.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    let connections = Connections::new(Connector::new(&address, Duration::from_secs(30)));
     for reply in join_all((0..3).map(|_| connections.send(request("/")))).await {
         let failed = reply.unwrap_err();
         assert!(matches!(failed.error, Error::Connection(_)) && failed.is_unsent, "{failed:?}");
@@ -315,7 +318,7 @@ async fn calls_that_wait_for_a_connection_share_its_error() {
 }
 
 #[tokio::test]
-async fn an_answer_in_http_1_is_explained() {
+async fn an_http_1_response_is_explained() {
     let (listener, connections) = listen().await;
     let server = async {
         let (mut socket, _) = listener.accept().await.unwrap();

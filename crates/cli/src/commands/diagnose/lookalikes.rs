@@ -1,16 +1,15 @@
-//! Twins are values that look alike, at least to a hurried eye, but are different:
+//! Lookalikes are values that look alike, at least to a hurried eye, but are different:
 //!
 //! - In a shell, `pr=123` is a number, and a program may have sent the text `"123"`.
-//! - `ö` is one character or two, depending on the system where somebody has typed it.
+//! - `ö` is one character or two, depending on the system where it was typed.
 //! - `HP 400 ` has a space at its end, and `Prod` has a capital letter.
 //!
-//! Who finds nothing, or gets something that was free, may have meant a twin. Only twins of what was asked for are looked up, so this
+//! A user who finds nothing, or gets something that was free, may have meant a lookalike. Only lookalikes of what was asked for are looked up, so this
 //! takes no longer than the question itself.
 
-use std::time::Duration;
+use std::{pin::Pin, time::Duration};
 
 use serde::Serialize;
-use serde_json::json;
 use tokio::time::timeout;
 use unicode_normalization::UnicodeNormalization as _;
 use willow_api::{
@@ -25,16 +24,15 @@ use willow_query::{
     other_type::{self, Search},
 };
 
-use crate::args::{arguments, query_of};
-use crate::commands::as_many_keys;
+use crate::{args::query_of, commands::as_many_keys, output::Response, quote::arguments};
 
 /// How long a command that has got what it needs may wait for a note.
 const LONGEST: Duration = Duration::from_millis(500);
 
 /// The values that look like this one.
-fn twins(value: &Value) -> Vec<Value> {
-    let mut twins: Vec<Value> = other_type::other(value).into_iter().collect();
-    let Value::String(text) = value else { return twins };
+fn lookalikes(value: &Value) -> Vec<Value> {
+    let mut lookalikes: Vec<Value> = other_type::other(value).into_iter().collect();
+    let Value::String(text) = value else { return lookalikes };
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_uppercase().collect::<String>()).unwrap_or_default();
     let forms = [
@@ -47,19 +45,19 @@ fn twins(value: &Value) -> Vec<Value> {
         text.to_uppercase(),
         format!("{first}{}", letters.as_str().to_lowercase()),
     ];
-    for twin in forms.into_iter().filter_map(|form| Value::string(form).ok()) {
-        if twin != *value && !twins.contains(&twin) {
-            twins.push(twin);
+    for lookalike in forms.into_iter().filter_map(|form| Value::string(form).ok()) {
+        if lookalike != *value && !lookalikes.contains(&lookalike) {
+            lookalikes.push(lookalike);
         }
     }
-    twins
+    lookalikes
 }
 
-/// What somebody may have meant.
+/// What the user may have meant.
 pub(in crate::commands) struct Meant {
     /// The pairs that differ.
     pub(in crate::commands) pairs: KeyValues,
-    /// Nobody can see the difference.
+    /// The difference is invisible.
     looks_same: bool,
 }
 
@@ -89,38 +87,47 @@ fn looks_same(wanted: &Filter, pairs: &KeyValues) -> bool {
     }
 }
 
-/// What the query would find if its values were twins.
-pub(in crate::commands) async fn meant<T: Serialize>(
-    query: &Query,
-    pages: impl FnOnce(Query) -> Pages<T>,
-) -> Option<Meant> {
-    let search = Search::of(query, twins)?;
-    let found = pages(search.query.clone()).next().await.ok()??;
-    let found: KeyValues = serde_json::from_value(json!(found).get("key_values")?.clone()).ok()?;
+/// Resolves to the key values of the first result of a query, if there is one.
+pub(in crate::commands) type FirstMatch<'a> = Pin<Box<dyn Future<Output = Option<KeyValues>> + 'a>>;
+
+/// Runs a query. It hides the type of the results, so that the search is compiled only once.
+pub(in crate::commands) type Find<'a> = dyn Fn(Query) -> FirstMatch<'a> + 'a;
+
+/// The key values of the first result.
+pub(in crate::commands) fn first_match<'a, T: Serialize + 'a>(mut pages: Pages<T>) -> FirstMatch<'a> {
+    Box::pin(async move { key_values_of(&pages.next().await.ok()??) })
+}
+
+fn key_values_of(resource: &Response<'_>) -> Option<KeyValues> {
+    serde_json::from_value(serde_json::to_value(resource).ok()?.get("key_values")?.clone()).ok()
+}
+
+/// What the query would find with lookalikes of its values.
+pub(in crate::commands) async fn meant(query: &Query, find: &Find<'_>) -> Option<Meant> {
+    let search = Search::of(query, lookalikes)?;
+    let found = find(search.query.clone()).await?;
     Some(Meant::by(query, search.found(&found)?))
 }
 
-/// The same for something that has exactly these key values.
-async fn meant_by_name<T: Serialize>(named: &KeyValues, pages: impl FnOnce(Query) -> Pages<T>) -> Option<Meant> {
-    meant(&Query { key_count: Some(as_many_keys(named)), ..query_of(named)? }, pages).await
+/// The same for a resource that has exactly these key values.
+async fn meant_by_name(named: &KeyValues, find: &Find<'_>) -> Option<Meant> {
+    meant(&Query { key_count: Some(as_many_keys(named)), ..query_of(named)? }, find).await
 }
 
-/// A hint for somebody who has named something that is not there.
-pub(in crate::commands) async fn hint<T: Serialize>(
-    named: &KeyValues,
-    pages: impl FnOnce(Query) -> Pages<T>,
-) -> String {
-    match meant_by_name(named, pages).await {
-        Some(meant) => format!("; there is one with {}, {}", arguments(&meant.pairs), meant.how()),
-        None => String::new(),
-    }
+/// A hint for a user who has named a resource that does not exist.
+pub(in crate::commands) async fn hint<T: Serialize>(named: &KeyValues, pages: impl Fn(Query) -> Pages<T>) -> String {
+    hint_text(meant_by_name(named, &|query| first_match(pages(query))).await)
 }
 
-/// Says if somebody else has a lock whose name looks the same.
+fn hint_text(meant: Option<Meant>) -> String {
+    meant.map(|meant| format!("; there is one with {}, {}", arguments(&meant.pairs), meant.how())).unwrap_or_default()
+}
+
+/// Says if another client holds a lock whose name looks the same.
 pub(crate) async fn note_other_locks(client: &Client, locks: &[KeyValues]) {
     let look = async {
         for lock in locks {
-            if let Some(meant) = meant_by_name(lock, |query| client.locks().query_all(query)).await {
+            if let Some(meant) = meant_by_name(lock, &|query| first_match(client.locks().query_all(query))).await {
                 eprintln!("note: a client holds the lock {}, which is different from {lock}", arguments(&meant.pairs));
                 if meant.looks_same {
                     eprintln!("note: it looks the same, but is written with other characters");
@@ -131,7 +138,7 @@ pub(crate) async fn note_other_locks(client: &Client, locks: &[KeyValues]) {
     let _in_time = timeout(LONGEST, look).await;
 }
 
-/// Says if no rule limits these key values: a key may be misspelt, or a value may be a twin. Also says if somebody counts a twin.
+/// Says if no rule limits these key values: a key may be misspelt, or a value may be a lookalike. Also says if a lookalike has a counter.
 pub(crate) async fn note_unlimited(client: &Client, counted: &KeyValues) {
     let request = ExplainRequest { key_values: counted.clone().into(), amount: None, rules: vec![] };
     let look = async {
@@ -145,10 +152,10 @@ pub(crate) async fn note_unlimited(client: &Client, counted: &KeyValues) {
     let _in_time = timeout(LONGEST, look).await;
 }
 
-/// Says if somebody counts a twin.
+/// Says if a lookalike has a counter.
 pub(crate) async fn note_other_counter(client: &Client, counted: &KeyValues) {
     let look = async {
-        let meant = meant(&query_of(counted)?, |query| client.counters().query_all(query)).await?;
+        let meant = meant(&query_of(counted)?, &|query| first_match(client.counters().query_all(query))).await?;
         let (pairs, how) = (arguments(&meant.pairs), meant.how());
         eprintln!("note: there is a counter for {pairs}, {how} and has limits of its own");
         Some(())
@@ -167,14 +174,14 @@ pub(crate) async fn unlimited(client: &Client, counted: &KeyValues) -> String {
     let keys = || counted.iter().filter_map(|(key, value)| Some((Key::new(key).ok()?, value.to_value())));
     let any = |parts: Vec<Filter>| Query { filter: Filter::or(parts), limit: 1, ..Query::default() };
     // A rule need not have all of these keys.
-    let others: Vec<(Key, Vec<Value>)> = keys().map(|(key, value)| (key, twins(&value))).collect();
-    let others = others.into_iter().filter(|(_, twins)| !twins.is_empty()).collect::<Vec<_>>();
-    let equal = others.iter().map(|(key, twins)| Filter::term(key.clone(), Op::In(twins.clone()))).collect();
+    let others: Vec<(Key, Vec<Value>)> = keys().map(|(key, value)| (key, lookalikes(&value))).collect();
+    let others = others.into_iter().filter(|(_, lookalikes)| !lookalikes.is_empty()).collect::<Vec<_>>();
+    let equal = others.iter().map(|(key, lookalikes)| Filter::term(key.clone(), Op::In(lookalikes.clone()))).collect();
     if !others.is_empty()
         && let Ok(Some(rule)) = client.rules().query_all(any(equal)).next().await
-        && let Some((key, value)) = others.iter().find_map(|(key, twins)| {
+        && let Some((key, value)) = others.iter().find_map(|(key, lookalikes)| {
             let value = rule.key_values.get(key.as_str())?;
-            twins.iter().find(|twin| twin.as_ref() == value).map(|twin| (key, twin.clone()))
+            lookalikes.iter().find(|lookalike| lookalike.as_ref() == value).map(|lookalike| (key, lookalike.clone()))
         })
         && let Ok(pair) = KeyValues::probe([(key.as_str(), value)])
     {
@@ -196,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_that_look_alike_are_twins() {
+    fn texts_that_look_alike_are_lookalikes() {
         let text = |text: &str| Value::string(text).unwrap();
         let pairs = [
             ("Prod", "prod"),
@@ -207,10 +214,13 @@ mod tests {
             ("ready", "Ready"),
         ];
         for (one, other) in pairs {
-            assert!(twins(&text(one)).contains(&text(other)) && twins(&text(other)).contains(&text(one)), "{one:?}");
+            assert!(
+                lookalikes(&text(one)).contains(&text(other)) && lookalikes(&text(other)).contains(&text(one)),
+                "{one:?}"
+            );
         }
-        assert_eq!(twins(&Value::I64(7)), [text("7")]);
-        assert!(twins(&text("7")).contains(&Value::I64(7)) && !twins(&text("7")).contains(&text("7")));
+        assert_eq!(lookalikes(&Value::I64(7)), [text("7")]);
+        assert!(lookalikes(&text("7")).contains(&Value::I64(7)) && !lookalikes(&text("7")).contains(&text("7")));
     }
 
     #[test]

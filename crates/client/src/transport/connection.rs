@@ -19,12 +19,8 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{
-    BackupError, Error,
-    connector::{Connector, Stream},
-    tls,
-    transport::Failed,
-};
+use super::connector::{Connector, Stream};
+use crate::{BackupError, Error, tls, transport::Failed};
 
 /// Largest reply in bytes. Enough for a dequeue of many large items.
 pub(crate) const REPLY_BYTES: usize = 256 << 20;
