@@ -1,18 +1,20 @@
 //! What keeps work from running.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "schema")]
+use crate::page::QuerySchema;
 use crate::{
     channel::Taint,
     limiter::{Bucket, LimitHolder},
     lock::Lock,
-    page::{QueryInput, QuerySchema},
+    page::QueryInput,
 };
 
 /// A cause that blocks work, with the amount of work that it blocks.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "kind": "limit", "waiting": 10, "queues": [{"queue": "builds", "waiting": 10}],
     "limit": {
         "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "mode": "enforce",
@@ -24,7 +26,7 @@ use crate::{
         "item": "0190163d-8694-739b-aea5-966c26f8ad99", "consumer": "ci-worker-3", "held_for_ms": 95000,
         "expires_in_ms": 25000
     }]
-}))]
+})))]
 pub struct Cause {
     /// What it is.
     pub kind: CauseKind,
@@ -34,34 +36,35 @@ pub struct Cause {
     pub queues: Vec<QueueOfCause>,
     /// The limit that is at capacity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub limit: Option<Bucket>,
     /// Some of the holders that use the limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<LimitHolder>,
     /// The lock that is held, with its first holders and waiters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub lock: Option<Lock>,
     /// The channels that are paused. Absent if the whole queue is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// The taints that no free worker tolerates.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub taints: Vec<Taint>,
     /// Without a worker: the items of the queue that workers are busy with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub in_flight: Option<u64>,
     /// Without a worker: the workers that wait for other items of the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub consumers_waiting: Option<u64>,
 }
 
 /// What blocks the work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CauseKind {
     /// A limit is at capacity.
@@ -79,7 +82,8 @@ pub enum CauseKind {
 }
 
 /// Items of a queue that wait.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct QueueOfCause {
     /// The name of the queue.
     pub queue: String,

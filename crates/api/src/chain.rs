@@ -3,10 +3,12 @@
 use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-pub use willow_model::Holding;
 
-use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
+use crate::keys::{Id, KeyValues};
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
+
+pub use willow_model::Holding;
 
 /// The header in which a call that waits names the [`Holding`]s that it runs within.
 pub const WITHIN_HEADER: &str = "willow-within";
@@ -14,8 +16,9 @@ pub const WITHIN_HEADER: &str = "willow-within";
 pub const WITHIN_VARIABLE: &str = "WILLOW_WITHIN";
 
 /// A wait chain: what a client waits for, who holds it, what that holder waits for, and so on.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "links": [
         {
             "limit": {"rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "gpu", "key_values": {"pool": "a100"},
@@ -31,7 +34,7 @@ pub const WITHIN_VARIABLE: &str = "WILLOW_WITHIN";
         }
     ],
     "end": "circle", "back_to": 0
-}))]
+})))]
 pub struct Chain {
     /// The party of each link waits for what the next link names. There are none if no lock and no limit blocks the
     /// work.
@@ -40,39 +43,41 @@ pub struct Chain {
     pub end: ChainEnd,
     /// In a deadlock: the last party waits for what the link with this number names, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub back_to: Option<u32>,
 }
 
 /// A limit or a lock that a client waits for, and the party that blocks it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ChainLink {
     /// The limit, unless it is a lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub limit: Option<AwaitedLimit>,
     /// The lock, unless it is a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub lock: Option<AwaitedLock>,
     /// The blocking party. It can only be absent in the last link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub party: Option<Party>,
     /// How many other parties hold a part of it, and are also blocked forever.
     pub others_stuck: u64,
 }
 
 /// A limit that has no capacity for a waiter.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AwaitedLimit {
     /// The id of the rule.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub rule: Id,
     /// The name of the rule.
     pub rule_name: String,
     /// The values for which it counts.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// What counts there now.
     pub used: u64,
@@ -81,45 +86,48 @@ pub struct AwaitedLimit {
 }
 
 /// A lock that a waiter cannot acquire.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AwaitedLock {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// Its key values.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
 }
 
 /// A party that blocks a waiter.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Party {
     /// How it blocks the waiter.
     pub kind: PartyKind,
     /// The name that it gave itself, as `consumer` or `owner`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub name: Option<String>,
     /// The queue of an item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue: Option<String>,
     /// The id of an item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub item: Option<Id>,
     /// The key values of the item or the counter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValues>,
     /// For how long it has held the item, the lock or the hold, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub for_ms: Option<u64>,
 }
 
 /// How a party blocks a waiter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PartyKind {
     /// It works on an item that counts under the limit.
@@ -135,7 +143,8 @@ pub enum PartyKind {
 }
 
 /// Why a chain ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ChainEnd {
     /// The last party waits for no lock and no limit.
@@ -156,8 +165,9 @@ pub enum ChainEnd {
 }
 
 /// The deadlocks: requests that wait for each other.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"circles": [], "is_cut_short": false}))]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"circles": [], "is_cut_short": false})))]
 pub struct Deadlocks {
     /// At most 20 cycles. Cycles through the same locks and limits are listed once.
     pub circles: Vec<Chain>,

@@ -1,12 +1,14 @@
 //! Who has changed something, and when.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use crate::keys::{Id, IdSchema};
+use crate::keys::Id;
+#[cfg(feature = "schema")]
+use crate::keys::IdSchema;
 
 /// A kind of resource that users change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Changed {
     /// Rules, and their overrides.
@@ -26,9 +28,10 @@ pub enum Changed {
 }
 
 /// Queries the change journal. All fields are optional.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"of": "rule", "limit": 20}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"of": "rule", "limit": 20})))]
 pub struct QueryChangesRequest {
     /// Only changes of this kind of resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,7 +45,7 @@ pub struct QueryChangesRequest {
     pub queue: Option<String>,
     /// At most this many. The default is 20.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub limit: Option<u32>,
     /// Only changes with smaller numbers. For the next page, this is the `next` of the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,25 +53,27 @@ pub struct QueryChangesRequest {
 }
 
 /// Changes, the newest first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "changes": [{
         "number": 1234, "at": "2026-12-21T14:03:07Z", "by": "alice", "what": "rule.updated", "summary": "limit 4 → 2",
         "id": "0190163d-8694-739b-aea5-966c26f8ad91", "name": "one-build-per-branch"
     }],
     "next": 1234
-}))]
+})))]
 pub struct Changes {
     /// The changes.
     pub changes: Vec<Change>,
     /// If there are more, the value of `before` for the next page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub next: Option<u64>,
 }
 
 /// A change in the journal.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Change {
     /// Later changes in the same space have greater numbers.
     pub number: u64,
@@ -76,32 +81,32 @@ pub struct Change {
     pub at: String,
     /// Who it was: the name of the identity. Without access control, only a force-release of a lock can carry a name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub by: Option<String>,
     /// The kind of resource, and what was done with it, such as `rule.created`, `queue.paused` or
     /// `lock.force_released`. There may be new ones in the future.
     pub what: String,
     /// A human-readable summary of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub summary: Option<String>,
     /// The id of the resource. Spaces have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub id: Option<Id>,
     /// Its name. For locks, channels and schedules, these are the key values as text.
     pub name: String,
     /// The name of the rule, for an override.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub rule: Option<String>,
     /// The name of the queue, for a queue, a channel and a schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue: Option<String>,
     /// The reason for a force-release of a lock, if one was given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub reason: Option<String>,
 }
 

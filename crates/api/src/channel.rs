@@ -3,66 +3,74 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 use willow_model::Value;
 
 use crate::{
     item::{Item, TaintEffect},
-    keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revision},
+    keys::{Id, KeyValues, KeyValuesInput, Revision},
     limiter::Blocking,
-    page::{QueryInput, QuerySchema},
+    page::QueryInput,
     queue::ItemCounts,
+};
+#[cfg(feature = "schema")]
+use crate::{
+    keys::{IdSchema, KeyValuesSchema},
+    page::QuerySchema,
 };
 
 /// A mark on a channel. Only workers that tolerate it get items from this channel.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"key": "gpu", "value": "a100", "effect": "NoSchedule"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"key": "gpu", "value": "a100", "effect": "NoSchedule"})))]
 pub struct Taint {
     /// Its key. 1 to 256 bytes.
-    #[schema(min_length = 1, max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 256))]
     pub key: String,
     /// Its value. The default is an empty value.
     #[serde(default)]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub value: String,
     /// What it does.
     pub effect: TaintEffect,
 }
 
 /// Taints for all channels that match a query.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct QueryTaints {
     /// Selects the channels. Absent for the whole queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// Their taints.
     pub taints: Vec<Taint>,
 }
 
 /// Replaces the taints for all channels that match a query, also for those that are created later.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"query": {"where": {"namespace": {"eq": "prod"}}}, "taints": [{"key": "frozen", "value": "", "effect": "NoSchedule"}]}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"namespace": {"eq": "prod"}}}, "taints": [{"key": "frozen", "value": "", "effect": "NoSchedule"}]})))]
 pub struct TaintChannelsRequest {
     /// Selects channels by conditions on their keys and metadata. Leave it out for the whole queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// The new taints, which replace those for the same query. At most 32. An empty list removes the old ones.
-    #[schema(max_items = 32)]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
     pub taints: Vec<Taint>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// The taints for a query were changed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"unknown_keys": ["namepsace"]}))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"unknown_keys": ["namepsace"]})))]
 pub struct TaintChannelsReply {
     /// Keys in the query that no channel of the queue has yet. Check their spelling. At most 8 keys of a query are checked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -70,90 +78,94 @@ pub struct TaintChannelsReply {
 }
 
 /// The taints that a queue has for queries.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"query_taints": [
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"query_taints": [
     {"query": {"where": {"namespace": {"eq": "prod"}}}, "taints": [{"key": "frozen", "value": "", "effect": "NoSchedule"}]}
-]}))]
+]})))]
 pub struct QueryTaintsReply {
     /// The taints for each query.
     pub query_taints: Vec<QueryTaints>,
 }
 
 /// A channel.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad98", "key_values": {"repo": "willow", "os": "linux"},
     "metadata": {"tier": 1}, "taints": [], "revision": 30, "counts": {"waiting": 2, "delayed": 0, "in_flight": 1},
     "oldest_waiting_ms": 5300, "idle_ms": 900
-}))]
+})))]
 pub struct Channel {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// Its key values, which are those of all its items.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// Pairs that can change. Queries find them as `metadata.<key>`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
     pub metadata: Option<KeyValues>,
     /// Its own taints. Its queue can have more, for all channels that match a query.
     pub taints: Vec<Taint>,
     /// The revision of the last change of its metadata or taints. This is also the `ETag`.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// How many items are in each state.
     pub counts: ItemCounts,
     /// The age of its oldest waiting item, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub oldest_waiting_ms: Option<u64>,
     /// The time since its last delivery, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub idle_ms: Option<u64>,
 }
 
 /// Changes a channel's metadata and taints.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"set": {"tier": 1, "note": null}, "taints": []}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"set": {"tier": 1, "note": null}, "taints": []})))]
 pub struct PatchMetadataRequest {
     /// The new values of some keys. `null` removes a key. Keys that you leave out keep their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "distinct")]
-    #[schema(value_type = BTreeMap<String, Option<crate::keys::Value>>)]
+    #[cfg_attr(feature = "schema", schema(value_type = BTreeMap<String, Option<crate::keys::Value>>))]
     pub set: BTreeMap<String, Option<Value>>,
     /// The new taints, which replace all old ones. At most 32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_items = 32)]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
     pub taints: Option<Vec<Taint>>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Changes the metadata and taints of a channel, which is created if it does not exist.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}, "taints": [{"key": "broken", "value": "", "effect": "NoSchedule"}]}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}, "taints": [{"key": "broken", "value": "", "effect": "NoSchedule"}]})))]
 pub struct PrepareChannelRequest {
     /// The key values of the channel.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// The new values of some keys. `null` removes a key. Keys that you leave out keep their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "distinct")]
-    #[schema(value_type = BTreeMap<String, Option<crate::keys::Value>>)]
+    #[cfg_attr(feature = "schema", schema(value_type = BTreeMap<String, Option<crate::keys::Value>>))]
     pub set: BTreeMap<String, Option<Value>>,
     /// The new taints, which replace all old ones. At most 32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_items = 32)]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
     pub taints: Option<Vec<Taint>>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
@@ -185,21 +197,23 @@ fn distinct<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<BTreeMa
 }
 
 /// The channel after a change of its metadata.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"channel": {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"channel": {
     "id": "0190163d-8694-739b-aea5-966c26f8ad98", "key_values": {"repo": "willow", "os": "linux"},
     "metadata": {"tier": 1}, "taints": [], "revision": 31, "counts": {"waiting": 2, "delayed": 0, "in_flight": 1}
-}}))]
+}})))]
 pub struct PatchMetadataReply {
     /// Absent if the channel no longer exists, because it has neither items nor metadata now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub channel: Option<Channel>,
 }
 
 /// Why workers get no items from a channel. It lists all reasons.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "revision": 40,
     "channel": {"id": "0190163d-8694-739b-aea5-966c26f8ad98", "key_values": {"repo": "willow", "os": "linux"},
                 "taints": [], "revision": 30, "counts": {"waiting": 1, "delayed": 0, "in_flight": 1}},
@@ -211,10 +225,10 @@ pub struct PatchMetadataReply {
                       "item": "0190163d-8694-739b-aea5-966c26f8ad99", "held_for_ms": 95000, "expires_in_ms": 25000}]}]}],
     "matching_consumers": 2,
     "ahead": {"in_channel": 0, "in_queue": 17, "more": false}
-}))]
+})))]
 pub struct ChannelExplanation {
     /// The revision of the data behind this response.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// The channel.
     pub channel: Channel,
@@ -227,14 +241,15 @@ pub struct ChannelExplanation {
     pub matching_consumers: u64,
     /// How many items are delivered before its next one. Absent if none waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub ahead: Option<ItemsAhead>,
 }
 
 /// How many waiting items are delivered before an item, if workers take the most urgent first. Items that a limit
 /// blocks count, too, but not those that are paused, or tainted for others. Only items that you may see are counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"in_channel": 2, "in_queue": 17, "more": false}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"in_channel": 2, "in_queue": 17, "more": false})))]
 pub struct ItemsAhead {
     /// Items of the same channel.
     pub in_channel: u64,
@@ -245,8 +260,9 @@ pub struct ItemsAhead {
 }
 
 /// Why an item is not in flight.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "item": {
         "id": "0190163d-8694-739b-aea5-966c26f8ad99", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
         "key_values": {"repo": "willow", "os": "linux"}, "state": "waiting", "content_type": "application/json", "data_bytes": 19,
@@ -255,22 +271,23 @@ pub struct ItemsAhead {
         "lease_ms": 30000, "priority": 0, "weight": 1, "age_ms": 5300
     },
     "ahead": {"in_channel": 2, "in_queue": 17, "more": false}
-}))]
+})))]
 pub struct ItemExplanation {
     /// The item, without its data.
     pub item: Item,
     /// How many items are delivered before it. Absent if it does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub ahead: Option<ItemsAhead>,
     /// Why workers get no items from its channel. Absent for a dead letter, which has left its channel.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub channel: Option<ChannelExplanation>,
 }
 
 /// A reason why workers get no items from a channel.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(tag = "reason", rename_all = "snake_case")]
 pub enum Reason {
     /// It has no waiting items.
@@ -317,11 +334,12 @@ pub enum Reason {
 }
 
 /// The channels that a pause applies to.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct PauseScope {
     /// Selects the channels. Absent for the whole queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
 }
 

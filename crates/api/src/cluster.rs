@@ -1,14 +1,17 @@
 //! The cluster, as one of its nodes sees it.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+
+#[cfg(feature = "schema")]
+use crate::keys::IdSchema;
+use crate::keys::{Id, Revision};
+
 pub use willow_model::words::{NodeState, Role};
 
-use crate::keys::{Id, IdSchema, Revision};
-
 /// The cluster.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "7b0f5a9e-6a53-4c1e-8d0a-2f9f7f1f5c3e", "answered_by": 1, "version": "0.1.0", "revision": 42, "waiting": 0,
     "nodes": [
         {"id": 1, "state": "active", "peer_addr": "10.0.0.1:7171", "client_url": "http://10.0.0.1:7070",
@@ -20,10 +23,10 @@ use crate::keys::{Id, IdSchema, Revision};
          "health": "unreachable", "reason": "10.0.0.2:7171 cannot be reached: connection refused", "groups": []}
     ],
     "groups": [{"id": 1, "name": "data", "leader": 1, "term": 3, "committed_index": 512, "voters": [1, 2], "learners": []}]
-}))]
+})))]
 pub struct Cluster {
     /// Its id, generated at random when it was created.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The node that answers. The response reflects its view.
     #[serde(default)]
@@ -31,7 +34,7 @@ pub struct Cluster {
     /// Version of the software of the node that answers.
     pub version: String,
     /// The newest revision that the answering node knows of.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node
     /// knows.
@@ -47,7 +50,8 @@ pub struct Cluster {
 }
 
 /// One node of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Node {
     /// Its id. No other node ever gets the same id.
     pub id: u64,
@@ -56,25 +60,25 @@ pub struct Node {
     pub state: NodeState,
     /// Where the other nodes reach it: `host:port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub peer_addr: Option<String>,
     /// Where clients reach it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub client_url: Option<String>,
     /// Whether it accepts writes.
     pub health: HealthState,
     /// Why it does not accept writes, or why nothing is known about it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub reason: Option<String>,
     /// Version of its software.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub version: Option<String>,
     /// Its disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub disk: Option<Disk>,
     /// Its part in each group, in the order of the group ids. Empty if nothing is known about it.
     #[serde(default)]
@@ -82,7 +86,8 @@ pub struct Node {
 }
 
 /// A node's disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Disk {
     /// Bytes of its log.
     pub log_bytes: u64,
@@ -90,12 +95,13 @@ pub struct Disk {
     pub snapshot_bytes: u64,
     /// Free bytes, if the node knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub free_bytes: Option<u64>,
 }
 
 /// A node's part in a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct NodeGroup {
     /// Which group.
     pub group: u32,
@@ -105,7 +111,7 @@ pub struct NodeGroup {
     pub term: u64,
     /// The leader of the group, as far as this node knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub leader: Option<u64>,
     /// Last entry in the node's log.
     pub last_index: u64,
@@ -120,7 +126,8 @@ pub struct NodeGroup {
 }
 
 /// A Raft group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Group {
     /// Its id.
     pub id: u32,
@@ -129,7 +136,7 @@ pub struct Group {
     pub name: String,
     /// Its leader. Absent if no reachable node reports that it is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub leader: Option<u64>,
     /// The newest term that any node is in.
     pub term: u64,
@@ -145,7 +152,8 @@ pub struct Group {
 }
 
 /// Whether a node accepts writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum HealthState {
     /// It reads its log after a start, or looks for a leader.
@@ -161,17 +169,19 @@ pub enum HealthState {
 }
 
 /// Makes another node the leader of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[schema(example = json!({"node": 2}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"node": 2})))]
 pub struct TransferLeaderRequest {
     /// The new leader. It must be a voter in the group.
     pub node: u64,
 }
 
 /// The leader of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"group": 1, "leader": 2}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"group": 1, "leader": 2})))]
 pub struct LeaderReply {
     /// The group.
     pub group: u32,
@@ -180,8 +190,9 @@ pub struct LeaderReply {
 }
 
 /// A node is leaving the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"node": 3, "state": "leaving"}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"node": 3, "state": "leaving"})))]
 pub struct LeavingReply {
     /// The node.
     pub node: u64,
@@ -190,13 +201,14 @@ pub struct LeavingReply {
 }
 
 /// The response of `/livez` and `/readyz`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"status": "ready"}))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"status": "ready"})))]
 pub struct HealthReply {
     /// Whether it accepts writes.
     pub status: HealthState,
     /// If it does not: why, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub reason: Option<String>,
 }

@@ -1,6 +1,7 @@
 //! The error codes. Each has a status, a title and a page, and says whether a retry helps.
 
 use serde::{Deserialize, Serialize};
+#[cfg(feature = "schema")]
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{ObjectBuilder, RefOr, Schema, Type},
@@ -194,6 +195,7 @@ error_codes! {
 }
 
 /// The derived schema would have the names of the variants, not those of the API.
+#[cfg(feature = "schema")]
 impl PartialSchema for ErrorCode {
     fn schema() -> RefOr<Schema> {
         ObjectBuilder::new()
@@ -204,6 +206,7 @@ impl PartialSchema for ErrorCode {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for ErrorCode {
     fn name() -> std::borrow::Cow<'static, str> {
         "ErrorCode".into()

@@ -1,119 +1,128 @@
 //! Requests about a delivery: ack, nack, release, extend. Part of [`crate::item`].
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "schema")]
+use crate::keys::IdSchema;
 use crate::{
     item::{Delivery, DequeueRequest, RawJson},
-    keys::{Id, IdSchema, LeaseToken},
+    keys::{Id, LeaseToken},
     object::present,
     problem::Problem,
     queue::Position,
 };
 
 /// The body of `ack` and `release`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"lease_token": "23-9f3a1c07"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"lease_token": "23-9f3a1c07"})))]
 pub struct LeaseRequest {
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Acknowledges several items. Each gets its own result.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "lease_token": "23-9f3a1c07"}]
-}))]
+})))]
 pub struct AckBatchRequest {
     /// 1 to 1000 deliveries.
-    #[schema(min_items = 1, max_items = 1000)]
+    #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 1000))]
     pub items: Vec<Delivered>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// One delivery of an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct Delivered {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
 }
 
 /// One result for each item, in order.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "acked": true}]}))]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "acked": true}]})))]
 pub struct AckBatchReply {
     /// One for each item, in order.
     pub results: Vec<AckResult>,
 }
 
 /// The result of one ack in a batch.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct AckResult {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// Whether it is done.
     pub acked: bool,
     /// Why it is not done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub error: Option<Box<Problem>>,
 }
 
 /// Reports an item as failed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"lease_token": "23-9f3a1c07", "reason": "compiler crashed"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"lease_token": "23-9f3a1c07", "reason": "compiler crashed"})))]
 pub struct NackRequest {
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
     /// The retry delay, in ms. It replaces the backoff.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub delay_ms: Option<u64>,
     /// Its new position in the channel. It replaces `retry_position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// Why it failed. Willow stores this text with the item. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub reason: Option<String>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// The outcome of a nack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"status": "retry", "delay_ms": 1000}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"status": "retry", "delay_ms": 1000})))]
 pub struct NackReply {
     /// Where it went.
     pub status: NackStatus,
     /// The retry delay, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub delay_ms: Option<u64>,
 }
 
 /// Where a failed item went.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum NackStatus {
     /// It is retried.
@@ -127,15 +136,16 @@ pub enum NackStatus {
 }
 
 /// Settles several deliveries, and takes the next items in the same request.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "lease_token": "23-9f3a1c07", "action": "ack"}],
     "next": {"query": {"where": {"os": {"eq": "linux"}}}, "max_items": 1}
-}))]
+})))]
 pub struct SettleRequest {
     /// 1 to 1000 deliveries.
-    #[schema(min_items = 1, max_items = 1000)]
+    #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 1000))]
     pub items: Vec<Settlement>,
     /// What to take afterwards. The request never waits for the next items, because you must know at once whether you
     /// have settled the others. So `wait_ms` is not allowed here.
@@ -144,16 +154,17 @@ pub struct SettleRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// What to do with one delivery.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct Settlement {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
@@ -161,27 +172,27 @@ pub struct Settlement {
     pub action: SettleAction,
     /// With `ack`: the item is delivered again after this delay, in ms. Earlier failures no longer count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub again_in_ms: Option<u64>,
     /// With `nack`: the retry delay, in ms. It replaces the backoff.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub delay_ms: Option<u64>,
     /// With `nack`: its new position in the channel. It replaces `retry_position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
     /// With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub reason: Option<String>,
     /// With `extend`: the new lease, in ms from now. By default, it is as long as the lease was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub lease_ms: Option<u64>,
     /// With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
     /// history keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(value_type = serde_json::Value)]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
     pub output: Option<RawJson>,
     /// With `nack`: the item is not retried, and is dead-lettered immediately.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -189,7 +200,7 @@ pub struct Settlement {
     /// With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most
     /// 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub progress: Option<String>,
 }
 
@@ -204,7 +215,8 @@ impl Settlement {
 }
 
 /// What to do with a delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum SettleAction {
     /// The work is done.
@@ -231,11 +243,12 @@ impl SettleAction {
 }
 
 /// The outcomes of the deliveries, and the next items.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "status": "done"}],
     "next": []
-}))]
+})))]
 pub struct SettleReply {
     /// One for each delivery, in order.
     pub results: Vec<SettleResult>,
@@ -244,26 +257,27 @@ pub struct SettleReply {
 }
 
 /// The outcome of one delivery. It has either `status` or `error`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct SettleResult {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// What happened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub status: Option<SettleStatus>,
     /// With `retry`: the retry delay, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub delay_ms: Option<u64>,
     /// With `extended`: the time left until the lease expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub expires_in_ms: Option<u64>,
     /// With `extended`: whether a newer item waits in its place. Then you may stop early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub superseded: Option<bool>,
     /// With `extended`: whether others need the capacity that it has borrowed (preemption). If so, save the work and
     /// return the item: its lease is not renewed beyond this time.
@@ -271,12 +285,13 @@ pub struct SettleResult {
     pub wanted_back: bool,
     /// Why nothing happened.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub error: Option<Box<Problem>>,
 }
 
 /// The outcome of a delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum SettleStatus {
     /// It is done.
@@ -298,15 +313,17 @@ pub enum SettleStatus {
 }
 
 /// The outcome of cancelling an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = CancelItemReply, example = json!({"status": "stopping"}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = CancelItemReply, example = json!({"status": "stopping"})))]
 pub struct CancelReply {
     /// Where it went.
     pub status: CancelStatus,
 }
 
 /// The outcome of cancelling an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum CancelStatus {
     /// It was removed.
@@ -317,50 +334,53 @@ pub enum CancelStatus {
 }
 
 /// Renews an item's lease.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"lease_token": "23-9f3a1c07", "lease_ms": 60000}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"lease_token": "23-9f3a1c07", "lease_ms": 60000})))]
 pub struct ExtendRequest {
     /// The lease token of the delivery.
     pub lease_token: LeaseToken,
     /// The new lease, in ms from now. By default, it is as long as the lease was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub lease_ms: Option<u64>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Waits until one of some deliveries is cancelled, or no longer valid.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "lease_token": "23-9f3a1c07"}],
     "wait_ms": 20000
-}))]
+})))]
 pub struct WatchRequest {
     /// 1 to 1000 deliveries.
-    #[schema(min_items = 1, max_items = 1000)]
+    #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 1000))]
     pub items: Vec<Delivered>,
     /// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 60000)]
+    #[cfg_attr(feature = "schema", schema(maximum = 60000))]
     pub wait_ms: Option<u64>,
 }
 
 /// The deliveries that have ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"], "cancelled": ["0190163d-8694-739b-aea5-966c26f8ad97"]}))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"], "cancelled": ["0190163d-8694-739b-aea5-966c26f8ad97"]})))]
 pub struct WatchReply {
     /// The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`.
-    #[schema(value_type = Vec<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<IdSchema>))]
     pub ended: Vec<Id>,
     /// Those of them that are cancelled, and still count under the limits. Stop their work, and only then settle them. Do not extend
     /// them meanwhile, because this ends them, too.
-    #[schema(value_type = Vec<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<IdSchema>))]
     pub cancelled: Vec<Id>,
 }
 

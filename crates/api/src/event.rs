@@ -1,13 +1,15 @@
 //! Streams of events about what has changed.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
+use crate::keys::{Id, KeyValues};
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
 
 /// An event of a stream. A client that applies all of them has the current list: `reset` empties it, `changed` adds or
 /// replaces a resource, and `removed` removes one.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum Event<T> {
     /// Discard your cached state. A `changed` for each existing resource follows, then `ready`. A stream starts with
@@ -23,10 +25,10 @@ pub enum Event<T> {
     /// The resource is gone. You may not have received it before.
     Removed {
         /// Its id.
-        #[schema(value_type = IdSchema)]
+        #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
         id: Id,
         /// Its key values.
-        #[schema(value_type = KeyValuesSchema)]
+        #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
         key_values: KeyValues,
     },
     /// Since the last `reset`, you have received all existing resources. From now on, events are sent when something

@@ -6,6 +6,7 @@ use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, value::MapAccessDeserializer},
 };
+#[cfg(feature = "schema")]
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{ObjectBuilder, Ref, RefOr, Schema, Type, schema::OneOfBuilder},
@@ -23,31 +24,34 @@ pub struct Fair {
 }
 
 /// A key whose values take turns, some of them more than one in a row (weighted fair queuing).
-#[derive(Serialize, Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct WeightedFair {
     /// The key, or `metadata.` and a metadata key.
-    #[schema(min_length = 1, max_length = 137)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 137))]
     key: String,
     /// Values that have more than one turn in a row. At most 100.
     #[serde(default)]
-    #[schema(max_items = 100)]
+    #[cfg_attr(feature = "schema", schema(max_items = 100))]
     weights: Vec<FairWeight>,
 }
 
 /// How many turns in a row a value has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct FairWeight {
     /// The value.
-    #[schema(schema_with = value)]
+    #[cfg_attr(feature = "schema", schema(schema_with = value))]
     pub value: Value,
     /// The number of its turns. All other values have one.
-    #[schema(minimum = 1, maximum = 100)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 100))]
     pub weight: u32,
 }
 
 /// The derive does not know a type with the name `Value`.
+#[cfg(feature = "schema")]
 fn value() -> Ref {
     Ref::builder().ref_location_from_schema_name("Value").description(Some("The value.")).build()
 }
@@ -92,6 +96,7 @@ impl<'de> Deserialize<'de> for Fair {
     }
 }
 
+#[cfg(feature = "schema")]
 impl PartialSchema for Fair {
     fn schema() -> RefOr<Schema> {
         let (shortest, longest) =
@@ -107,6 +112,7 @@ impl PartialSchema for Fair {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for Fair {
     fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
         schemas.push((WeightedFair::name().into(), WeightedFair::schema()));

@@ -3,40 +3,46 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 use willow_model::Value;
-pub use willow_model::words::WorkResult;
 
 use crate::{
     item::RawJson,
-    keys::{Id, IdSchema, KeyValues, KeyValuesSchema},
+    keys::{Id, KeyValues},
     object::present,
-    page::{QueryInput, QuerySchema},
+    page::QueryInput,
+};
+#[cfg(feature = "schema")]
+use crate::{
+    keys::{IdSchema, KeyValuesSchema},
+    page::QuerySchema,
 };
 
+pub use willow_model::words::WorkResult;
+
 /// A finished attempt. If an item is retried, each attempt has an entry.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "item": "0190163d-8694-739b-aea5-966c26f8ad99", "key_values": {"repo": "willow", "os": "linux"}, "result": "failed",
     "reason": "exit code 1", "consumer": "worker-7", "attempt": 1, "waited_ms": 300, "worked_ms": 42000,
     "ended_ago_ms": 5000
-}))]
+})))]
 pub struct HistoryEntry {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// The key values of its channel.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// How the work ended.
     pub result: WorkResult,
     /// Why it failed, if the worker said so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub reason: Option<String>,
     /// The name of the worker, if it gave one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub consumer: Option<String>,
     /// Which attempt it was, from 1.
     pub attempt: u32,
@@ -48,36 +54,38 @@ pub struct HistoryEntry {
     pub ended_ago_ms: u64,
     /// The result that the worker returned.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(value_type = serde_json::Value)]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
     pub output: Option<RawJson>,
     /// The last progress that the worker reported, such as a link to its log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub progress: Option<String>,
 }
 
 /// Counts the entries of a history by the values of some keys.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"query": {"where": {"repo": {"eq": "willow"}}}, "group_by": ["_willow_result", "os"]}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"repo": {"eq": "willow"}}}, "group_by": ["_willow_result", "os"]})))]
 pub struct CountHistoryRequest {
     /// Which entries to count. Leave it out for all. Its `limit` is the maximum number of groups in the response, 100
     /// by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// Entries with the same values of these keys are in the same group. 1 to 4 keys. By default, these are
     /// `_willow_result` and `_willow_reason`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_items = 1, max_items = 4)]
+    #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 4))]
     pub group_by: Option<Vec<String>>,
 }
 
 /// How many entries a history has in each group.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "groups": [{"values": {"_willow_result": "done", "os": "linux"}, "count": 40, "worked_ms": 1200000}], "others": 0
-}))]
+})))]
 pub struct HistoryCounts {
     /// The groups, the largest first.
     pub groups: Vec<HistoryGroup>,
@@ -86,10 +94,11 @@ pub struct HistoryCounts {
 }
 
 /// Entries of a history with the same values.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct HistoryGroup {
     /// The values by key. Keys that the entries do not have are left out.
-    #[schema(value_type = BTreeMap<String, crate::keys::Value>)]
+    #[cfg_attr(feature = "schema", schema(value_type = BTreeMap<String, crate::keys::Value>))]
     pub values: BTreeMap<String, Value>,
     /// The number of entries.
     pub count: u64,
@@ -98,17 +107,19 @@ pub struct HistoryGroup {
 }
 
 /// What a queue did in the last hour.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"minutes": [{
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"minutes": [{
     "enqueued": 12, "started": 11, "done": 9, "failed": 1, "dead": 0, "cancelled": 0, "waited_ms": 5500, "worked_ms": 90000
-}]}))]
+}]})))]
 pub struct Activity {
     /// 60 minutes, the oldest first. The last one is the current minute, which is not over yet.
     pub minutes: Vec<Minute>,
 }
 
 /// What a queue did in one minute.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Minute {
     /// Items that were added.
     pub enqueued: u32,

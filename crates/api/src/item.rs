@@ -1,60 +1,69 @@
 //! Items: enqueue, dequeue, ack, nack, release, extend, inspect.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
-pub use crate::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
 use crate::{
-    keys::{Id, IdSchema, KeyValues, KeyValuesSchema, LeaseToken, Revision},
+    keys::{Id, KeyValues, LeaseToken, Revision},
     limiter::Limit,
     object::present,
-    page::{QueryInput, QuerySchema},
+    page::QueryInput,
     problem::Problem,
     queue::{Backoff, Position},
 };
+#[cfg(feature = "schema")]
+use crate::{
+    keys::{IdSchema, KeyValuesSchema},
+    page::QuerySchema,
+};
+
+pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
+
+pub use crate::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
 
 /// Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
 /// `source`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "items": [{"key_values": {"repo": "willow", "os": "linux"}, "data": {"commit": "3f2a91c"}},
               {"key_values": {"repo": "willow", "os": "mac"}, "data": {"commit": "3f2a91c"}}]
-}))]
+})))]
 pub struct EnqueueBatchRequest {
     /// 1 to 1000 items.
-    #[schema(min_items = 1, max_items = 1000)]
+    #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 1000))]
     pub items: Vec<NewItem>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// What an enqueue did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "item": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
     "revision": 21, "status": "created"
-}))]
+})))]
 pub struct EnqueueReply {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// Its channel.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub channel: Id,
     /// The item's current revision.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// Whether it is new.
     pub status: EnqueueStatus,
 }
 
 /// Whether an item was created or updated, or existed already.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum EnqueueStatus {
     /// A new item.
@@ -66,21 +75,23 @@ pub enum EnqueueStatus {
 }
 
 /// One result for each item, in order.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
                  "revision": 21, "status": "created"},
                 {"error": {"type": "/docs/errors/QUEUE_FULL", "title": "The queue is full", "status": 429,
                            "code": "QUEUE_FULL", "detail": "the queue is full (1 items); retry when some are done",
                            "retryable": true, "max_items": 1}}]
-}))]
+})))]
 pub struct EnqueueBatchReply {
     /// One for each item, in order.
     pub results: Vec<EnqueueResult>,
 }
 
 /// The result for one item of a batch. A refused item has only `error`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(untagged)]
 pub enum EnqueueResult {
     /// It was added.
@@ -90,14 +101,16 @@ pub enum EnqueueResult {
 }
 
 /// Why one item of a batch was refused.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ItemError {
     /// Why.
     pub error: Box<Problem>,
 }
 
 /// Which matching channel goes first.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DequeueOrder {
     /// FIFO: the channel whose next item was enqueued first, whatever its priority.
@@ -121,20 +134,22 @@ pub enum DequeueOrder {
 }
 
 /// A named cursor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct RoundRobin {
     /// Its name. Each queue has its own cursors. 1 to 128 bytes.
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub cursor: String,
 }
 
 /// One key to order by.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct OrderBy {
     /// The key, or `metadata.` and a metadata key.
-    #[schema(min_length = 1, max_length = 137)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 137))]
     pub key: String,
     /// The direction. The default is `asc`.
     #[serde(default)]
@@ -145,7 +160,8 @@ pub struct OrderBy {
 }
 
 /// How a toleration's value compares.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub enum TolerationOperator {
     /// This `value`.
     #[default]
@@ -155,20 +171,21 @@ pub enum TolerationOperator {
 }
 
 /// Selects taints that a worker tolerates, as in Kubernetes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"key": "gpu", "operator": "Exists", "effect": "NoSchedule"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"key": "gpu", "operator": "Exists", "effect": "NoSchedule"})))]
 pub struct Toleration {
     /// The key of the taint. Without it, every key is tolerated. Then the operator must be `Exists`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub key: Option<String>,
     /// How values are compared. The default is `Equal`.
     #[serde(default)]
     pub operator: TolerationOperator,
     /// The value for `Equal`. The default is an empty value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub value: Option<String>,
     /// The effect of the taint. Without it, every effect is tolerated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -176,16 +193,17 @@ pub struct Toleration {
 }
 
 /// Takes items of the channels that match.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "query": {"where": {"os": {"in": ["linux", "mac"]}}}, "order": "oldest", "max_items": 1, "lease_ms": 60000,
     "wait_ms": 0, "consumer": "runner-3"
-}))]
+})))]
 pub struct DequeueRequest {
     /// Selects channels. Leave it out for all channels. Only the filter of the query matters here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// Which of them goes first: `"priority"` (the default), `"oldest"`, `"random"`, `"longest_idle"`, `{"round_robin":
     /// {"cursor": …}}`, `{"order_by": […]}` or `{"fair": "namespace"}`.
@@ -193,41 +211,42 @@ pub struct DequeueRequest {
     pub order: Option<DequeueOrder>,
     /// Taints that the worker tolerates, at most 32.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 32)]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
     pub tolerations: Vec<Toleration>,
     /// The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
     /// few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub max_items: Option<u32>,
     /// The lease (visibility timeout), in ms. The default is that of the item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub lease_ms: Option<u64>,
     /// The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not
     /// wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 2592000000_i64))]
     pub wait_ms: Option<u64>,
     /// A display name for the worker. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub consumer: Option<String>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// The items that were taken. Empty if none arrived before the timeout.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
                "key_values": {"repo": "willow", "os": "linux"}, "data": {"commit": "3f2a91c"},
                "content_type": "application/json", "attempt": 1, "revision": 21, "lease_token": "23-9f3a1c07",
                "expires_in_ms": 60000, "priority": 0, "age_ms": 12}]
-}))]
+})))]
 pub struct DequeueReply {
     /// The items that were taken.
     pub items: Vec<Delivery>,
@@ -237,40 +256,41 @@ pub struct DequeueReply {
     pub unknown_keys: Vec<String>,
     /// If there are no items: values in the query that a channel has with another type. Here, they have that type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
     pub other_values: Option<KeyValues>,
 }
 
 /// An item that was handed to a worker.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Delivery {
     /// The item.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub item: Id,
     /// Its channel.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub channel: Id,
     /// The channel's key values.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// Its data, if it is JSON.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(value_type = serde_json::Value)]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
     pub data: Option<RawJson>,
     /// Its data in base64, if it is not JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub data_base64: Option<String>,
     /// The content type of the data.
     pub content_type: String,
     /// The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub traceparent: Option<String>,
     /// How many times it was delivered, including this time.
     pub attempt: u32,
     /// The revision of the item's data. Newer data has a larger one.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// Needed to ack, nack, release or extend the delivery. The number before the hyphen is a fencing token.
     pub lease_token: LeaseToken,
@@ -283,7 +303,8 @@ pub struct Delivery {
 }
 
 /// The state of an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ItemState {
     /// It can be delivered.
@@ -310,23 +331,24 @@ impl ItemState {
 }
 
 /// An item in its public form, without its lease token.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad97", "channel": "0190163d-8694-739b-aea5-966c26f8ad98",
     "key_values": {"repo": "willow", "os": "linux"}, "state": "waiting", "data": {"commit": "3f2a91c"},
     "content_type": "application/json", "data_bytes": 20, "revision": 21, "updatable": false, "attempts": 0,
     "max_attempts": 5, "backoff": {"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1},
     "retry_position": "back", "lease_ms": 30000, "priority": 0, "weight": 1, "age_ms": 1200
-}))]
+})))]
 pub struct Item {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// Its channel.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub channel: Id,
     /// The channel's key values.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// Its state.
     pub state: ItemState,
@@ -336,22 +358,22 @@ pub struct Item {
     pub cancelled: bool,
     /// Its data, if it is JSON. Lists contain data only if you ask for it by `data=true`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(value_type = serde_json::Value)]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
     pub data: Option<RawJson>,
     /// Its data in base64, if it is not JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub data_base64: Option<String>,
     /// The content type of the data.
     pub content_type: String,
     /// The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub traceparent: Option<String>,
     /// Size of the data.
     pub data_bytes: u64,
     /// The revision of its data. Newer data has a larger one.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// Whether a newer item replaces it while it waits.
     pub updatable: bool,
@@ -376,47 +398,47 @@ pub struct Item {
     pub age_ms: u64,
     /// The time until it can be delivered, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub due_in_ms: Option<u64>,
     /// The time until it expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub expires_in_ms: Option<u64>,
     /// The time left until its lease expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub lease_expires_in_ms: Option<u64>,
     /// How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub waited_ms: Option<u64>,
     /// How long its worker has held it, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub worked_ms: Option<u64>,
     /// The worker that holds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub consumer: Option<String>,
     /// Its dependencies: the items that must finish before it is due.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(value_type = Vec<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<IdSchema>))]
     pub after: Vec<Id>,
     /// What happens if a dependency fails. Absent for `give_up`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub if_failed: Option<IfFailed>,
     /// The progress that the worker reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub progress: Option<String>,
     /// The reason for its last failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub reason: Option<String>,
     /// Why it was dead-lettered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub death: Option<Death>,
 }
 

@@ -3,6 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
+#[cfg(feature = "schema")]
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{
@@ -10,8 +11,9 @@ use utoipa::{
         schema::{AdditionalProperties, AnyOfBuilder},
     },
 };
-pub use willow_model::{Id, KeyValues, Revision};
 use willow_model::{Origin, RawKeyValues};
+
+pub use willow_model::{Id, KeyValues, Revision};
 
 /// Key values in a request. A client makes them from checked key values. A server reads them as they are, and checks
 /// them later. So it can say who may give them, and report faults with their own error code.
@@ -66,9 +68,10 @@ impl<'de> Deserialize<'de> for KeyValuesInput {
 
 /// The secret that identifies a session. Any client that knows it can use the locks of the session, so debug output
 /// hides it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(transparent)]
-#[schema(value_type = IdSchema)]
+#[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
 pub struct SessionId(pub Id);
 
 impl fmt::Debug for SessionId {
@@ -95,6 +98,7 @@ impl FromStr for SessionId {
 #[derive(Debug)]
 pub struct IdSchema;
 
+#[cfg(feature = "schema")]
 impl PartialSchema for IdSchema {
     fn schema() -> RefOr<Schema> {
         ObjectBuilder::new()
@@ -106,6 +110,7 @@ impl PartialSchema for IdSchema {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for IdSchema {
     fn name() -> std::borrow::Cow<'static, str> {
         "Id".into()
@@ -161,6 +166,7 @@ impl<'de> Deserialize<'de> for LeaseToken {
     }
 }
 
+#[cfg(feature = "schema")]
 impl PartialSchema for LeaseToken {
     fn schema() -> RefOr<Schema> {
         ObjectBuilder::new()
@@ -172,6 +178,7 @@ impl PartialSchema for LeaseToken {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for LeaseToken {}
 
 /// The schema of a [`willow_model::Value`], for the API document.
@@ -179,9 +186,11 @@ impl ToSchema for LeaseToken {}
 pub struct Value;
 
 /// The smallest and the largest value.
+#[cfg(feature = "schema")]
 type Range = (f64, f64);
 
 /// The types that a value can name, each with its range.
+#[cfg(feature = "schema")]
 const TYPED: [(&str, Type, Option<Range>); 13] = [
     ("bool", Type::Boolean, None),
     ("u8", Type::Integer, Some((0.0, 255.0))),
@@ -198,6 +207,7 @@ const TYPED: [(&str, Type, Option<Range>); 13] = [
     ("any", Type::Boolean, None),
 ];
 
+#[cfg(feature = "schema")]
 impl PartialSchema for Value {
     fn schema() -> RefOr<Schema> {
         let plain = |schema_type| ObjectBuilder::new().schema_type(schema_type);
@@ -228,12 +238,14 @@ impl PartialSchema for Value {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for Value {}
 
 /// The schema of [`KeyValues`], for the API document.
 #[derive(Debug)]
 pub struct KeyValuesSchema;
 
+#[cfg(feature = "schema")]
 impl PartialSchema for KeyValuesSchema {
     fn schema() -> RefOr<Schema> {
         let pairs = willow_model::limits::PAIRS + willow_model::limits::RESERVED_PAIRS;
@@ -259,6 +271,7 @@ impl PartialSchema for KeyValuesSchema {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for KeyValuesSchema {
     fn name() -> std::borrow::Cow<'static, str> {
         "KeyValues".into()

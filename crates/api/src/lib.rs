@@ -9,8 +9,10 @@
 //! **Architecture invariants.** These types are separate from the types of the log, so that the API and the log can
 //! change independently. The server converts between them. Unknown fields are refused in requests, and ignored in
 //! replies, so that an older client can talk to a newer server. Times are durations in ms. Only schedules and changes have a date.
+//!
+//! The default feature `schema` implements `utoipa::ToSchema` for the types.
 #![warn(missing_docs)]
-#![allow(unused_qualifications, reason = "the derive of ToSchema expands to qualified paths")]
+#![cfg_attr(feature = "schema", allow(unused_qualifications, reason = "ToSchema expands to qualified paths"))]
 
 pub mod access;
 pub mod calls;

@@ -7,10 +7,17 @@ mod holds;
 mod overrides;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+#[cfg(feature = "schema")]
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{ObjectBuilder, OneOfBuilder, RefOr, Schema, Type},
 };
+use willow_model::reserved::QUEUE_WAITING;
+
+use crate::keys::{Id, KeyValues, KeyValuesInput, Revision};
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
+
 pub use willow_model::words::{CalendarPeriod, RuleMode};
 
 pub use bucket::Bucket;
@@ -18,10 +25,6 @@ pub use explain::{ExplainRequest, Explanation, LimitExplanation, RuleExplanation
 pub use holder::{LimitHolder, LimitHolderKind};
 pub use holds::{HeartbeatHoldRequest, ListedHold, ReleaseHoldReply, ReleaseHoldRequest};
 pub use overrides::{CreateOverrideRequest, Override, UpdateOverrideRequest};
-
-use willow_model::reserved::QUEUE_WAITING;
-
-use crate::keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revision};
 
 /// A limit: a number, or no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +83,7 @@ impl<'de> Deserialize<'de> for Limit {
     }
 }
 
+#[cfg(feature = "schema")]
 impl PartialSchema for Limit {
     fn schema() -> RefOr<Schema> {
         OneOfBuilder::new()
@@ -90,10 +94,12 @@ impl PartialSchema for Limit {
     }
 }
 
+#[cfg(feature = "schema")]
 impl ToSchema for Limit {}
 
 /// The state of a rule or an override.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum RuleState {
     /// Willow is still counting the existing counters. The rule or override limits nothing yet.
@@ -106,20 +112,21 @@ pub enum RuleState {
 }
 
 /// Adds a rule: a concurrency limit, or a rate limit if it has a window.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "name": "one-build-per-branch", "key_values": {"repo": {"any": true}, "branch": {"any": true}}, "limit": 1,
     "mode": "enforce"
-}))]
+})))]
 pub struct CreateRuleRequest {
     /// Unique among rules. 1 to 128 bytes; not a UUID.
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub name: String,
     /// The rule applies to counters that have all these keys with the same values. `any` stands for every value. No other rule may have
     /// the same key values, except with `beside`. With the key `_willow_queue_waiting` and the value `true`, the rule limits how many
     /// items wait, and nothing else.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// The limit of each bucket.
     pub limit: Limit,
@@ -127,7 +134,7 @@ pub struct CreateRuleRequest {
     /// within any interval of this length, even if it has finished since. Without a window, the rule is a concurrency
     /// limit: it counts what is in use at the same time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 31622400000_i64))]
     pub per_ms: Option<u64>,
     /// Makes the rule a rate limit with a calendar window, instead of `per_ms`. For example, a quota for each `month`
     /// resets on the first day of the month.
@@ -135,7 +142,7 @@ pub struct CreateRuleRequest {
     pub each: Option<CalendarPeriod>,
     /// The time zone of `each`, such as `Europe/Berlin`. The default is `UTC`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 64)]
+    #[cfg_attr(feature = "schema", schema(max_length = 64))]
     pub time_zone: Option<String>,
     /// With `true`, other rules may have the same key values, if they have another window, or none. All of them are
     /// enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
@@ -147,7 +154,7 @@ pub struct CreateRuleRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
@@ -189,81 +196,83 @@ impl CreateRuleRequest {
 }
 
 /// Replaces a rule's limit and mode, and its name if given.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"limit": 2, "mode": "enforce"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"limit": 2, "mode": "enforce"})))]
 pub struct UpdateRuleRequest {
     /// The new name. Leave it out to keep the old one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub name: Option<String>,
     /// Must be the key values of the rule, because these never change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
     /// New limit.
     pub limit: Limit,
     /// New length of the window, in ms. Leave it out to keep the old one. 0 removes the window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub per_ms: Option<u64>,
     /// New calendar window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub each: Option<CalendarPeriod>,
     /// The new time zone of the calendar, such as `Europe/Berlin`. Leave it out to keep the old one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 64)]
+    #[cfg_attr(feature = "schema", schema(max_length = 64))]
     pub time_zone: Option<String>,
     /// New mode.
     pub mode: RuleMode,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// A rule: a concurrency limit, or a rate limit if it has a window.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad92", "name": "one-build-per-branch",
     "key_values": {"repo": {"any": true}, "branch": {"any": true}}, "limit": 1, "mode": "enforce", "state": "active", "revision": 3,
     "overrides": 0, "buckets": 2, "shadow_denials": 0
-}))]
+})))]
 pub struct Rule {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The name of its space. Only in responses about all spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub space: Option<String>,
     /// Its name.
     pub name: String,
     /// The key values of the counters that it applies to.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// The limit of each bucket.
     pub limit: Limit,
     /// The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
     /// interval of this length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub per_ms: Option<u64>,
     /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub each: Option<CalendarPeriod>,
     /// The time zone of `each`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub time_zone: Option<String>,
     /// Whether it refuses requests.
     pub mode: RuleMode,
     /// Whether it is active.
     pub state: RuleState,
     /// Revision of its last change; also the `ETag`.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// How many overrides it has.
     pub overrides: u32,
@@ -274,18 +283,19 @@ pub struct Rule {
 }
 
 /// Adds to a counter if every limit allows it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "key_values": {"repo": "willow", "branch": "main"}, "amount": 1, "hold": {"ttl_ms": 30000}, "wait_ms": 0
-}))]
+})))]
 pub struct IncrementRequest {
     /// Which counter.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// The amount, at least 1. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1))]
     pub amount: Option<u64>,
     /// Binds the amount to a lease. When the lease expires, the amount is released.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -293,110 +303,116 @@ pub struct IncrementRequest {
     /// The timeout: how long to wait for capacity under the limits, in ms. With 0, the default, the request does not
     /// wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 2592000000_i64))]
     pub wait_ms: Option<u64>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
     /// With `hold`: a name for the holder, shown to others. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub owner: Option<String>,
 }
 
 /// The lease of a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct HoldSpec {
     /// The length of the lease, in ms.
-    #[schema(minimum = 100, maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub ttl_ms: u64,
 }
 
 /// The counter was incremented.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "counter": {"id": "0190163d-8694-739b-aea5-966c26f8ad94", "key_values": {"repo": "willow", "branch": "main"},
                 "amount": 1, "held": 1, "revision": 9},
     "hold": {"id": "9b1d8a52-0a51-4a52-8f39-0b8a7c1d2e3f", "expires_in_ms": 30000},
     "shadow_denied_by": []
-}))]
+})))]
 pub struct IncrementReply {
     /// The counter.
     pub counter: Counter,
     /// The hold, if you asked for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub hold: Option<Hold>,
     /// Rules in the mode `shadow` that would have refused the request.
     pub shadow_denied_by: Vec<Blocking>,
 }
 
 /// A hold as its owner sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Hold {
     /// Its id. Keep it secret, because any client that knows it can renew or release the hold.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The time left until its lease expires, in ms.
     pub expires_in_ms: u64,
 }
 
 /// A counter.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad94", "key_values": {"repo": "willow", "branch": "main"},
     "amount": 3, "held": 1, "revision": 9
-}))]
+})))]
 pub struct Counter {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The name of its space. Only in responses about all spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub space: Option<String>,
     /// What it counts.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// The whole amount.
     pub amount: u64,
     /// The part of the amount that belongs to holds and to items in flight.
     pub held: u64,
     /// Revision of its last change.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
 }
 
 /// Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 1}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 1})))]
 pub struct DecrementRequest {
     /// Which counter.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// The amount, at least 1. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1))]
     pub amount: Option<u64>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Sets a counter without checking any limit. This is for repairs. The part that belongs to holds and to items in
 /// flight stays.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 0}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 0})))]
 pub struct SetCounterRequest {
     /// Which counter.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// The new amount, without holds and items in flight. With 0, the counter is removed, unless it has such parts.
     pub amount: u64,
@@ -407,35 +423,36 @@ pub struct SetCounterRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// A limit that does not have enough capacity.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch",
     "bucket": {"repo": "willow", "branch": "main"}, "used": 1, "requested": 1, "limit": 1, "waiting": 0,
     "retry_after_ms": 28000
-}))]
+})))]
 pub struct Blocking {
     /// The id of the rule. Absent for a rule that you only try out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub rule: Option<Id>,
     /// Its name.
     pub rule_name: String,
     /// The override that replaces the limit of the rule, if there is one.
     #[serde(default, rename = "override", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub override_: Option<Id>,
     /// The name of this override.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub override_name: Option<String>,
     /// The key values of the bucket. Absent if they would make the response too long.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
     pub bucket: Option<KeyValues>,
     /// The amount in use. If there is a window, this has started within it.
     pub used: u64,
@@ -445,26 +462,26 @@ pub struct Blocking {
     pub limit: u64,
     /// The length of the window, in ms, if the rule has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub per_ms: Option<u64>,
     /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub each: Option<CalendarPeriod>,
     /// How many callers wait for this bucket, and go first.
     pub waiting: u32,
     /// When there will be capacity, in ms: when enough leases have expired, unless they are renewed, or when enough has
     /// left the window. Absent if this is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
     /// The share that guarantees capacity to you, if others use this capacity now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub share: Option<String>,
     /// How much of this share others use. They are asked to give it back while you wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub lent: Option<u64>,
     /// Who uses the limit, if you ask why something waits. At most 10 that you may see, for each of the first 10
     /// limits. If they use less than `used`, there are others. Absent if there is a window, which counts what has

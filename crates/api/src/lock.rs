@@ -1,12 +1,14 @@
 //! Locker: locks and sessions.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use crate::keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revision, SessionId};
+use crate::keys::{Id, KeyValues, KeyValuesInput, Revision, SessionId};
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
 
 /// How a lock is held.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LockMode {
     /// A mutex: it has a single holder.
@@ -19,31 +21,32 @@ pub enum LockMode {
 }
 
 /// Acquires one lock (`key_values`), or several locks together (`locks`). You get either all of them or none.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "key_values": {"repo": "willow", "branch": "main"}, "mode": "exclusive", "ttl_ms": 30000, "wait_ms": 0,
     "owner": "deployer-7", "request_id": "0f2c8a52-6f0e-4d0b-9a3e-5b1c3d1a7c52"
-}))]
+})))]
 pub struct AcquireRequest {
     /// The lock to acquire. Give either `key_values` or `locks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
     /// The locks to acquire: 1 to 64 different ones. `mode`, `permits` and `max_permits` are then part of each lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_items = 1, max_items = 64)]
+    #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 64))]
     pub locks: Option<Vec<LockSpec>>,
     /// How to hold it. The default is `exclusive`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<LockMode>,
     /// Only for a semaphore: how many permits to take, 1 to `max_permits`. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000000))]
     pub permits: Option<u32>,
     /// Only for a semaphore, and required there: how many permits may be in use, with yours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000000))]
     pub max_permits: Option<u32>,
     /// The session that will hold it. Without it, Willow starts a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -51,49 +54,51 @@ pub struct AcquireRequest {
     /// The lease of the session, in ms. The default for a new session is 30 s. If you give a `session`, its lease
     /// changes to this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub ttl_ms: Option<u64>,
     /// The timeout: how long to wait for the locks, in ms. With 0, the default, the request does not wait.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 2592000000_i64))]
     pub wait_ms: Option<u64>,
     /// A name for the holder, shown to others. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub owner: Option<String>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// One of several locks to acquire.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct LockSpec {
     /// The key values of the lock.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// How to hold it. The default is `exclusive`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<LockMode>,
     /// Only for a semaphore: how many permits to take. The default is 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000000))]
     pub permits: Option<u32>,
     /// Only for a semaphore, and required there: how many permits it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000000))]
     pub max_permits: Option<u32>,
 }
 
 /// The locks were acquired.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "expires_in_ms": 30000,
     "locks": [{"lock": "0190163d-8694-739b-aea5-966c26f8ad91", "token": 17, "mode": "exclusive", "depth": 1}]
-}))]
+})))]
 pub struct AcquireReply {
     /// The session that holds them. It is secret, and you need it to renew and release them.
     pub session: SessionId,
@@ -104,54 +109,56 @@ pub struct AcquireReply {
 }
 
 /// An acquired lock.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(as = LockGrant, example = json!({
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = LockGrant, example = json!({
     "lock": "0190163d-8694-739b-aea5-966c26f8ad91", "token": 17, "mode": "shared", "depth": 1
-}))]
+})))]
 pub struct Grant {
     /// The id of the lock.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub lock: Id,
     /// The fencing token. It is larger than all earlier ones.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub token: Revision,
     /// How it is held.
     pub mode: LockMode,
     /// For a semaphore: how many permits are held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub permits: Option<u32>,
     /// For a semaphore: how many permits it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_permits: Option<u32>,
     /// Reentrancy depth: how many times you must release it until it is free.
     pub depth: u32,
 }
 
 /// A lock in its public form, without secrets.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad91", "key_values": {"repo": "willow", "branch": "main"}, "revision": 17,
     "holders": [{"owner": "deployer-7", "mode": "exclusive", "token": 17, "depth": 1, "held_for_ms": 1200,
                  "expires_in_ms": 28800}],
     "holding": 1,
     "waiters": [{"owner": "deployer-9", "mode": "exclusive", "waiting_for_ms": 300, "position": 1}],
     "waiting": 1
-}))]
+})))]
 pub struct Lock {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The name of its space. Only in responses about all spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub space: Option<String>,
     /// Its key values.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// The revision at which it came into use.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// Who holds it. The first in the list has held it the longest. At most 100.
     pub holders: Vec<Holder>,
@@ -164,24 +171,25 @@ pub struct Lock {
 }
 
 /// A holder of a lock, in its public form.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Holder {
     /// The name that it gave itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub owner: Option<String>,
     /// How it holds the lock.
     pub mode: LockMode,
     /// For a semaphore: how many permits are held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub permits: Option<u32>,
     /// For a semaphore: how many permits it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_permits: Option<u32>,
     /// Its fencing token.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub token: Revision,
     /// How many times it has acquired the lock without releasing it.
     pub depth: u32,
@@ -192,21 +200,22 @@ pub struct Holder {
 }
 
 /// A waiter for a lock, in its public form.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LockWaiter {
     /// The name that it gave itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub owner: Option<String>,
     /// How it wants the lock.
     pub mode: LockMode,
     /// For a semaphore: how many permits it wants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub permits: Option<u32>,
     /// For a semaphore: how many permits it has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_permits: Option<u32>,
     /// How long it has waited, in ms.
     pub waiting_for_ms: u64,
@@ -215,34 +224,37 @@ pub struct LockWaiter {
 }
 
 /// The body of `heartbeat`, `release` and `downgrade`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "token": 17}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "token": 17})))]
 pub struct HeldLockRequest {
     /// The session that holds the lock.
     pub session: SessionId,
     /// The fencing token of the lock. If the session does not hold the lock with this token, the request is refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<u64>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<u64>))]
     pub token: Option<Revision>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// A lock was released.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"depth": 0}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"depth": 0})))]
 pub struct ReleaseReply {
     /// How many more times you must release it until it is free. 0 if it is free now.
     pub depth: u32,
 }
 
 /// A lease was renewed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"expires_in_ms": 30000}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"expires_in_ms": 30000})))]
 pub struct RenewedReply {
     /// The time left until the lease expires, in ms.
     pub expires_in_ms: u64,
@@ -253,63 +265,68 @@ pub struct RenewedReply {
 }
 
 /// Asks whether a fencing token is valid. This renews nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"token": 17}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"token": 17})))]
 pub struct ValidateRequest {
     /// The token that a client has presented to the protected resource.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub token: Revision,
 }
 
 /// Whether a fencing token is valid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"valid": true, "expires_in_ms": 28000, "newest_token": 17}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"valid": true, "expires_in_ms": 28000, "newest_token": 17})))]
 pub struct ValidateReply {
     /// True if the lock is held with this token now. In any case, the resource must refuse a token that is smaller than
     /// one it has seen before, because a lease alone does not guarantee mutual exclusion.
     pub valid: bool,
     /// If it is valid: the time left until the holder's lease expires, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub expires_in_ms: Option<u64>,
     /// The newest token of this lock. Absent if the lock is not in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<u64>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<u64>))]
     pub newest_token: Option<Revision>,
 }
 
 /// A lock was force-released.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"holders": 1}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"holders": 1})))]
 pub struct ForceReleaseReply {
     /// How many sessions have lost it.
     pub holders: u32,
 }
 
 /// Starts a session. It does not hold any lock yet.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"ttl_ms": 30000, "owner": "deployer-7"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"ttl_ms": 30000, "owner": "deployer-7"})))]
 pub struct CreateSessionRequest {
     /// The lease, in ms. The default is 30 s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 100, maximum = 2592000000_i64)]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub ttl_ms: Option<u64>,
     /// A name for the holder, shown to others. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 256)]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub owner: Option<String>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// A session, as its owner sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "expires_in_ms": 30000}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "expires_in_ms": 30000})))]
 pub struct Session {
     /// The secret that identifies it.
     pub session: SessionId,
@@ -318,18 +335,19 @@ pub struct Session {
 }
 
 /// A session in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "7d1e0a52-2c4f-8a17-b6d3-95e0f4c8a3b2", "owner": "ann@build-7:4711", "locks": 2, "waiting": 0,
     "expires_in_ms": 21500
-}))]
+})))]
 pub struct ListedSession {
     /// Identifies the session in lists. This is not the id with which its owner uses it, because that one is secret.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The name that its owner gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub owner: Option<String>,
     /// How many locks it holds.
     pub locks: u64,
@@ -341,22 +359,24 @@ pub struct ListedSession {
 
 /// The body of `heartbeat` and `end` of a session. The id is secret, so it is not part of the path: the logs of proxies
 /// contain paths.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11"})))]
 pub struct SessionRequest {
     /// Which session.
     pub session: SessionId,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// A session ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"released": 2}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"released": 2})))]
 pub struct EndSessionReply {
     /// How many locks were released.
     pub released: u32,

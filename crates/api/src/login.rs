@@ -3,15 +3,15 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// In the `claims` of an identity, this stands for the groups of a person, whatever their provider calls that claim.
 pub const GROUPS_CLAIM: &str = "groups";
 
 /// Adds or replaces an identity provider (OpenID Connect).
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"url": "https://id.example.com/realms/acme", "client_id": "willow", "label": "Acme"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"url": "https://id.example.com/realms/acme", "client_id": "willow", "label": "Acme"})))]
 pub struct PutProviderRequest {
     /// The URL of its issuer. The server reads everything else from `/.well-known/openid-configuration` there.
     pub url: String,
@@ -19,35 +19,36 @@ pub struct PutProviderRequest {
     pub client_id: String,
     /// The secret for this id, if the provider requires one. It cannot be retrieved again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub client_secret: Option<String>,
     /// The display name of the provider. The default is its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub label: Option<String>,
     /// What a login asks for, besides `openid`. The default is `email` and `profile`, and `groups` if the provider offers it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scopes: Vec<String>,
     /// The claim with the name of a person. The default is `email`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub name_claim: Option<String>,
     /// The claim with their groups, such as `realm_access.roles`. The default is `groups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub groups_claim: Option<String>,
     /// How long a login lasts, in ms. The default is 12 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 60_000, maximum = 2_592_000_000_u64, nullable = false)]
+    #[cfg_attr(feature = "schema", schema(minimum = 60_000, maximum = 2_592_000_000_u64, nullable = false))]
     pub lifetime_ms: Option<u64>,
 }
 
 /// A provider at which people log in, without its secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "name": "acme", "label": "Acme", "url": "https://id.example.com/realms/acme", "client_id": "willow", "has_secret": false,
     "scopes": ["openid", "email", "profile"], "name_claim": "email", "groups_claim": "groups", "lifetime_ms": 43200000
-}))]
+})))]
 pub struct Provider {
     /// Its name.
     pub name: String,
@@ -70,15 +71,17 @@ pub struct Provider {
 }
 
 /// The providers at which people can log in.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"providers": [{"name": "acme", "label": "Acme"}]}))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"providers": [{"name": "acme", "label": "Acme"}]})))]
 pub struct ProviderList {
     /// By name.
     pub providers: Vec<ProviderName>,
 }
 
 /// The public information about a provider.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ProviderName {
     /// Its name.
     pub name: String,
@@ -87,22 +90,24 @@ pub struct ProviderName {
 }
 
 /// A person who has logged in at a provider.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Person {
     /// The name of the provider.
     pub provider: String,
     /// The claim `sub`, which identifies the person at the provider even if their name changes. Older servers do not send it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub subject: Option<String>,
     /// The identities whose grants they have.
     pub groups: Vec<String>,
 }
 
 /// Starts a login.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"})))]
 pub struct BeginLoginRequest {
     /// The name of the provider.
     pub provider: String,
@@ -114,8 +119,9 @@ pub struct BeginLoginRequest {
 }
 
 /// A login that has started.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"url": "https://id.example.com/authorize?client_id=willow&…", "state": "q0Zk…", "attempt": "eyJw…"}))]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"url": "https://id.example.com/authorize?client_id=willow&…", "state": "q0Zk…", "attempt": "eyJw…"})))]
 pub struct BeginLoginReply {
     /// The page on which the person logs in.
     pub url: String,
@@ -126,9 +132,10 @@ pub struct BeginLoginReply {
 }
 
 /// Finishes a login.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"attempt": "eyJw…", "answer": "code=Splx…&state=q0Zk…"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"attempt": "eyJw…", "answer": "code=Splx…&state=q0Zk…"})))]
 pub struct FinishLoginRequest {
     /// The value that was returned when the login started.
     pub attempt: String,
@@ -137,8 +144,9 @@ pub struct FinishLoginRequest {
 }
 
 /// The token of a person who has logged in.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"name": "ann@example.com", "groups": ["platform"], "token": "willow_login_…", "expires_in_ms": 43200000}))]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"name": "ann@example.com", "groups": ["platform"], "token": "willow_login_…", "expires_in_ms": 43200000})))]
 pub struct Login {
     /// The name of the person.
     pub name: String,
@@ -151,8 +159,9 @@ pub struct Login {
 }
 
 /// Whether a login has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"ended": true}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"ended": true})))]
 pub struct LogOutReply {
     /// False if the caller used a credential other than a login. That credential stays valid.
     pub ended: bool,

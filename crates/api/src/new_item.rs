@@ -4,14 +4,15 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use utoipa::{
-    ToSchema,
-    openapi::{Object, ObjectBuilder, Type, schema::SchemaType},
-};
+#[cfg(feature = "schema")]
+use utoipa::openapi::{Object, ObjectBuilder, Type, schema::SchemaType};
+#[cfg(feature = "schema")]
 use willow_model::limits::IDEMPOTENCY_KEY_BYTES;
 
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
 use crate::{
-    keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema},
+    keys::{Id, KeyValues, KeyValuesInput},
     limiter::{CalendarPeriod, Limit},
     object::present,
     options::with_item_options,
@@ -48,6 +49,7 @@ impl PartialEq for RawJson {
     }
 }
 
+#[cfg(feature = "schema")]
 fn idempotency_key() -> Object {
     ObjectBuilder::new()
         .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
@@ -61,22 +63,24 @@ fn idempotency_key() -> Object {
 }
 
 /// A dependency of an item. Give either `item` or `key_values`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}})))]
 pub struct Earlier {
     /// This item. If it no longer exists, it counts as finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<IdSchema>))]
     pub item: Option<Id>,
     /// All items that the channel with these key values has now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
 }
 
 /// What happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum IfFailed {
     /// It is dead-lettered, too.
@@ -92,39 +96,39 @@ macro_rules! new_item {
             $(#[$meta])*
             pub struct $name {
                 /// The key values of its channel. The channel is created with its first item.
-                #[schema(value_type = KeyValuesSchema)]
+                #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
                 pub key_values: KeyValuesInput,
                 /// Its data: any JSON, which is kept as you write it. The content type is then `application/json`. Give
                 /// either this or `data_base64`, or neither for an item without data.
                 #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-                #[schema(value_type = serde_json::Value)]
+                #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
                 pub data: Option<RawJson>,
                 /// Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4).
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(max_length = 1398104)]
+                #[cfg_attr(feature = "schema", schema(max_length = 1398104))]
                 pub data_base64: Option<String>,
                 /// The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(min_length = 1, max_length = 256)]
+                #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 256))]
                 pub content_type: Option<String>,
                 /// The item is not delivered before this time has passed, in ms. The default is 0.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(maximum = 31622400000_i64)]
+                #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
                 pub delay_ms: Option<u64>,
                 /// The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(max_length = 256)]
+                #[cfg_attr(feature = "schema", schema(max_length = 256))]
                 pub due_at: Option<String>,
                 /// Debounce: if this updates a delayed item, that item is postponed until this one would be due, but
                 /// for no longer than this after the first one was added, in ms. So a burst of changes leads to one
                 /// item. This makes the item updatable. Without it, an update never postpones an item.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(maximum = 31622400000_i64)]
+                #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
                 pub postpone_max_ms: Option<u64>,
                 /// Dependencies: the item is not delivered until these items of the same queue have finished. At most
                 /// 100.
                 #[serde(default, skip_serializing_if = "Vec::is_empty")]
-                #[schema(max_items = 100)]
+                #[cfg_attr(feature = "schema", schema(max_items = 100))]
                 pub after: Vec<Earlier>,
                 /// What happens if a dependency fails. The default is `give_up`.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -132,12 +136,12 @@ macro_rules! new_item {
                 /// Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must
                 /// be later than it is due.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(minimum = 1, maximum = 31622400000_i64)]
+                #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 31622400000_i64))]
                 pub expires_in_ms: Option<u64>,
                 /// Deduplication: if you enqueue with the same key again, the response has the first item, and nothing
                 /// is added.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(schema_with = idempotency_key)]
+                #[cfg_attr(feature = "schema", schema(schema_with = idempotency_key))]
                 pub idempotency_key: Option<String>,
                 /// Deduplication by period: adds the item only once in this period, however many callers enqueue it. If
                 /// its channel has had such an item in the same hour, day, week or month, the response has that item,
@@ -146,12 +150,12 @@ macro_rules! new_item {
                 pub once_per: Option<CalendarPeriod>,
                 /// The time zone in which `once_per` starts and ends, such as `Europe/Berlin`. The default is `UTC`.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(min_length = 1, max_length = 256)]
+                #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 256))]
                 pub time_zone: Option<String>,
                 /// The trace to which the work on the item belongs, like the header `traceparent` of W3C Trace Context.
                 /// Its worker gets it with the item. By default, this is the header `traceparent` of the request.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(pattern = "^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$")]
+                #[cfg_attr(feature = "schema", schema(pattern = "^[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}$"))]
                 pub traceparent: Option<String>,
                 /// Where the item comes from. The queue remembers the last position of each source for as long as it
                 /// exists. If the item does not come after it, the queue has it already, and you get `ALREADY_ADDED`.
@@ -163,12 +167,12 @@ macro_rules! new_item {
                 /// `ALREADY_ADDED` means that this very item was added, and a refusal blocks only the later items of
                 /// its channel.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(min_length = 1, max_length = 128)]
+                #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
                 pub source_id: Option<String>,
                 /// When the item was created in its `source`, such as `2026-12-24T08:00:00Z`. `delay_ms`,
                 /// `expires_in_ms` and `once_per` count from then. An item that has expired already is dead-lettered.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
-                #[schema(max_length = 256)]
+                #[cfg_attr(feature = "schema", schema(max_length = 256))]
                 pub source_created_at: Option<String>,
                 $($extra)*
             }
@@ -178,21 +182,21 @@ macro_rules! new_item {
 
 new_item! {
     /// An item of a batch. Options that you leave out come from the queue's defaults.
-    #[schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}, "data": {"commit": "3f2a91c"}}))]
+    #[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}, "data": {"commit": "3f2a91c"}})))]
     pub struct NewItem {}
 }
 
 new_item! {
     /// Adds one item. Options that you leave out come from the queue's defaults.
-    #[schema(example = json!({
+    #[cfg_attr(feature = "schema", schema(example = json!({
         "key_values": {"repo": "willow", "branch": "main", "os": "linux"}, "data": {"commit": "3f2a91c"},
         "priority": 10, "delay_ms": 0, "idempotency_key": "3f2a91c-linux"
-    }))]
+    })))]
     pub struct EnqueueRequest {
         /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
         /// `Idempotency-Key` does the same.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[schema(min_length = 1, max_length = 128)]
+        #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
         pub request_id: Option<String>,
     }
 }

@@ -3,7 +3,8 @@
 /// Defines a type that has the options of an item after its other fields.
 macro_rules! with_item_options {
     ($(#[$meta:meta])* pub struct $name:ident { $($fields:tt)* }) => {
-        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+        #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
         #[serde(deny_unknown_fields, remote = "Self")]
         $(#[$meta])*
         pub struct $name {
@@ -22,7 +23,7 @@ macro_rules! with_item_options {
             pub retry_position: Option<Position>,
             /// The lease of a delivery (visibility timeout), in ms.
             #[serde(default, skip_serializing_if = "Option::is_none")]
-            #[schema(minimum = 100, maximum = 2592000000_i64)]
+            #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
             pub lease_ms: Option<u64>,
             /// Items with a larger priority go first.
             #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -30,7 +31,7 @@ macro_rules! with_item_options {
             /// How much one delivery counts under the limits, at least 1. For example, the number of GPUs that a job
             /// needs.
             #[serde(default, skip_serializing_if = "Option::is_none")]
-            #[schema(minimum = 1, maximum = 1000000)]
+            #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000000))]
             pub weight: Option<u32>,
             /// Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the
             /// others wait until it is retried.

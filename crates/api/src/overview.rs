@@ -1,19 +1,21 @@
 //! What goes on in a space, at a glance.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
 use crate::{
     cause::Cause,
     chain::Deadlocks,
     history::Minute,
-    keys::{Id, IdSchema, KeyValues, KeyValuesSchema},
+    keys::{Id, KeyValues},
     limiter::Bucket,
 };
 
 /// The activity in a space. Everything that you may not see is left out.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "queues": {"total": 2, "waiting": 40, "delayed": 1, "in_flight": 8, "dead_letters": 3, "consumers_waiting": 0},
     "locks": {"held": 5, "waiting": 1},
     "minutes": [{
@@ -32,15 +34,15 @@ use crate::{
     "causes": [{"kind": "no_worker", "waiting": 40, "queues": [{"queue": "builds", "waiting": 40}], "in_flight": 8, "consumers_waiting": 0}],
     "deadlocks": {"circles": [], "is_cut_short": false},
     "age_ms": 800
-}))]
+})))]
 pub struct Overview {
     /// The sums of all queues. Absent if you may not see any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queues: Option<QueueTotals>,
     /// The locks. Absent if you may not see all of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub locks: Option<LockTotals>,
     /// What all queues did in each of the last 60 minutes, the oldest first. The last one is not over yet.
     pub minutes: Vec<Minute>,
@@ -71,7 +73,8 @@ const fn is_zero(number: &u64) -> bool {
 }
 
 /// The sums of all queues.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct QueueTotals {
     /// The number of queues.
     pub total: u64,
@@ -88,7 +91,8 @@ pub struct QueueTotals {
 }
 
 /// The locks of a space.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct LockTotals {
     /// Locks that are held.
     pub held: u64,
@@ -97,15 +101,16 @@ pub struct LockTotals {
 }
 
 /// A channel with items that wait.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct WaitingChannel {
     /// The name of its queue.
     pub queue: String,
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub channel: Id,
     /// Its key values.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// How long its next item has been due, in ms.
     pub waits_ms: u64,

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-pub use willow_query::Query;
 
 use crate::{
     item::{OrderBy, RoundRobin},
     keys::{IdSchema, KeyValues, KeyValuesSchema, Value},
 };
 
+pub use willow_query::Query;
+
 /// How fresh a response must be. Every read has the query parameter `consistency`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Consistency {
     /// The response includes every change that was acknowledged before the request.
@@ -23,21 +24,22 @@ pub enum Consistency {
 }
 
 /// A page of results.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Page<T> {
     /// The results, in the order of the query.
     pub items: Vec<T>,
     /// Send this token with the same query to get the next page. It is absent only on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub next_page_token: Option<String>,
     /// How many resources match in total, if the query has `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub count: Option<Count>,
     /// How the query was answered, if the query has `explain`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub plan: Option<Plan>,
     /// Keys in the query that none of the searched resources has. Check their spelling. For a field such as `state`, write
     /// `_willow_state`. At most 8 keys of a query are checked. Absent if there are none.
@@ -46,7 +48,7 @@ pub struct Page<T> {
     /// If nothing matches: values in the query that something has with another type. Here, they have that type. Absent if there are
     /// none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
     pub other_values: Option<KeyValues>,
     /// Whether you may see only some of the resources, so that there may be others. Absent if you may see all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -54,11 +56,12 @@ pub struct Page<T> {
 }
 
 /// How a query was answered.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "access": "walk", "driver": "value of os", "estimated_rows": 12, "actual_rows": 12, "estimated_matches": 12,
     "found": 12, "budget_spent": false, "conditions": [{"index": "value of os", "rows": 12, "exact": true}]
-}))]
+})))]
 pub struct Plan {
     /// How the results were found.
     pub access: Access,
@@ -79,7 +82,8 @@ pub struct Plan {
 }
 
 /// Ways to find results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Access {
     /// An index was read in the order of the query.
@@ -93,7 +97,8 @@ pub enum Access {
 }
 
 /// A condition of a query, and how many rows meet it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Condition {
     /// The index that was asked.
     pub index: String,
@@ -104,7 +109,8 @@ pub struct Condition {
 }
 
 /// How many resources match a query.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Count {
     /// The number.
     pub total: u64,
@@ -188,12 +194,13 @@ impl PartialEq for QueryInput {
 /// you give.
 ///
 /// This type is only for the API document. The code uses [`Query`].
-#[derive(Debug, ToSchema)]
-#[schema(as = Query, example = json!({
+#[derive(Debug)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = Query, example = json!({
     "where": {"os": {"eq": "linux"}, "cpu": {"gte": 4}}, "order_by": [{"key": "cpu", "direction": "desc"}],
     "limit": 100, "count": true
-}))]
-#[serde(deny_unknown_fields)]
+})))]
+#[cfg_attr(feature = "schema", serde(deny_unknown_fields))]
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct QuerySchema {
     /// Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the response,
@@ -206,18 +213,18 @@ pub struct QuerySchema {
     /// This must be false.
     not: Option<FilterSchema>,
     /// Only resources with these ids. At most 1000.
-    #[schema(max_items = 1000)]
+    #[cfg_attr(feature = "schema", schema(max_items = 1000))]
     ids: Option<Vec<IdSchema>>,
     /// How many pairs the key values may have. Pairs that Willow has set are not counted.
     key_count: Option<KeyCountSchema>,
     /// Only rules and overrides that apply to these key values.
     matching: Option<KeyValuesSchema>,
     /// The order: at most 8 keys. The id decides between equals.
-    #[schema(max_items = 8)]
+    #[cfg_attr(feature = "schema", schema(max_items = 8))]
     order_by: Option<Vec<OrderBy>>,
     /// The maximum number of results on a page. The default is 100, and the maximum is 1000. A larger number counts as
     /// 1000.
-    #[schema(minimum = 1)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1))]
     limit: Option<u32>,
     /// The `next_page_token` of the previous page. The rest of the query must be the same.
     page_token: Option<String>,
@@ -231,68 +238,71 @@ pub struct QuerySchema {
 }
 
 /// A part of a filter. All its fields must be true.
-#[derive(Debug, ToSchema)]
-#[schema(as = Filter, example = json!({"where": {"zone": {"in": ["a", "b"]}}}))]
-#[serde(deny_unknown_fields)]
+#[derive(Debug)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = Filter, example = json!({"where": {"zone": {"in": ["a", "b"]}}})))]
+#[cfg_attr(feature = "schema", serde(deny_unknown_fields))]
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct FilterSchema {
     /// Tests for the values of keys. All of them must be true.
     r#where: Option<BTreeMap<String, OpSchema>>,
     /// All of these must be true.
-    #[schema(no_recursion)]
+    #[cfg_attr(feature = "schema", schema(no_recursion))]
     and: Option<Vec<Self>>,
     /// At least one of these must be true.
-    #[schema(no_recursion)]
+    #[cfg_attr(feature = "schema", schema(no_recursion))]
     or: Option<Vec<Self>>,
     /// This must be false.
-    #[schema(no_recursion)]
+    #[cfg_attr(feature = "schema", schema(no_recursion))]
     not: Option<Box<Self>>,
 }
 
 /// Tests for the value of one key. All of them must be true.
-#[derive(Debug, ToSchema)]
-#[schema(as = Tests, example = json!({"gte": 4, "types": ["u8", "i64"]}))]
-#[serde(deny_unknown_fields)]
+#[derive(Debug)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = Tests, example = json!({"gte": 4, "types": ["u8", "i64"]})))]
+#[cfg_attr(feature = "schema", serde(deny_unknown_fields))]
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct OpSchema {
     /// The value is equal. Numbers are equal if their mathematical values are: `4` equals `{"u8": 4}`.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     eq: Option<Value>,
     /// The key exists, and its value is not equal.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     ne: Option<Value>,
     /// The value is of the same class, and less.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     lt: Option<Value>,
     /// The value is of the same class, and less or equal.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     lte: Option<Value>,
     /// The value is of the same class, and greater.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     gt: Option<Value>,
     /// The value is of the same class, and greater or equal.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     gte: Option<Value>,
     /// The value is equal to one of these.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     r#in: Option<Vec<Value>>,
     /// The value is a string that starts with this.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     prefix: Option<String>,
     /// `true` if the key must exist, `false` if it must not.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     exists: Option<bool>,
     /// `true` if the value must be the wildcard `any` itself, `false` if it must not.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     is_any: Option<bool>,
     /// The value has one of these types.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     types: Option<Vec<TypeSchema>>,
 }
 
 /// A type of values.
-#[derive(Debug, ToSchema)]
-#[schema(as = ValueType, rename_all = "lowercase")]
+#[derive(Debug)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = ValueType, rename_all = "lowercase"))]
 #[allow(missing_docs, reason = "their names say it")]
 pub enum TypeSchema {
     Bool,
@@ -311,22 +321,24 @@ pub enum TypeSchema {
 }
 
 /// How many pairs the key values may have. Give `min`, `max` or both.
-#[derive(Debug, ToSchema)]
-#[schema(as = KeyCount, example = json!({"min": 1, "max": 3}))]
-#[serde(deny_unknown_fields)]
+#[derive(Debug)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = KeyCount, example = json!({"min": 1, "max": 3})))]
+#[cfg_attr(feature = "schema", serde(deny_unknown_fields))]
 #[expect(dead_code, reason = "only its schema is used")]
 pub struct KeyCountSchema {
     /// At least this many.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     min: Option<u32>,
     /// At most this many.
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     max: Option<u32>,
 }
 
 /// How to pick.
-#[derive(Debug, ToSchema)]
-#[schema(as = Pick, rename_all = "snake_case")]
+#[derive(Debug)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(as = Pick, rename_all = "snake_case"))]
 pub enum PickSchema {
     /// At random. All matches have the same chance.
     Random,

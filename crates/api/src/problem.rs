@@ -1,12 +1,13 @@
 //! Errors as RFC 9457 describes them, with a stable code and facts.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "schema")]
+use crate::keys::IdSchema;
 use crate::{
     ErrorCode,
     chain::Chain,
-    keys::{Id, IdSchema, Revision},
+    keys::{Id, Revision},
     limiter::Blocking,
     lock::Holder,
 };
@@ -19,8 +20,9 @@ pub const CONTENT_TYPE: &str = "application/problem+json";
 const TEXT_BYTES: usize = 1024;
 
 /// Why a request failed (RFC 9457), with a stable code and the facts that belong to it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "type": "/docs/errors/LOCK_HELD", "title": "The lock is held", "status": 409, "code": "LOCK_HELD",
     "detail": "the lock is held; wait with wait_ms, or retry later", "retryable": true,
     "reason": "the lock is held", "advice": "wait with `wait_ms`, or retry later",
@@ -28,7 +30,7 @@ const TEXT_BYTES: usize = 1024;
     "holders": [{"owner": "deployer-7", "mode": "exclusive", "token": 17, "depth": 1, "held_for_ms": 1200,
                  "expires_in_ms": 28800}],
     "position": 1, "retry_after_ms": 28800
-}))]
+})))]
 pub struct Problem {
     /// The path of the page that explains this code, on the same server.
     #[serde(rename = "type")]
@@ -49,78 +51,79 @@ pub struct Problem {
 }
 
 /// Facts of a [`Problem`]. The code decides which of them are present.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct Facts {
     /// What has happened, without what to do. It comes with `advice`, and `detail` has both.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub reason: Option<String>,
     /// What to do. The fields, headers and endpoints of the API in it are in backticks, such as `` `wait_ms` `` and
     /// `` `POST /v1/queues` ``. So a client can show the names that its callers use for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub advice: Option<String>,
     /// The time after which a retry may succeed, in ms. The header `Retry-After` has the same time in seconds, rounded
     /// up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub retry_after_ms: Option<u64>,
     /// The field, parameter or header that is wrong. It is a path, such as `items[3].key_values`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub field: Option<String>,
     /// What the field may be, such as `1 to 1000`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub bounds: Option<String>,
     /// The lock concerned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub lock: Option<Id>,
     /// Who holds the lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub holders: Option<Vec<Holder>>,
     /// The position in the wait queue that the caller had, or would have had.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub position: Option<u32>,
     /// Every limit that does not have enough capacity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub denied_by: Option<Vec<Blocking>>,
     /// The request was refused without waiting, because it would deadlock. The cycle starts with what the request
     /// wants, and ends with its caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub circle: Option<Chain>,
     /// The item concerned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub item: Option<Id>,
     /// The conflicting resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub existing: Option<Id>,
     /// The current revision of the resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<u64>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<u64>))]
     pub current_revision: Option<Revision>,
     /// How much you can subtract from the counter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub available: Option<u64>,
     /// The maximum number of items that the queue may hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_items: Option<u64>,
     /// The maximum number of bytes that a body may have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_bytes: Option<u64>,
     /// The leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub leader: Option<u64>,
 }
 

@@ -1,40 +1,46 @@
 //! Queues: settings, life cycle, pauses, purge.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-pub use willow_model::words::{PauseKind, Position, RescheduleTo};
 
 use crate::{
     channel::QueryTaints,
-    keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revision},
+    keys::{Id, KeyValues, KeyValuesInput, Revision},
     limiter::Limit,
     object::present,
     options::with_item_options,
-    page::{QueryInput, QuerySchema},
+    page::QueryInput,
 };
+#[cfg(feature = "schema")]
+use crate::{
+    keys::{IdSchema, KeyValuesSchema},
+    page::QuerySchema,
+};
+
+pub use willow_model::words::{PauseKind, Position, RescheduleTo};
 
 /// Exponential backoff for retries: the delay before attempt n + 1 is `min(max_ms, initial_ms · factor^(n-1))`, then
 /// changed at random by up to ± `jitter` of itself. Parts that an item leaves out come from its queue. Parts that the
 /// queue leaves out, too, are as in the example.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1})))]
 pub struct Backoff {
     /// The first delay, in ms. With 0, the item is retried at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub initial_ms: Option<u64>,
     /// By this factor, each delay is longer than the one before: 1 to 1000, in steps of 0.001.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub factor: Option<f64>,
     /// The longest delay, in ms. At least `initial_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 31622400000_i64)]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub max_ms: Option<u64>,
     /// How much the delay varies at random, as a share of it: 0 to 1, in steps of 0.001.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 0, maximum = 1)]
+    #[cfg_attr(feature = "schema", schema(minimum = 0, maximum = 1))]
     pub jitter: Option<f64>,
 }
 
@@ -43,28 +49,29 @@ with_item_options! {
     /// `updatable`, have 5 `max_attempts`, a lease of 30 s, `priority` 0 and `weight` 1, and go to the `back` when they
     /// fail. Responses contain all options.
     #[derive(Copy, Default)]
-    #[schema(example = json!({
+    #[cfg_attr(feature = "schema", schema(example = json!({
         "updatable": false, "max_attempts": 5,
         "backoff": {"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1},
         "retry_position": "back", "lease_ms": 30000, "priority": 0, "weight": 1
-    }))]
+    })))]
     pub struct ItemDefaults {}
 }
 
 /// Adds a queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "name": "builds", "key_values": {"team": "ci"}, "max_items": 100000,
     "defaults": {"max_attempts": 3, "lease_ms": 60000}
-}))]
+})))]
 pub struct CreateQueueRequest {
     /// Unique among queues. 1 to 128 bytes; not a UUID.
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub name: String,
     /// Labels by which queries find the queue. They never change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
     /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
     /// which is the default.
@@ -77,7 +84,7 @@ pub struct CreateQueueRequest {
     /// The maximum number of bytes of its history. The default is 262144, which is enough for about a thousand entries.
     /// With 0, the queue has no history, and does not count its activity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 16777216)]
+    #[cfg_attr(feature = "schema", schema(maximum = 16777216))]
     pub history_bytes: Option<u64>,
     /// Options for items that do not set them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -85,7 +92,7 @@ pub struct CreateQueueRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
@@ -106,9 +113,10 @@ impl CreateQueueRequest {
 }
 
 /// Replaces all settings of a queue. Those that you leave out get their default.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"max_items": 200000, "defaults": {"max_attempts": "unlimited"}}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"max_items": 200000, "defaults": {"max_attempts": "unlimited"}})))]
 pub struct UpdateQueueRequest {
     /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
     /// which is the default.
@@ -121,7 +129,7 @@ pub struct UpdateQueueRequest {
     /// The maximum number of bytes of its history. If you leave it out, it stays as it is, because older clients do not
     /// know it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(maximum = 16777216)]
+    #[cfg_attr(feature = "schema", schema(maximum = 16777216))]
     pub history_bytes: Option<u64>,
     /// Options for items that do not set them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -129,43 +137,45 @@ pub struct UpdateQueueRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Changes some settings of a queue. Those that you leave out stay as they are.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"max_items": 300000, "defaults": {"priority": 5, "backoff": {"max_ms": 120000}}}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"max_items": 300000, "defaults": {"priority": 5, "backoff": {"max_ms": 120000}}})))]
 pub struct PatchQueueRequest {
     /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_items: Option<Limit>,
     /// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are
     /// the oldest of the identity that has added the most.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_dead_letters: Option<u64>,
     /// The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(nullable = false, maximum = 16777216)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, maximum = 16777216))]
     pub history_bytes: Option<u64>,
     /// Options for items that do not set them. Those that you leave out here stay as they are, also inside `backoff`.
     /// An option cannot be `null`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub defaults: Option<ItemDefaults>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// A queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad96", "name": "builds", "key_values": {"team": "ci"},
     "max_items": 100000, "max_dead_letters": 10000, "history_bytes": 262144,
     "defaults": {"updatable": false, "max_attempts": 3,
@@ -173,36 +183,36 @@ pub struct PatchQueueRequest {
                  "retry_position": "back", "lease_ms": 60000, "priority": 0, "weight": 1},
     "revision": 5, "state": "active", "pauses": [], "counts": {"waiting": 12, "delayed": 1, "in_flight": 3},
     "channels": 4, "dead_letters": 0, "consumers_waiting": 0
-}))]
+})))]
 pub struct Queue {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The name of its space. Only in lists that have queues of several spaces: those about all spaces, and those with
     /// isolated queues.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub space: Option<String>,
     /// Its name.
     pub name: String,
     /// Its labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValues>,
     /// The maximum number of items that it may hold. Absent if there is no such limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_items: Option<u64>,
     /// The maximum number of dead letters that it keeps.
     pub max_dead_letters: u64,
     /// The maximum number of bytes of its history. Only in responses about a single queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub history_bytes: Option<u64>,
     /// Options for items that do not set them.
     pub defaults: ItemDefaults,
     /// Revision of its last change; also the `ETag`.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// Its state.
     pub state: QueueState,
@@ -222,7 +232,8 @@ pub struct Queue {
 }
 
 /// The state of a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum QueueState {
     /// It hands out items and takes new ones. If it has `pauses`, this is not true for the channels that they select.
@@ -236,7 +247,8 @@ pub enum QueueState {
 }
 
 /// How many items are in each state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ItemCounts {
     /// They can be delivered.
     pub waiting: u64,
@@ -247,50 +259,54 @@ pub struct ItemCounts {
 }
 
 /// A pause or a drain of a queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct StandingPause {
     /// What stops.
     pub kind: PauseKind,
     /// The channels that it applies to. Absent for the whole queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
 }
 
 /// The queue is being deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"state": "deleting"}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"state": "deleting"})))]
 pub struct DeletingReply {
     /// Always `deleting`. The queue is gone for callers, and Willow removes its contents in the background.
     pub state: QueueState,
 }
 
 /// Pauses, drains or resumes the whole queue, or the channels that match.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}})))]
 pub struct QueueActionRequest {
     /// Selects channels. Leave it out for the whole queue. Only the filter of the query matters here. A pause also
     /// applies to channels that are created later. To end it, send the same query again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Removes all items of a queue, or those that match.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "dry_run": true}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "dry_run": true})))]
 pub struct RemoveItemsRequest {
     /// Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. `ids` are those of
     /// channels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// Changes nothing. The response says how many items would be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -298,25 +314,26 @@ pub struct RemoveItemsRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Brings items forward: one, all that match, or all of the queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"to": "front", "query": {"where": {"branch": {"eq": "main"}}}}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"to": "front", "query": {"where": {"branch": {"eq": "main"}}}})))]
 pub struct RescheduleRequest {
     /// Where to.
     pub to: RescheduleTo,
     /// Only this item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<IdSchema>))]
     pub item: Option<Id>,
     /// Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. `ids` are those of
     /// channels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// Changes nothing. The response says how many items would be brought forward.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -324,13 +341,14 @@ pub struct RescheduleRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Items were brought forward.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"items": 12, "continuing": false}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"items": 12, "continuing": false})))]
 pub struct RescheduleReply {
     /// How many items so far. Items in flight do not count.
     pub items: u64,
@@ -339,8 +357,9 @@ pub struct RescheduleReply {
 }
 
 /// The queue, or a part of it, is paused or is being drained.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"unknown_keys": ["brnach"]}))]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"unknown_keys": ["brnach"]})))]
 pub struct PauseReply {
     /// Keys in the query that no channel of the queue has yet. Check their spelling. At most 8 keys of a query are
     /// checked.
@@ -349,8 +368,9 @@ pub struct PauseReply {
 }
 
 /// Items were removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"items": 12, "continuing": false}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"items": 12, "continuing": false})))]
 pub struct RemovedReply {
     /// How many items were removed so far.
     pub items: u64,
@@ -359,17 +379,18 @@ pub struct RemovedReply {
 }
 
 /// Moves dead letters back to their channels, or removes them.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "max_items": 100}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "max_items": 100})))]
 pub struct DeadLetterActionRequest {
     /// Selects dead letters. Leave it out for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<QuerySchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
     /// At most this many, 1 to 1000; 1000 when absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(minimum = 1, maximum = 1000)]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub max_items: Option<u32>,
     /// Changes nothing. The response says how many dead letters this would affect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -377,13 +398,14 @@ pub struct DeadLetterActionRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// Dead letters were moved back to their channels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"items": 3, "more": false}))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"items": 3, "more": false})))]
 pub struct RedriveReply {
     /// How many were moved.
     pub items: u64,
@@ -392,19 +414,21 @@ pub struct RedriveReply {
 }
 
 /// An empty response. The request has succeeded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({}))]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({})))]
 pub struct DoneReply {}
 
 /// A worker that waits for items of a queue.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "consumer": "worker-7", "query": "os = \"linux\"", "max_items": 1, "waits_ms": 12000, "ends_in_ms": 18000
-}))]
+})))]
 pub struct WaitingConsumer {
     /// The name that it gave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub consumer: Option<String>,
     /// The query for the channels that it wants items of. Empty if it takes all.
     pub query: String,

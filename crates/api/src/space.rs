@@ -1,56 +1,59 @@
 //! Spaces: separate sets of locks, limits and queues in one cluster.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+
 pub use willow_model::words::SpaceState;
 
 /// Adds a space.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"name": "team-a"}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"name": "team-a"})))]
 pub struct CreateSpaceRequest {
     /// Unique in the cluster. 1 to 64 letters, digits, `-`, `_` and `.`. The first one is a letter or a digit.
-    #[schema(min_length = 1, max_length = 64)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 64))]
     pub name: String,
     /// Idempotency key: a retry with the same id is not applied twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 crate::object::object!(CreateSpaceRequest);
 
 /// Gives a space dedicated nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"nodes": [4, 5, 6]}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"nodes": [4, 5, 6]})))]
 pub struct IsolateSpaceRequest {
     /// The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
     /// the fewest groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 7)]
+    #[cfg_attr(feature = "schema", schema(max_items = 7))]
     pub nodes: Vec<u64>,
     /// Idempotency key: a retry with the same id is not applied twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 crate::object::object!(IsolateSpaceRequest);
 
 /// Gives a queue its own space and dedicated nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"space": "nightly-builds", "nodes": [4, 5, 6], "copy_rules": true}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"space": "nightly-builds", "nodes": [4, 5, 6], "copy_rules": true})))]
 pub struct IsolateQueueRequest {
     /// The name of the new space. By default, it has the name of the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 64)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 64))]
     pub space: Option<String>,
     /// The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
     /// the fewest groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(max_items = 7)]
+    #[cfg_attr(feature = "schema", schema(max_items = 7))]
     pub nodes: Vec<u64>,
     /// Some rules may count the items of the queue together with others. This gives the queue its own copies, so that it
     /// can use each of these limits alone. Without this, such rules prevent the move.
@@ -58,15 +61,16 @@ pub struct IsolateQueueRequest {
     pub copy_rules: bool,
     /// Idempotency key: a retry with the same id is not applied twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 crate::object::object!(IsolateQueueRequest);
 
 /// A space.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"name": "team-a", "number": 3, "group": 1, "state": "active"}))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"name": "team-a", "number": 3, "group": 1, "state": "active"})))]
 pub struct Space {
     /// Its name.
     pub name: String,
@@ -76,23 +80,24 @@ pub struct Space {
     pub group: u32,
     /// The new group that its data is moving to. Absent if it is not moving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub moving_to: Option<u32>,
     /// Its state.
     pub state: SpaceState,
     /// The queue for which the space was made, when it was isolated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue: Option<String>,
     /// The space that the queue comes from. Requests that name the queue there are forwarded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue_from: Option<String>,
 }
 
 /// All spaces.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({"spaces": [{"name": "default", "number": 0, "group": 1, "state": "active"}]}))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"spaces": [{"name": "default", "number": 0, "group": 1, "state": "active"}]})))]
 pub struct Spaces {
     /// By name. `default` always exists.
     pub spaces: Vec<Space>,

@@ -8,7 +8,7 @@
 //! of the API are converted here and nowhere else. An exhaustive match gives each refusal its error code. Metrics and
 //! the access log never contain keys, names or sessions of users.
 #![warn(missing_docs)]
-#![allow(unused_qualifications, reason = "the macros of utoipa expand to qualified paths")]
+#![cfg_attr(test, allow(unused_qualifications, reason = "the macros of utoipa expand to qualified paths"))]
 
 mod access;
 mod app;

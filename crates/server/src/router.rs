@@ -57,7 +57,7 @@ pub(crate) fn pages() -> Router {
         .route("/console.css", get(console::style))
         .layer(CompressionLayer::new().quality(CompressionLevel::Default));
     Router::new()
-        .route("/v1/openapi.json", get(|| async { text("application/json", openapi::json_31()) }))
+        .route("/v1/openapi.json", get(|| async { text("application/json", openapi::JSON_31) }))
         .route("/v1/openapi-3.0.json", get(|| async { text("application/json", openapi::json_30()) }))
         .route("/docs", get(|| async { text(HTML, pages::reference()) }))
         .route("/docs/errors", get(|| async { text(HTML, pages::error_index()) }))

@@ -1,21 +1,23 @@
 //! What is used of each limit.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::{CalendarPeriod, Limit, RuleMode};
-use crate::keys::{Id, IdSchema, KeyValues, KeyValuesSchema};
+use crate::keys::{Id, KeyValues};
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
 
 /// The count of a limit for one combination of values.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "rule": "0190163d-8694-739b-aea5-966c26f8ad92", "rule_name": "one-build-per-branch", "mode": "enforce",
     "key_values": {"repo": "willow", "branch": "main"}, "used": 3, "limit": 4, "fullness": 75, "waiting": 2,
     "held_back": 40
-}))]
+})))]
 pub struct Bucket {
     /// The id of the rule.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub rule: Id,
     /// The rule's name.
     pub rule_name: String,
@@ -23,14 +25,14 @@ pub struct Bucket {
     pub mode: RuleMode,
     /// The id of the override, unless the limit is the rule's own.
     #[serde(default, rename = "override", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, value_type = Option<IdSchema>)]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub override_: Option<Id>,
     /// The override's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub override_name: Option<String>,
     /// The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// The amount in use. If there is a window, this has started within it.
     pub used: u64,
@@ -38,15 +40,15 @@ pub struct Bucket {
     pub limit: Limit,
     /// The length of the window, in ms, if the rule has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub per_ms: Option<u64>,
     /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub each: Option<CalendarPeriod>,
     /// How much of the limit is used, in percent. Absent if it is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub fullness: Option<u64>,
     /// How many callers and channels wait for capacity in this bucket.
     pub waiting: u64,

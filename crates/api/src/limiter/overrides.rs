@@ -1,24 +1,26 @@
 //! Overrides of a rule. Some of them are shares: they guarantee a part of the limit, and replace nothing.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::{CalendarPeriod, Limit, RuleState};
-use crate::keys::{Id, IdSchema, KeyValues, KeyValuesInput, KeyValuesSchema, Revision};
+use crate::keys::{Id, KeyValues, KeyValuesInput, Revision};
+#[cfg(feature = "schema")]
+use crate::keys::{IdSchema, KeyValuesSchema};
 
 /// Adds an override to a rule.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({
+#[cfg_attr(feature = "schema", schema(example = json!({
     "name": "main-is-free", "key_values": {"repo": {"any": true}, "branch": "main"}, "limit": "unlimited"
-}))]
+})))]
 pub struct CreateOverrideRequest {
     /// Unique among the rule's overrides. 1 to 128 bytes; not a UUID.
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub name: String,
     /// The override applies to counters with these key values. It must have all keys of the rule. Where the rule has a
     /// value other than `any`, the override must have the same value. Only `_willow_queue_waiting` can be left out.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
     /// The limit of each bucket. For a share, it is `"unlimited"`, because the limit of the rule applies.
     pub limit: Limit,
@@ -29,7 +31,7 @@ pub struct CreateOverrideRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
@@ -48,17 +50,18 @@ impl CreateOverrideRequest {
 }
 
 /// Replaces an override's limit, and its name if given.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[schema(example = json!({"limit": 8}))]
+#[cfg_attr(feature = "schema", schema(example = json!({"limit": 8})))]
 pub struct UpdateOverrideRequest {
     /// The new name. Leave it out to keep the old one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub name: Option<String>,
     /// Must be the key values of the override, because these never change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<KeyValuesSchema>)]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
     /// New limit. For a share, it is `"unlimited"`.
     pub limit: Limit,
@@ -68,43 +71,44 @@ pub struct UpdateOverrideRequest {
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(min_length = 1, max_length = 128)]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
 }
 
 /// An override of a rule.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-#[schema(example = json!({
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
     "id": "0190163d-8694-739b-aea5-966c26f8ad93", "rule": "0190163d-8694-739b-aea5-966c26f8ad92",
     "name": "main-is-free", "key_values": {"repo": {"any": true}, "branch": "main"}, "limit": "unlimited",
     "state": "active", "revision": 4, "overlaps": []
-}))]
+})))]
 pub struct Override {
     /// Its id.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The id of its rule.
-    #[schema(value_type = IdSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub rule: Id,
     /// Its name.
     pub name: String,
     /// The key values of the counters that it applies to.
-    #[schema(value_type = KeyValuesSchema)]
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// The limit of each bucket.
     pub limit: Limit,
     /// The length of the window of its rule, in ms, if that has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub per_ms: Option<u64>,
     /// The calendar period that is the window, instead of `per_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub each: Option<CalendarPeriod>,
     /// Whether it is active.
     pub state: RuleState,
     /// Revision of its last change; also the `ETag`.
-    #[schema(value_type = u64)]
+    #[cfg_attr(feature = "schema", schema(value_type = u64))]
     pub revision: Revision,
     /// A warning after its creation: the names of other overrides of this rule that may apply to the same counters. All
     /// of them are enforced. There are at most 100 names. Willow checks the first 1,000 overrides of the rule, or fewer
@@ -112,15 +116,15 @@ pub struct Override {
     pub overlaps: Vec<String>,
     /// If this is a share: how much of the rule's limit is guaranteed to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub guarantee: Option<u64>,
     /// What the share uses now. Absent if the rule has a bucket for each value of a key: then see the list of buckets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub used: Option<u64>,
     /// How much of this is beyond its guarantee, and so borrowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub borrowed: Option<u64>,
 }
 

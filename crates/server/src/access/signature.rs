@@ -17,6 +17,7 @@ pub(crate) enum Callers {
 
 impl Callers {
     /// Its name in the API document.
+    #[cfg(test)]
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Everybody => "public",

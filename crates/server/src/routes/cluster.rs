@@ -3,7 +3,6 @@
 use axum::{body::Body, response::Response};
 use http::{HeaderValue, StatusCode, header};
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
 use willow_api::{
     Consistency, ErrorCode, Id, Problem,
     cluster::{Cluster, LeaderReply, LeavingReply, TransferLeaderRequest},
@@ -73,17 +72,19 @@ pub(crate) async fn transfer_leader(
 }
 
 /// A backup for `willow server --restore`.
-#[derive(ToSchema)]
+#[cfg(test)]
+#[derive(utoipa::ToSchema)]
 #[schema(value_type = String, format = Binary)]
 pub(super) struct BackupFile(#[allow(dead_code, reason = "only its schema is used")] Vec<u8>);
 
 /// Query parameters of a backup.
-#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct BackupParams {
     /// Only these spaces, separated by commas. `default` can be one of them. The default is all spaces.
-    #[param(value_type = String, example = "default")]
+    #[cfg_attr(test, param(value_type = String, example = "default"))]
     spaces: Commas<String>,
 }
 

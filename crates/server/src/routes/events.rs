@@ -2,7 +2,6 @@
 
 use http::HeaderMap;
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use crate::{
     access::{Allowed, Credentials, LocksRead, QueuesRead},
@@ -12,16 +11,17 @@ use crate::{
 };
 
 /// Query parameters of a stream of events.
-#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct StreamParams {
     /// Only what matches this query, in the text form of the query language. It can have only conditions, and only for key
     /// values. The default is everything.
-    #[param(example = "repo = \"willow\"")]
+    #[cfg_attr(test, param(example = "repo = \"willow\""))]
     query: String,
     /// The stream ends after this time, in ms. Continue it then. The default is no limit.
-    #[param(nullable = false, example = 1000)]
+    #[cfg_attr(test, param(nullable = false, example = 1000))]
     timeout_ms: Option<u64>,
 }
 

@@ -2,7 +2,6 @@
 
 use http::StatusCode;
 use serde::Deserialize;
-use utoipa::IntoParams;
 use willow_api::{
     Consistency, ErrorCode, Id, Problem, QueryInput,
     item::{
@@ -38,13 +37,14 @@ use crate::{
 };
 
 /// Query parameters of a lookup of items.
-#[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct DataParams {
     /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
     /// before the request. With `stale`, it may be out of date.
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     pub(crate) consistency: Consistency,
     /// Whether to include the data of the items. Then a page may have fewer items.
     pub(crate) data: bool,
@@ -335,18 +335,19 @@ pub(crate) async fn cancel_item(
 }
 
 /// Query parameters of a lookup of live items.
-#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct ItemParams {
     /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
     /// before the request. With `stale`, it may be out of date.
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     consistency: Consistency,
     /// Whether to include the data of the items. Then a page may have fewer items.
     data: bool,
     /// Only items in these states: `waiting`, `delayed`, `in_flight`, separated by commas. The default is all of them.
-    #[param(value_type = String, example = "waiting,in_flight")]
+    #[cfg_attr(test, param(value_type = String, example = "waiting,in_flight"))]
     states: Commas<ItemState>,
 }
 
@@ -414,12 +415,13 @@ pub(super) async fn read_until<T, F: Future<Output = Result<T, Failure>>>(
 }
 
 /// Query parameters of a wait for a result.
-#[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct ResultParams {
     /// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait for the result.
-    #[param(example = 0, maximum = 60000)]
+    #[cfg_attr(test, param(example = 0, maximum = 60000))]
     wait_ms: u64,
 }
 

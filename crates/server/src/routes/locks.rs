@@ -1,7 +1,6 @@
 //! Locks.
 
 use serde::Deserialize;
-use utoipa::IntoParams;
 use willow_api::{
     Consistency, ErrorCode, Id, Problem, QueryInput,
     lock::{
@@ -99,15 +98,16 @@ pub(crate) async fn get_lock(
 }
 
 /// Query parameters of a force-release.
-#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct ForceParams {
     /// Who force-releases the lock, for the log. At most 256 bytes. With access control, this is always the caller.
-    #[param(max_length = 256, nullable = false)]
+    #[cfg_attr(test, param(max_length = 256, nullable = false))]
     by: Option<String>,
     /// Why the lock is force-released, for the audit log. At most 256 bytes.
-    #[param(max_length = 256, nullable = false)]
+    #[cfg_attr(test, param(max_length = 256, nullable = false))]
     reason: Option<String>,
 }
 

@@ -33,16 +33,16 @@ pub(crate) mod taints;
 pub(crate) mod watch;
 
 use serde::Deserialize;
-use utoipa::IntoParams;
 use willow_api::Consistency;
 
 /// Query parameters of a read.
-#[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct ReadParams {
     /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
     /// before the request. With `stale`, it may be out of date.
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     pub(crate) consistency: Consistency,
 }

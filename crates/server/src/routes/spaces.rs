@@ -2,7 +2,6 @@
 
 use http::StatusCode;
 use serde::Deserialize;
-use utoipa::IntoParams;
 use willow_api::{
     Consistency,
     space::{CreateSpaceRequest, Spaces},
@@ -45,13 +44,14 @@ pub(crate) async fn get_space(app: Allowed<SpacesRead, SpaceList>, Args(name): A
 }
 
 /// Query parameters of the deletion of a space.
-#[derive(Clone, Copy, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
 #[serde(default, deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct DeleteParams {
     /// Delete the space even if its nodes are lost. If they are running but unreachable, they may still serve callers of
     /// the deleted space for some time.
-    #[param(required = false)]
+    #[cfg_attr(test, param(required = false))]
     force: bool,
 }
 

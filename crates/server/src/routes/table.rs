@@ -15,7 +15,7 @@ use std::{collections::BTreeSet, sync::LazyLock};
 
 use axum::response::Response;
 use http::Method;
-use utoipa::openapi::OpenApi;
+#[cfg(test)]
 use willow_api::ErrorCode;
 use willow_core::access::Permission;
 
@@ -39,6 +39,7 @@ pub(crate) struct Endpoint {
     /// Whether the call can be made without its body. This means the same as `{}`.
     pub(crate) has_optional_body: bool,
     /// The errors that this call can have. Those that all calls of its kind can have are added in `openapi`.
+    #[cfg(test)]
     pub(crate) errors: &'static [ErrorCode],
     /// Gives a call to the handler.
     pub(crate) answer: fn(Box<Call>) -> BoxFuture<'static, Response>,
@@ -48,7 +49,8 @@ pub(crate) struct Endpoint {
 struct Part {
     endpoints: &'static [Endpoint],
     /// Makes their part of the API document.
-    document: fn() -> OpenApi,
+    #[cfg(test)]
+    document: fn() -> utoipa::openapi::OpenApi,
 }
 
 /// What a call changes.
@@ -204,6 +206,7 @@ macro_rules! endpoints {
         }
     )+) => {
         /// What the API document says about each call. Only the macro of utoipa reads these functions.
+        #[cfg(test)]
         mod documented {
             #![allow(dead_code, reason = "they only carry the attributes")]
             use super::*;
@@ -220,12 +223,14 @@ macro_rules! endpoints {
             pub(super) struct Document;
         }
 
-        pub(super) static PART: super::Part =
-            super::Part { endpoints: ENDPOINTS, document: <documented::Document as utoipa::OpenApi>::openapi };
+        pub(super) static PART: super::Part = super::Part {
+            endpoints: ENDPOINTS,
+            #[cfg(test)]
+            document: <documented::Document as utoipa::OpenApi>::openapi,
+        };
 
         static ENDPOINTS: &[super::Endpoint] = {
             use http::Method;
-            use willow_api::ErrorCode;
 
             use super::{Effect, Endpoint, Reply, Time};
             use crate::access::Signature;
@@ -238,7 +243,8 @@ macro_rules! endpoints {
                 time: Time::$time,
                 reply: Reply::$reply,
                 has_optional_body: is_optional!($($($body)+)?),
-                errors: &[$(ErrorCode::$error),*],
+                #[cfg(test)]
+                errors: &[$(willow_api::ErrorCode::$error),*],
                 answer: |call| crate::extract::Handler::answer(crate::routes::$module::$handler, call),
             }),+]
         };
@@ -273,8 +279,9 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
 }
 
 /// What the rows say in the API document.
-pub(crate) fn document() -> OpenApi {
-    PARTS.iter().fold(OpenApi::default(), |document, part| document.merge_from((part.document)()))
+#[cfg(test)]
+pub(crate) fn document() -> utoipa::openapi::OpenApi {
+    PARTS.iter().fold(utoipa::openapi::OpenApi::default(), |document, part| document.merge_from((part.document)()))
 }
 
 /// Finds the row of a request. `path` does not name a space.

@@ -52,7 +52,7 @@ impl Guarded {
 
 /// Path, method and permission of every call in the document.
 pub(super) fn calls() -> Vec<(String, Method, String)> {
-    let document = openapi::document();
+    let document = openapi::generate::document();
     let mut calls = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {

@@ -113,7 +113,7 @@ async fn every_bound_of_the_document_holds() {
         let admin = json!({"name": name, "grants": [{"allow": ["admin"]}]});
         server.token = server.post("/v1/access/identities", &admin).await.ok(201)["token"].as_str().unwrap().to_owned();
     }
-    let document = Document(openapi::document());
+    let document = Document(openapi::generate::document());
     let mut wrong = Vec::new();
     for (path, item) in document.0["paths"].as_object().unwrap() {
         for (method, operation) in item.as_object().unwrap() {

@@ -9,7 +9,7 @@ use crate::openapi;
 #[test]
 fn the_checked_in_document_is_that_of_the_code() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../api/openapi.json");
-    let now = openapi::pretty(&openapi::published());
+    let now = openapi::pretty(&openapi::generate::published());
     if std::env::var_os("REWRITE").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, &now).unwrap();
@@ -19,8 +19,17 @@ fn the_checked_in_document_is_that_of_the_code() {
 }
 
 #[test]
+fn the_served_documents_are_those_of_the_code() {
+    // The file is being replaced, and the next build embeds it.
+    if std::env::var_os("REWRITE").is_none() {
+        let (served, generated) = (openapi::document(), openapi::generate::document());
+        assert!(openapi::pretty(&served) == openapi::pretty(&generated), "the embedded document differs");
+    }
+}
+
+#[test]
 fn every_call_has_a_summary_a_tag_and_its_own_id() {
-    let document = openapi::document();
+    let document = openapi::generate::document();
     let mut ids = BTreeSet::new();
     let mut calls = 0;
     for (path, item) in document["paths"].as_object().unwrap() {
@@ -37,7 +46,7 @@ fn every_call_has_a_summary_a_tag_and_its_own_id() {
 
 #[test]
 fn shared_responses_resolve_to_the_inline_ones() {
-    let mut document = openapi::published();
+    let mut document = openapi::generate::published();
     let shared = document["components"].as_object_mut().unwrap().remove("responses").unwrap();
     for item in document["paths"].as_object_mut().unwrap().values_mut() {
         for operation in item.as_object_mut().unwrap().values_mut() {
@@ -49,7 +58,7 @@ fn shared_responses_resolve_to_the_inline_ones() {
             }
         }
     }
-    assert!(document == openapi::document(), "sharing has changed a response");
+    assert!(document == openapi::generate::document(), "sharing has changed a response");
 }
 
 #[test]
@@ -67,7 +76,7 @@ fn every_reference_leads_somewhere() {
             _ => {}
         }
     }
-    for document in [openapi::published(), openapi::document_30()] {
+    for document in [openapi::generate::published(), openapi::document_30()] {
         visit(&document, &document);
     }
 }

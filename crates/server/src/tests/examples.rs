@@ -20,7 +20,7 @@ struct Walk {
 
 impl Walk {
     async fn new() -> Self {
-        let document = openapi::document();
+        let document = openapi::generate::document();
         let items = document["paths"].as_object().unwrap().values().flat_map(|item| item.as_object().unwrap().values());
         let left = items.map(|operation| operation["operationId"].as_str().unwrap().to_owned()).collect();
         Self { server: Harness::start().await, document, left, token: None }

@@ -240,7 +240,7 @@ impl Reply {
 
 /// Whether the API has a call, a field or a header with this name.
 fn is_in_api(name: &str) -> bool {
-    static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::generate::document);
     static TEXT: LazyLock<String> = LazyLock::new(|| DOCUMENT.to_string());
     match name.split_once(" /") {
         Some((method, path)) => DOCUMENT["paths"][format!("/{path}")][method.to_lowercase()].is_object(),

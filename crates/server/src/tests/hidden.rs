@@ -44,7 +44,7 @@ async fn hidden_queues_and_spaces_look_like_absent_ones() {
         ("of-space", json!({"allow": ["operator"], "space": "own"})),
         ("of-nothing", json!({"allow": ["metrics.read"]})),
     ];
-    let document = openapi::document();
+    let document = openapi::generate::document();
     let id = "0190163d-8694-739b-aea5-966c26f8ad91";
     for (name, grant) in grants {
         let token = guarded.add(name, grant).await;

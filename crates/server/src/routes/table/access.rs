@@ -1,5 +1,6 @@
 //! Access control.
 
+#[cfg(test)]
 use willow_api::{
     access::{
         AccessList, CanReply, CanRequest, CreateIdentityRequest, CreateTokenRequest, DeletedIdentity, Identity,

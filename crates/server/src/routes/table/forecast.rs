@@ -1,8 +1,11 @@
 //! Forecasts.
 
+#[cfg(test)]
 use willow_api::forecast::{ItemStart, ItemStarts, ItemStartsRequest, WhatIfReply, WhatIfRequest};
 
-use crate::{access::QueuesRead, routes::ReadParams};
+use crate::access::QueuesRead;
+#[cfg(test)]
+use crate::routes::ReadParams;
 
 endpoints! { "queue"
     /// Estimate when an item will start

@@ -1,5 +1,6 @@
 //! Items.
 
+#[cfg(test)]
 use willow_api::{
     Page,
     chain::Chain,
@@ -21,13 +22,12 @@ use willow_api::{
     },
 };
 
-use crate::{
-    access::{ItemsAdd, ItemsTake, QueuesManage, QueuesRead},
-    routes::{
-        ReadParams,
-        events::StreamParams,
-        items::{DataParams, ItemParams, ResultParams},
-    },
+use crate::access::{ItemsAdd, ItemsTake, QueuesManage, QueuesRead};
+#[cfg(test)]
+use crate::routes::{
+    ReadParams,
+    events::StreamParams,
+    items::{DataParams, ItemParams, ResultParams},
 };
 
 endpoints! { "queue"

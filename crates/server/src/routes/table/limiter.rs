@@ -1,5 +1,6 @@
 //! Rules, counters and holds.
 
+#[cfg(test)]
 use willow_api::{
     Page,
     facets::{FacetsReply, FacetsRequest},
@@ -13,10 +14,9 @@ use willow_api::{
     queue::DoneReply,
 };
 
-use crate::{
-    access::{LimitsManage, LimitsRead, LimitsUse},
-    routes::ReadParams,
-};
+use crate::access::{LimitsManage, LimitsRead, LimitsUse};
+#[cfg(test)]
+use crate::routes::ReadParams;
 
 endpoints! { "limiter"
     /// Create a rule

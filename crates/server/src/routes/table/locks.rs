@@ -1,5 +1,6 @@
 //! Locks and sessions.
 
+#[cfg(test)]
 use willow_api::{
     Page,
     chain::Chain,
@@ -13,10 +14,9 @@ use willow_api::{
     page::QuerySchema,
 };
 
-use crate::{
-    access::{LocksForce, LocksRead, LocksUse},
-    routes::{ReadParams, events::StreamParams, locks::ForceParams},
-};
+use crate::access::{LocksForce, LocksRead, LocksUse};
+#[cfg(test)]
+use crate::routes::{ReadParams, events::StreamParams, locks::ForceParams};
 
 endpoints! { "locks"
     /// Acquire locks

@@ -1,5 +1,6 @@
 //! People log in at a provider.
 
+#[cfg(test)]
 use willow_api::{
     login::{
         BeginLoginReply, BeginLoginRequest, FinishLoginRequest, LogOutReply, Login, Provider, ProviderList,

@@ -1,5 +1,6 @@
 //! The cluster, and what concerns everything.
 
+#[cfg(test)]
 use willow_api::{
     calls::{CallsReply, CallsRequest},
     chain::Deadlocks,
@@ -10,12 +11,11 @@ use willow_api::{
     request::{CancelReply, CancelRequest},
 };
 
-use crate::{
-    access::{ClusterBackup, ClusterManage, ClusterRead, Nothing, Public},
-    routes::{
-        ReadParams,
-        cluster::{BackupFile, BackupParams},
-    },
+use crate::access::{ClusterBackup, ClusterManage, ClusterRead, Nothing, Public};
+#[cfg(test)]
+use crate::routes::{
+    ReadParams,
+    cluster::{BackupFile, BackupParams},
 };
 
 endpoints! { "operations"

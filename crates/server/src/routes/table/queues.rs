@@ -1,5 +1,6 @@
 //! Queues and their channels.
 
+#[cfg(test)]
 use willow_api::{
     Page,
     channel::{
@@ -17,10 +18,9 @@ use willow_api::{
     space::{IsolateQueueRequest, Space},
 };
 
-use crate::{
-    access::{QueuesManage, QueuesRead, SpacesManage},
-    routes::ReadParams,
-};
+use crate::access::{QueuesManage, QueuesRead, SpacesManage};
+#[cfg(test)]
+use crate::routes::ReadParams;
 
 endpoints! { "queue"
     /// Create a queue

@@ -1,11 +1,11 @@
 //! Spaces.
 
+#[cfg(test)]
 use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, Space, Spaces};
 
-use crate::{
-    access::{SpacesManage, SpacesRead},
-    routes::spaces::DeleteParams,
-};
+use crate::access::{SpacesManage, SpacesRead};
+#[cfg(test)]
+use crate::routes::spaces::DeleteParams;
 
 endpoints! { "spaces"
     /// Create a space
