@@ -36,6 +36,10 @@ pub(crate) struct Endpoint {
     pub(crate) effect: Effect,
     pub(crate) time: Time,
     pub(crate) reply: Reply,
+    /// Whether clients batch it in `POST /v1/calls` by themselves. They do for the frequent endpoints among those that a
+    /// batch accepts. Clients read this from the API document.
+    #[cfg(test)]
+    pub(crate) is_batched: bool,
     /// Whether the call can be made without its body. This means the same as `{}`.
     pub(crate) has_optional_body: bool,
     /// The errors that this call can have. Those that all calls of its kind can have are added in `openapi`.
@@ -200,6 +204,7 @@ macro_rules! endpoints {
         $(#[$($about:tt)+])+
         $method:ident $path:tt $module:ident::$handler:ident {
             allowed: $allowed:ident, effect: $effect:ident, time: $time:ident, reply: $reply:ident,
+            batched: $batched:literal,
             parameters: [$($parameters:tt)*], body: [$($($body:tt)+)?],
             answers: $([$status:tt $description:tt $($answer:tt)+])+,
             errors: [$($error:ident),* $(,)?],
@@ -242,6 +247,8 @@ macro_rules! endpoints {
                 effect: Effect::$effect,
                 time: Time::$time,
                 reply: Reply::$reply,
+                #[cfg(test)]
+                is_batched: $batched,
                 has_optional_body: is_optional!($($($body)+)?),
                 #[cfg(test)]
                 errors: &[$(willow_api::ErrorCode::$error),*],
@@ -404,6 +411,13 @@ mod tests {
         ] {
             let endpoint = find(&method, path).unwrap();
             assert_eq!(endpoint.is_audited(), is_audited, "{method} {path}");
+        }
+    }
+
+    #[test]
+    fn the_server_accepts_every_batched_route_in_a_batch() {
+        for endpoint in all().filter(|endpoint| endpoint.is_batched) {
+            assert!(endpoint.may_be_carried(), "{} {}", endpoint.method, endpoint.path);
         }
     }
 

@@ -35,7 +35,7 @@ endpoints! { "queue"
     ///
     /// Removes waiting and delayed items: all of the queue, or those that match. Items in flight stay.
     post "/v1/queues/{queue}/purge" bulk::purge_queue {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<RemoveItemsRequest>],
         answers: [200 "The items were removed" RemovedReply],
         errors: [InvalidQuery, QueueNotFound, QueueDeleting],
@@ -45,7 +45,7 @@ endpoints! { "queue"
     ///
     /// Lists the dead-letter queue: items that had their last attempt, or expired.
     post "/v1/queues/{queue}/dead-letters/query" queues::query_dead_letters {
-        allowed: QueuesRead, effect: Queries, time: Long, reply: Large,
+        allowed: QueuesRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [DataParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Item>],
         errors: [QueueNotFound, InvalidQuery, PageTokenMismatch],
@@ -56,7 +56,7 @@ endpoints! { "queue"
     /// Returns the keys of the dead letters that match a query, and the most frequent values of each key. With the key
     /// `_willow_reason`, it says why most of them failed.
     post "/v1/queues/{queue}/dead-letters/query/facets" facets::find_dead_letter_facets {
-        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
         answers: [200 "The keys and values" FacetsReply],
         errors: [QueueNotFound, InvalidQuery, InvalidKeyValues, OutOfBounds],
@@ -66,7 +66,7 @@ endpoints! { "queue"
     ///
     /// Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again.
     post "/v1/queues/{queue}/dead-letters/redrive" bulk::redrive_dead_letters {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<DeadLetterActionRequest>],
         answers: [200 "The dead letters were moved" RedriveReply],
         errors: [OutOfBounds, InvalidQuery, QueueNotFound, QueueDeleting, QueueFull, QueueDraining],
@@ -76,7 +76,7 @@ endpoints! { "queue"
     ///
     /// Deletes dead letters.
     post "/v1/queues/{queue}/dead-letters/purge" bulk::purge_dead_letters {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<DeadLetterActionRequest>],
         answers: [200 "The dead letters were deleted" RemovedReply],
         errors: [OutOfBounds, InvalidQuery, QueueNotFound, QueueDeleting],
@@ -88,7 +88,7 @@ endpoints! { "queue"
     /// `_willow_reason`, `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its `ids`
     /// are those of items. The queue drops its oldest entries when it reaches `history_bytes`.
     post "/v1/queues/{queue}/history/query" history::query_history {
-        allowed: QueuesRead, effect: Queries, time: Long, reply: Large,
+        allowed: QueuesRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<HistoryEntry>],
         errors: [QueueNotFound, InvalidQuery, PageTokenMismatch],
@@ -98,7 +98,7 @@ endpoints! { "queue"
     ///
     /// Counts recently finished work by outcome, or counts the entries of the history by other keys.
     post "/v1/queues/{queue}/history/count" history::count_history {
-        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [Option<CountHistoryRequest>],
         answers: [200 "The entry counts" HistoryCounts],
         errors: [QueueNotFound, InvalidQuery, InvalidKeyValues, OutOfBounds],
@@ -109,7 +109,7 @@ endpoints! { "queue"
     /// Counts what the queue did in each of the last 60 minutes. This is about the whole queue, so you must be allowed to see all of
     /// it. If you may see only some channels, count their history.
     get "/v1/queues/{queue}/activity" history::get_activity {
-        allowed: QueuesRead, effect: Reads, time: Short, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The last 60 minutes" Activity],
         errors: [QueueNotFound],
@@ -120,7 +120,7 @@ endpoints! { "queue"
     /// Adds an item to the channel that has its key values. If the last waiting item of this channel is `updatable`, that
     /// item gets the new data and a new revision instead.
     post "/v1/queues/{queue}/items" items::enqueue_item {
-        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
+        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [EnqueueRequest],
         answers:
             [201 "A new item" EnqueueReply]
@@ -137,7 +137,7 @@ endpoints! { "queue"
     /// `source`. But if one is malformed, the whole request is refused. If the items have more than 1 MiB together,
     /// Willow adds them in several steps.
     post "/v1/queues/{queue}/items/batch" items::enqueue_items {
-        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
+        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [EnqueueBatchRequest],
         answers: [200 "One result for each item" EnqueueBatchReply],
         errors: [OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting],
@@ -150,7 +150,7 @@ endpoints! { "queue"
     /// position, even if an earlier request is still in transit. The queue keeps receipts for the last 1000 items of
     /// each source.
     post "/v1/queues/{queue}/sources/resolve" sources::resolve_sources {
-        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small,
+        allowed: ItemsAdd, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [ResolveSourcesRequest],
         answers: [200 "One result for each item" ResolveSourcesReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting],
@@ -162,7 +162,7 @@ endpoints! { "queue"
     /// now, and they count under these limits at once. With `wait_ms`, the request waits for the first item (long
     /// polling). Each item has a lease token. Acknowledge the item before its lease expires, or extend the lease.
     post "/v1/queues/{queue}/dequeue" items::dequeue_items {
-        allowed: ItemsTake, effect: Grants, time: Short, reply: Large,
+        allowed: ItemsTake, effect: Grants, time: Short, reply: Large, batched: false,
         parameters: [], body: [Option<DequeueRequest>],
         answers: [200 "The items. Empty if none arrived before the timeout." DequeueReply],
         errors: [
@@ -176,7 +176,7 @@ endpoints! { "queue"
     /// Reports up to 1000 items as done. Each gets its own result. If there are many, Willow does this in several
     /// steps.
     post "/v1/queues/{queue}/items/ack" items::ack_items {
-        allowed: ItemsTake, effect: Changes, time: Long, reply: Small,
+        allowed: ItemsTake, effect: Changes, time: Long, reply: Small, batched: false,
         parameters: [], body: [AckBatchRequest],
         answers: [200 "One result for each item" AckBatchReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting],
@@ -187,7 +187,7 @@ endpoints! { "queue"
     /// Acks, nacks, releases or extends up to 1000 deliveries. Each gets its own result. With `next`, the same request
     /// takes the next items, so that a worker needs one request for each item. It never waits for them.
     post "/v1/queues/{queue}/settle" items::settle_items {
-        allowed: ItemsTake, effect: Grants, time: Short, reply: LargeWithNext,
+        allowed: ItemsTake, effect: Grants, time: Short, reply: LargeWithNext, batched: false,
         parameters: [], body: [SettleRequest],
         answers: [200 "One result for each delivery, and the next items" SettleReply],
         errors: [OutOfBounds, InvalidQuery, InvalidKeyValues, QueueNotFound, QueueDeleting],
@@ -199,7 +199,7 @@ endpoints! { "queue"
     /// immediately, instead of at its next heartbeat. The request changes nothing: a cancelled item counts under the
     /// limits until its worker extends or settles it.
     post "/v1/queues/{queue}/deliveries/watch" watch::watch_deliveries {
-        allowed: ItemsTake, effect: Watches, time: Short, reply: Small,
+        allowed: ItemsTake, effect: Watches, time: Short, reply: Small, batched: false,
         parameters: [], body: [WatchRequest],
         answers: [200 "The deliveries that have ended" WatchReply],
         errors: [OutOfBounds, QueueNotFound],
@@ -210,7 +210,7 @@ endpoints! { "queue"
     /// Removes an item, or a dead letter. If it is in flight, the next request of its worker for the item tells the
     /// worker to stop, and the item is never redelivered.
     delete "/v1/queues/{queue}/items/{item}" items::cancel_item {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "What happened" CancelReply],
         errors: [QueueNotFound, QueueDeleting, ItemNotFound],
@@ -221,7 +221,7 @@ endpoints! { "queue"
     /// Removes all items of the queue, or those that match. Workers that hold some of them are told to stop with their
     /// next request for the item, and these items are never redelivered.
     post "/v1/queues/{queue}/cancel" bulk::cancel_items {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<RemoveItemsRequest>],
         answers: [200 "The items were removed, or will be" RemovedReply],
         errors: [InvalidQuery, QueueNotFound, QueueDeleting],
@@ -232,7 +232,7 @@ endpoints! { "queue"
     /// Moves waiting and delayed items to the front of the queue, or makes delayed ones due now: one item, those that
     /// match, or all. Items in flight stay as they are.
     post "/v1/queues/{queue}/reschedule" bulk::reschedule_items {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [RescheduleRequest],
         answers: [200 "The items were brought forward" RescheduleReply],
         errors: [InvalidQuery, QueueNotFound, QueueDeleting, ItemNotFound],
@@ -243,7 +243,7 @@ endpoints! { "queue"
     /// Changes when waiting and delayed items are due, or their priority: one item, those that match, or all. Items in
     /// flight stay as they are, and so do items that would expire before they are due.
     post "/v1/queues/{queue}/items/change" bulk::change_items {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [ChangeItemsRequest],
         answers: [200 "The items were changed" RescheduleReply],
         errors: [OutOfBounds, InvalidQuery, QueueNotFound, QueueDeleting, ItemNotFound],
@@ -253,7 +253,7 @@ endpoints! { "queue"
     ///
     /// Gives a dead letter other data, and moves it back to its channel. Its attempts count from 0 again.
     post "/v1/queues/{queue}/dead-letters/{item}/correct" bulk::correct_dead_letter {
-        allowed: QueuesManage, effect: Changes, time: Short, reply: Small,
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [CorrectItemRequest],
         answers: [200 "The item is waiting again" DoneReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting, QueueFull, ItemNotFound],
@@ -264,7 +264,7 @@ endpoints! { "queue"
     /// Returns the outcome and the output of an item. With `wait_ms`, the request waits for this. It covers the items
     /// that the history of the queue still has, and dead letters.
     get "/v1/queues/{queue}/items/{item}/result" items::get_item_result {
-        allowed: ItemsAdd, effect: Reads, time: Short, reply: Small,
+        allowed: ItemsAdd, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ResultParams], body: [],
         answers: [200 "The result, or the progress" ItemResult],
         errors: [OutOfBounds, QueueNotFound, ItemNotFound],
@@ -275,7 +275,7 @@ endpoints! { "queue"
     /// Finds items that are not dead letters. Nothing is taken. The query can test the key values of their channels, and fields
     /// such as `_willow_state` and `_willow_attempts`.
     post "/v1/queues/{queue}/items/query" items::query_items {
-        allowed: QueuesRead, effect: Queries, time: Long, reply: Large,
+        allowed: QueuesRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ItemParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Item>],
         errors: [InvalidParameter, QueueNotFound, InvalidQuery, PageTokenMismatch],
@@ -286,7 +286,7 @@ endpoints! { "queue"
     /// Returns the keys of the items that match a query, and the most frequent values of each key. The numbers are
     /// those of items, not of channels.
     post "/v1/queues/{queue}/items/query/facets" facets::find_item_facets {
-        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
         answers: [200 "The keys and values" FacetsReply],
         errors: [QueueNotFound, InvalidQuery, InvalidKeyValues, OutOfBounds],
@@ -299,7 +299,7 @@ endpoints! { "queue"
     /// starts with the items that the queue has now. They come without their data. See `GET /v1/locks/events` for the
     /// format, and how to resume.
     get "/v1/queues/{queue}/items/events" events::follow_items {
-        allowed: QueuesRead, effect: Reads, time: Short, reply: Events,
+        allowed: QueuesRead, effect: Reads, time: Short, reply: Events, batched: false,
         parameters: [StreamParams], body: [],
         answers: [200 "The events" Event<Item>, content_type = "text/event-stream"],
         errors: [QueueNotFound, InvalidParameter, InvalidQuery],
@@ -309,7 +309,7 @@ endpoints! { "queue"
     ///
     /// Shows one item with its data. It can be a dead letter, too.
     get "/v1/queues/{queue}/items/{item}" items::get_item {
-        allowed: QueuesRead, effect: Reads, time: Short, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The item" Item],
         errors: [QueueNotFound, ItemNotFound],
@@ -319,7 +319,7 @@ endpoints! { "queue"
     ///
     /// Reports an item as done. Willow removes it, and it no longer counts under the limits.
     post "/v1/queues/{queue}/items/{item}/ack" items::ack_item {
-        allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
+        allowed: ItemsTake, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [LeaseRequest],
         answers: [200 "Done" DoneReply],
         errors: [QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
@@ -330,7 +330,7 @@ endpoints! { "queue"
     /// Reports an item as failed. It is retried after its backoff. After its last attempt, it is dead-lettered. If it
     /// is updatable and a newer item waits, it is removed.
     post "/v1/queues/{queue}/items/{item}/nack" items::nack_item {
-        allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
+        allowed: ItemsTake, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [NackRequest],
         answers: [200 "The new status of the item" NackReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
@@ -340,7 +340,7 @@ endpoints! { "queue"
     ///
     /// Returns an item to its old position in its channel. This does not count as an attempt.
     post "/v1/queues/{queue}/items/{item}/release" items::release_item {
-        allowed: ItemsTake, effect: Changes, time: Short, reply: Small,
+        allowed: ItemsTake, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [LeaseRequest],
         answers: [200 "The item is waiting again" DoneReply],
         errors: [QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
@@ -350,7 +350,7 @@ endpoints! { "queue"
     ///
     /// Renews the lease (visibility timeout) of an item. This is the heartbeat of its worker.
     post "/v1/queues/{queue}/items/{item}/extend" items::extend_item {
-        allowed: ItemsTake, effect: Renews, time: Short, reply: Small,
+        allowed: ItemsTake, effect: Renews, time: Short, reply: Small, batched: true,
         parameters: [], body: [ExtendRequest],
         answers: [200 "The lease was renewed" RenewedReply],
         errors: [OutOfBounds, QueueNotFound, QueueDeleting, ItemNotFound, StaleLease],
@@ -362,7 +362,7 @@ endpoints! { "queue"
     /// holder waits for, and so on. If the item is in flight, the chain starts with what its worker waits for. It ends
     /// with a party that is working, or in a deadlock.
     get "/v1/queues/{queue}/items/{item}/chain" chains::get_item_chain {
-        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The chain" Chain],
         errors: [QueueNotFound, ItemNotFound],
@@ -373,7 +373,7 @@ endpoints! { "queue"
     /// Reports why this item is not in flight yet: how many items are delivered before it, and why workers get no items
     /// from its channel.
     get "/v1/queues/{queue}/items/{item}/explain" explain::explain_item {
-        allowed: QueuesRead, effect: Reads, time: Long, reply: Small,
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "Its position, and the reasons" ItemExplanation],
         errors: [QueueNotFound, ItemNotFound, ChannelNotFound],

@@ -29,7 +29,7 @@ endpoints! { "limiter"
     /// length, such as 100 per minute. With `each`, the window is a calendar period, such as a month. It counts from
     /// its creation. Another rule with the same key values can add a concurrency limit.
     post "/v1/limiter/rules" rules::create_rule {
-        allowed: LimitsManage, effect: Changes, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [CreateRuleRequest],
         answers: [201 "Created" Rule],
         errors: [OutOfBounds, InvalidName, InvalidKeyValues, ReservedKey, AlreadyExists, TooManyRules, CounterOverflow],
@@ -39,7 +39,7 @@ endpoints! { "limiter"
     ///
     /// Finds rules. With `matching`, it finds the rules that apply to a counter with these key values.
     post "/v1/limiter/rules/query" rules::query_rules {
-        allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
+        allowed: LimitsRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Rule>],
         errors: [InvalidQuery, PageTokenMismatch],
@@ -49,7 +49,7 @@ endpoints! { "limiter"
     ///
     /// Returns the keys of the rules that match a query, and the most frequent values of each key.
     post "/v1/limiter/rules/query/facets" facets::find_rule_facets {
-        allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
+        allowed: LimitsRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
         answers: [200 "The keys and values" FacetsReply],
         errors: [InvalidQuery, InvalidKeyValues, OutOfBounds],
@@ -57,7 +57,7 @@ endpoints! { "limiter"
 
     /// Get a rule
     get "/v1/limiter/rules/{rule}" rules::get_rule {
-        allowed: LimitsRead, effect: Reads, time: Short, reply: Small,
+        allowed: LimitsRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The rule" Rule],
         errors: [RuleNotFound],
@@ -71,7 +71,7 @@ endpoints! { "limiter"
     /// A window of another length applies at once to all that has started and was still in the old window. If a rule
     /// gets its first window, it counts from zero.
     put "/v1/limiter/rules/{rule}" rules::update_rule {
-        allowed: LimitsManage, effect: Edits, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Edits, time: Short, reply: Small, batched: false,
         parameters: [], body: [UpdateRuleRequest],
         answers: [200 "Changed" Rule],
         errors: [
@@ -84,7 +84,7 @@ endpoints! { "limiter"
     ///
     /// Removes the rule and all its overrides. Callers that waited for capacity under it proceed.
     delete "/v1/limiter/rules/{rule}" rules::delete_rule {
-        allowed: LimitsManage, effect: Edits, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Edits, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "Deleted" DoneReply],
         errors: [RuleNotFound, RevisionMismatch],
@@ -98,7 +98,7 @@ endpoints! { "limiter"
     /// With `guarantee`, it is a share. It replaces nothing: this much of the rule's own limit is guaranteed to these
     /// counters. Others use this part while it is idle.
     post "/v1/limiter/rules/{rule}/overrides" rules::create_override {
-        allowed: LimitsManage, effect: Changes, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [CreateOverrideRequest],
         answers: [201 "Created" Override],
         errors: [
@@ -109,7 +109,7 @@ endpoints! { "limiter"
 
     /// Query a rule's overrides
     post "/v1/limiter/rules/{rule}/overrides/query" rules::query_overrides {
-        allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
+        allowed: LimitsRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Override>],
         errors: [RuleNotFound, InvalidQuery, PageTokenMismatch],
@@ -117,7 +117,7 @@ endpoints! { "limiter"
 
     /// Get an override
     get "/v1/limiter/rules/{rule}/overrides/{override}" rules::get_override {
-        allowed: LimitsRead, effect: Reads, time: Short, reply: Small,
+        allowed: LimitsRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The override" Override],
         errors: [RuleNotFound, OverrideNotFound],
@@ -127,7 +127,7 @@ endpoints! { "limiter"
     ///
     /// Replaces the limit, and the name if you give one. For a share, you can also change what it guarantees.
     put "/v1/limiter/rules/{rule}/overrides/{override}" rules::update_override {
-        allowed: LimitsManage, effect: Edits, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Edits, time: Short, reply: Small, batched: false,
         parameters: [], body: [UpdateOverrideRequest],
         answers: [200 "Changed" Override],
         errors: [
@@ -138,7 +138,7 @@ endpoints! { "limiter"
 
     /// Delete an override
     delete "/v1/limiter/rules/{rule}/overrides/{override}" rules::delete_override {
-        allowed: LimitsManage, effect: Edits, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Edits, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "Deleted" DoneReply],
         errors: [RuleNotFound, OverrideNotFound, RevisionMismatch],
@@ -150,7 +150,7 @@ endpoints! { "limiter"
     /// released when the lease expires. With `wait_ms`, the request waits until there is capacity. If it is refused,
     /// the response lists every limit that does not have enough capacity.
     post "/v1/limiter/counters/increment" counters::increment_counter {
-        allowed: LimitsUse, effect: Grants, time: Short, reply: Small,
+        allowed: LimitsUse, effect: Grants, time: Short, reply: Small, batched: true,
         parameters: [], body: [IncrementRequest],
         answers: [200 "The amount was added" IncrementReply],
         errors: [
@@ -164,7 +164,7 @@ endpoints! { "limiter"
     /// Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays. A counter
     /// disappears when it reaches 0.
     post "/v1/limiter/counters/decrement" counters::decrement_counter {
-        allowed: LimitsUse, effect: Changes, time: Short, reply: Small,
+        allowed: LimitsUse, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [DecrementRequest],
         answers: [200 "The amount was subtracted" Counter],
         errors: [OutOfBounds, InvalidKeyValues, ReservedKey, CounterNotFound, CounterUnderflow],
@@ -175,7 +175,7 @@ endpoints! { "limiter"
     /// Sets a counter without checking any limit. This is for repairs. The part that belongs to holds and to items in
     /// flight stays. With `only_begun`, it resets a quota.
     put "/v1/limiter/counters" counters::set_counter {
-        allowed: LimitsManage, effect: Changes, time: Short, reply: Small,
+        allowed: LimitsManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [SetCounterRequest],
         answers: [200 "The counter was set" Counter],
         errors: [OutOfBounds, InvalidKeyValues, ReservedKey, CounterOverflow, CounterNotFound],
@@ -183,7 +183,7 @@ endpoints! { "limiter"
 
     /// Query counters
     post "/v1/limiter/counters/query" counters::query_counters {
-        allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
+        allowed: LimitsRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Counter>],
         errors: [InvalidQuery, PageTokenMismatch],
@@ -193,7 +193,7 @@ endpoints! { "limiter"
     ///
     /// Returns the keys of the counters that match a query, and the most frequent values of each key.
     post "/v1/limiter/counters/query/facets" facets::find_counter_facets {
-        allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
+        allowed: LimitsRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [Option<FacetsRequest>],
         answers: [200 "The keys and values" FacetsReply],
         errors: [InvalidQuery, InvalidKeyValues, OutOfBounds],
@@ -201,7 +201,7 @@ endpoints! { "limiter"
 
     /// Get a counter
     get "/v1/limiter/counters/{counter}" counters::get_counter {
-        allowed: LimitsRead, effect: Reads, time: Short, reply: Small,
+        allowed: LimitsRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The counter" Counter],
         errors: [CounterNotFound],
@@ -214,7 +214,7 @@ endpoints! { "limiter"
     /// `_willow_fullness` (in percent), `_willow_waiting` and `_willow_held_back` (items and callers). Buckets that
     /// count nothing, and have no waiters, are left out.
     post "/v1/limiter/buckets/query" counters::query_buckets {
-        allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
+        allowed: LimitsRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Bucket>],
         errors: [InvalidQuery, PageTokenMismatch],
@@ -225,7 +225,7 @@ endpoints! { "limiter"
     /// Finds amounts that are held with a lease. The keys of the query are those of the counters. It can also use `_willow_amount`,
     /// `_willow_owner`, `_willow_ttl_ms` and `_willow_expires_in_ms`.
     post "/v1/limiter/holds/query" counters::query_holds {
-        allowed: LimitsRead, effect: Queries, time: Long, reply: Large,
+        allowed: LimitsRead, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<ListedHold>],
         errors: [InvalidQuery, PageTokenMismatch],
@@ -235,7 +235,7 @@ endpoints! { "limiter"
     ///
     /// Renews the lease of a hold.
     post "/v1/limiter/holds/heartbeat" counters::heartbeat_hold {
-        allowed: LimitsUse, effect: Renews, time: Short, reply: Small,
+        allowed: LimitsUse, effect: Renews, time: Short, reply: Small, batched: true,
         parameters: [], body: [HeartbeatHoldRequest],
         answers: [200 "The lease was renewed" RenewedReply],
         errors: [OutOfBounds, HoldNotFound],
@@ -245,7 +245,7 @@ endpoints! { "limiter"
     ///
     /// Releases the amount of a hold.
     post "/v1/limiter/holds/release" counters::release_hold {
-        allowed: LimitsUse, effect: Changes, time: Short, reply: Small,
+        allowed: LimitsUse, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [ReleaseHoldRequest],
         answers: [200 "The hold was released" ReleaseHoldReply],
         errors: [HoldNotFound],
@@ -256,7 +256,7 @@ endpoints! { "limiter"
     /// Reports whether an increment would succeed, and why. It lists every rule that has a key in common with the
     /// counter, and changes nothing. With `rules`, you can try out new rules.
     post "/v1/limiter/explain" counters::explain_limits {
-        allowed: LimitsRead, effect: Reads, time: Long, reply: Small,
+        allowed: LimitsRead, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [ExplainRequest],
         answers: [200 "The decision and its reasons" Explanation],
         errors: [OutOfBounds, InvalidName, InvalidKeyValues, ReservedKey, CounterOverflow],

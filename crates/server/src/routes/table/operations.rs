@@ -24,7 +24,7 @@ endpoints! { "operations"
     /// Reports what blocks waiting work, and what is in flight or fails in the space. Callers with the same visibility
     /// share a cached response for a few seconds, so polling is cheap. What you may not see is left out.
     get "/v1/overview" overview::get_overview {
-        allowed: Nothing, effect: Reads, time: Short, reply: Small,
+        allowed: Nothing, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The overview" Overview],
         errors: [],
@@ -36,7 +36,7 @@ endpoints! { "operations"
     /// also arise when a limit is lowered, for example. Only requests with the header `Willow-Within` count. Deadlocks
     /// that you may not see completely are left out.
     get "/v1/deadlocks" chains::list_deadlocks {
-        allowed: Nothing, effect: Reads, time: Long, reply: Small,
+        allowed: Nothing, effect: Reads, time: Long, reply: Small, batched: false,
         parameters: [ReadParams], body: [],
         answers: [200 "The circles" Deadlocks],
         errors: [],
@@ -48,7 +48,7 @@ endpoints! { "operations"
     /// leaves the wait queue. If it was given locks, a session, an amount or items, Willow revokes them. All other
     /// changes stay. If the request arrives only later, it is refused with `WAIT_CANCELLED`.
     post "/v1/requests/cancel" requests::cancel_request {
-        allowed: Nothing, effect: Cancels, time: Short, reply: Small,
+        allowed: Nothing, effect: Cancels, time: Short, reply: Small, batched: false,
         parameters: [], body: [CancelRequest],
         answers: [200 "The request neither waits nor holds anything now" CancelReply],
         errors: [],
@@ -62,7 +62,7 @@ endpoints! { "operations"
     /// and a request with `wait_ms` get `INVALID_FIELD` as their response. The clients use this automatically for
     /// requests that are ready at the same moment.
     post "/v1/calls" calls::send_calls {
-        allowed: Nothing, effect: Carries, time: Short, reply: Small,
+        allowed: Nothing, effect: Carries, time: Short, reply: Small, batched: false,
         parameters: [], body: [CallsRequest],
         answers: [200 "One response for each request" CallsReply],
         errors: [OutOfBounds],
@@ -73,7 +73,7 @@ endpoints! { "operations"
     /// Converts a query from the text of the command line to the JSON that all other endpoints take, or says what is
     /// wrong with the text, and where.
     post "/v1/query/parse" query_text::parse_query {
-        allowed: Nothing, effect: Reads, time: Short, reply: Small,
+        allowed: Nothing, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [ParseQueryRequest],
         answers: [200 "The query, or the syntax error" ParseQueryReply],
         errors: [],
@@ -85,7 +85,7 @@ endpoints! { "operations"
     /// and force-released locks, but no normal work. You see the changes of what you may see. A space remembers about a
     /// thousand changes.
     post "/v1/changes/query" changes::query_changes {
-        allowed: Nothing, effect: Queries, time: Long, reply: Large,
+        allowed: Nothing, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QueryChangesRequest>],
         answers: [200 "The changes" Changes],
         errors: [OutOfBounds],
@@ -96,7 +96,7 @@ endpoints! { "operations"
     /// Shows all nodes and groups, as the node that answers sees them. It asks the other nodes. Those that do not answer
     /// are `unreachable`.
     get "/v1/cluster" cluster::get_cluster {
-        allowed: ClusterRead, effect: Reads, time: Short, reply: Small,
+        allowed: ClusterRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "The cluster" Cluster],
         errors: [NodeRemoved],
@@ -107,7 +107,7 @@ endpoints! { "operations"
     /// Removes a node from all groups, even if it is permanently down. The response is sent as soon as this is decided.
     /// The node is `leaving` until it is done. No other node ever gets its id.
     delete "/v1/cluster/nodes/{node}" cluster::remove_node {
-        allowed: ClusterManage, effect: Changes, time: Short, reply: Small,
+        allowed: ClusterManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [202 "The node is leaving, or was removed before" LeavingReply],
         errors: [NodeNotFound, LastNode],
@@ -117,7 +117,7 @@ endpoints! { "operations"
     ///
     /// The response is sent when the node has become the leader.
     post "/v1/cluster/groups/{group}/transfer-leader" cluster::transfer_leader {
-        allowed: ClusterManage, effect: Changes, time: Short, reply: Small,
+        allowed: ClusterManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [TransferLeaderRequest],
         answers: [200 "The node is the leader" LeaderReply],
         errors: [NodeNotFound, GroupNotFound, CannotLead, ChangePending],
@@ -129,7 +129,7 @@ endpoints! { "operations"
     /// one Raft group are from the same point in time. The end of the file lists the spaces with their points in time,
     /// and has the BLAKE3 checksum. If the stream ends without it, the backup is not complete.
     post "/v1/cluster/backup" cluster::backup_cluster {
-        allowed: ClusterBackup, effect: Reads, time: Long, reply: File,
+        allowed: ClusterBackup, effect: Reads, time: Long, reply: File, batched: false,
         parameters: [BackupParams], body: [],
         answers: [200 "The file" BackupFile, content_type = "application/octet-stream"],
         errors: [InvalidParameter, SpaceNotFound],
@@ -139,7 +139,7 @@ endpoints! { "operations"
     ///
     /// Liveness probe. Returns 200 as long as the process works. If there is no response, restart the process.
     get "/livez" operations::livez {
-        allowed: Public, effect: Reads, time: Short, reply: Small,
+        allowed: Public, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "The process is alive" HealthReply],
         errors: [],
@@ -150,7 +150,7 @@ endpoints! { "operations"
     /// Readiness probe. Returns 200 if the node accepts writes. Otherwise, it returns 503, with the reason and what to
     /// do.
     get "/readyz" operations::readyz {
-        allowed: Public, effect: Reads, time: Short, reply: Small,
+        allowed: Public, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "The node accepts writes" HealthReply] [503 "The node does not accept writes" HealthReply],
         errors: [],

@@ -13,7 +13,7 @@ endpoints! { "spaces"
     /// Adds a separate set of locks, sessions, rules, counters and queues. Its endpoints have the same paths as those
     /// under `/v1`, but start with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
     post "/v1/spaces" spaces::create_space {
-        allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
+        allowed: SpacesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [CreateSpaceRequest],
         answers: [201 "Created" Space],
         errors: [InvalidName, AlreadyExists, SpaceDeleting, TooManySpaces],
@@ -23,7 +23,7 @@ endpoints! { "spaces"
     ///
     /// Lists all spaces by name. `default` always exists. Its paths start with `/v1`.
     get "/v1/spaces" spaces::list_spaces {
-        allowed: SpacesRead, effect: Reads, time: Short, reply: Small,
+        allowed: SpacesRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "All spaces" Spaces],
         errors: [],
@@ -31,7 +31,7 @@ endpoints! { "spaces"
 
     /// Get a space
     get "/v1/spaces/{space}" spaces::get_space {
-        allowed: SpacesRead, effect: Reads, time: Short, reply: Small,
+        allowed: SpacesRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [200 "The space" Space],
         errors: [SpaceNotFound],
@@ -42,7 +42,7 @@ endpoints! { "spaces"
     /// Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with `SPACE_NOT_FOUND`.
     /// A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
     delete "/v1/spaces/{space}" spaces::delete_space {
-        allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
+        allowed: SpacesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [DeleteParams], body: [],
         answers: [202 "The space is being deleted" Space],
         errors: [SpaceNotFound, InvalidName, InvalidParameter],
@@ -55,7 +55,7 @@ endpoints! { "spaces"
     /// move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to
     /// the given nodes.
     post "/v1/spaces/{space}/isolate" isolate::isolate_space {
-        allowed: SpacesManage, effect: Changes, time: Short, reply: Small,
+        allowed: SpacesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<IsolateSpaceRequest>],
         answers: [202 "The space is moving" Space],
         errors: [SpaceNotFound, SpaceDeleting, InvalidName, NodeNotFound, TooManySpaces, ChangePending],
