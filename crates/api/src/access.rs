@@ -15,7 +15,9 @@ use crate::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"allow": ["items.take", "locks.use"], "space": "ci", "where": "team = \"payments\""})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "allow": ["items.take", "locks.use"], "space": "ci", "where": "team = \"payments\""
+})))]
 pub struct Grant {
     /// Permissions such as `locks.use`, and roles: `admin`, `operator`, `reader`, `worker`, `producer`.
     #[cfg_attr(feature = "schema", schema(min_items = 1))]
@@ -42,7 +44,9 @@ pub struct Grant {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"issuer": "github", "claims": {"repository": "acme/shop", "ref": "refs/heads/*"}})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "issuer": "github", "claims": {"repository": "acme/shop", "ref": "refs/heads/*"}
+})))]
 pub struct Claims {
     /// The name of the issuer. If it is a provider, the identity is a group: people with these claims get its grants.
     pub issuer: String,
@@ -100,7 +104,9 @@ pub struct CreateIdentityRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"grants": [{"allow": ["worker"], "space": "ci"}], "revoke_tokens": true})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "grants": [{"allow": ["worker"], "space": "ci"}], "revoke_tokens": true
+})))]
 pub struct UpdateIdentityRequest {
     /// What it may do. This replaces all of its grants.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -126,7 +132,9 @@ pub struct UpdateIdentityRequest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"expires_in_ms": 2592000000u64, "old_expires_in_ms": 86400000})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "expires_in_ms": 2592000000u64, "old_expires_in_ms": 86400000
+})))]
 pub struct CreateTokenRequest {
     /// When it expires, in ms from now. 0 for never. By default, this is never for administrators, and 90 days for
     /// others.
@@ -271,7 +279,9 @@ pub struct AccessList {
 /// An issuer of signed tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"name": "kubernetes", "url": "https://kubernetes.default.svc", "audience": "willow"})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "name": "kubernetes", "url": "https://kubernetes.default.svc", "audience": "willow"
+})))]
 pub struct Issuer {
     /// Its name.
     pub name: String,
@@ -289,7 +299,9 @@ pub struct Issuer {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"identity": "payments-worker", "permission": "locks.use", "key_values": {"team": "payments"}})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "identity": "payments-worker", "permission": "locks.use", "key_values": {"team": "payments"}
+})))]
 pub struct CanRequest {
     /// The identity. Without this, the question is about yourself. Asking about others requires permission to change
     /// access control.

@@ -45,7 +45,9 @@ pub struct InnerCall {
 /// The responses to a batch of requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"answers": [{"status": 200, "body": {"expires_in_ms": 30000}}]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "answers": [{"status": 200, "body": {"expires_in_ms": 30000}}]
+})))]
 pub struct CallsReply {
     /// One for each request, in the same order.
     pub answers: Vec<InnerAnswer>,

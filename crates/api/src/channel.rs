@@ -51,7 +51,10 @@ pub struct QueryTaints {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"namespace": {"eq": "prod"}}}, "taints": [{"key": "frozen", "value": "", "effect": "NoSchedule"}]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"namespace": {"eq": "prod"}}},
+    "taints": [{"key": "frozen", "value": "", "effect": "NoSchedule"}]
+})))]
 pub struct TaintChannelsRequest {
     /// Selects channels by conditions on their keys and metadata. Leave it out for the whole queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,7 +152,9 @@ pub struct PatchMetadataRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}, "taints": [{"key": "broken", "value": "", "effect": "NoSchedule"}]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "key_values": {"repo": "willow", "os": "linux"}, "taints": [{"key": "broken", "value": "", "effect": "NoSchedule"}]
+})))]
 pub struct PrepareChannelRequest {
     /// The key values of the channel.
     #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]

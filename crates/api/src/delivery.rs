@@ -60,7 +60,9 @@ pub struct Delivered {
 /// One result for each item, in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "acked": true}]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "results": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "acked": true}]
+})))]
 pub struct AckBatchReply {
     /// One for each item, in order.
     pub results: Vec<AckResult>,
@@ -373,7 +375,9 @@ pub struct WatchRequest {
 /// The deliveries that have ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"ended": ["0190163d-8694-739b-aea5-966c26f8ad97"], "cancelled": ["0190163d-8694-739b-aea5-966c26f8ad97"]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "ended": ["0190163d-8694-739b-aea5-966c26f8ad97"], "cancelled": ["0190163d-8694-739b-aea5-966c26f8ad97"]
+})))]
 pub struct WatchReply {
     /// The items whose deliveries are cancelled, or no longer valid. It is empty if there were none within `wait_ms`.
     #[cfg_attr(feature = "schema", schema(value_type = Vec<IdSchema>))]

@@ -11,7 +11,9 @@ use crate::page::{QuerySchema, TypeSchema};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"repo": {"eq": "willow"}}}, "key": "branch", "prefix": "ma", "limit": 10})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"repo": {"eq": "willow"}}}, "key": "branch", "prefix": "ma", "limit": 10
+})))]
 pub struct FacetsRequest {
     /// Which resources to look at. Leave it out for all. Its order, `limit` and `page_token` do not matter.
     #[serde(default, skip_serializing_if = "Option::is_none")]

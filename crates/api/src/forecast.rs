@@ -87,7 +87,9 @@ pub struct ItemStarts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"queue": "builds", "since_ms": 86400000, "workers": [{"add": 2}], "group_by": ["repo"]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "queue": "builds", "since_ms": 86400000, "workers": [{"add": 2}], "group_by": ["repo"]
+})))]
 pub struct WhatIfRequest {
     /// The name or id of the queue. Without it, the simulation covers the queues whose history has work under the
     /// changed rules.

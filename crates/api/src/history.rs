@@ -66,7 +66,9 @@ pub struct HistoryEntry {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"repo": {"eq": "willow"}}}, "group_by": ["_willow_result", "os"]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"repo": {"eq": "willow"}}}, "group_by": ["_willow_result", "os"]
+})))]
 pub struct CountHistoryRequest {
     /// Which entries to count. Leave it out for all. Its `limit` is the maximum number of groups in the response, 100
     /// by default.

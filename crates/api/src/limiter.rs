@@ -388,7 +388,9 @@ pub struct Counter {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 1})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "key_values": {"repo": "willow", "branch": "main"}, "amount": 1
+})))]
 pub struct DecrementRequest {
     /// Which counter.
     #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
@@ -409,7 +411,9 @@ pub struct DecrementRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "branch": "main"}, "amount": 0})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "key_values": {"repo": "willow", "branch": "main"}, "amount": 0
+})))]
 pub struct SetCounterRequest {
     /// Which counter.
     #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]

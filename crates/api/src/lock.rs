@@ -227,7 +227,9 @@ pub struct LockWaiter {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "token": 17})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "token": 17
+})))]
 pub struct HeldLockRequest {
     /// The session that holds the lock.
     pub session: SessionId,
@@ -326,7 +328,9 @@ pub struct CreateSessionRequest {
 /// A session, as its owner sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "expires_in_ms": 30000})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "session": "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11", "expires_in_ms": 30000
+})))]
 pub struct Session {
     /// The secret that identifies it.
     pub session: SessionId,

@@ -11,7 +11,9 @@ pub const GROUPS_CLAIM: &str = "groups";
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"url": "https://id.example.com/realms/acme", "client_id": "willow", "label": "Acme"})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "url": "https://id.example.com/realms/acme", "client_id": "willow", "label": "Acme"
+})))]
 pub struct PutProviderRequest {
     /// The URL of its issuer. The server reads everything else from `/.well-known/openid-configuration` there.
     pub url: String,
@@ -107,7 +109,9 @@ pub struct Person {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "provider": "acme", "redirect_uri": "http://127.0.0.1:7077/callback"
+})))]
 pub struct BeginLoginRequest {
     /// The name of the provider.
     pub provider: String,
@@ -121,7 +125,9 @@ pub struct BeginLoginRequest {
 /// A login that has started.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"url": "https://id.example.com/authorize?client_id=willow&…", "state": "q0Zk…", "attempt": "eyJw…"})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "url": "https://id.example.com/authorize?client_id=willow&…", "state": "q0Zk…", "attempt": "eyJw…"
+})))]
 pub struct BeginLoginReply {
     /// The page on which the person logs in.
     pub url: String,
@@ -146,7 +152,9 @@ pub struct FinishLoginRequest {
 /// The token of a person who has logged in.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"name": "ann@example.com", "groups": ["platform"], "token": "willow_login_…", "expires_in_ms": 43200000})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "name": "ann@example.com", "groups": ["platform"], "token": "willow_login_…", "expires_in_ms": 43200000
+})))]
 pub struct Login {
     /// The name of the person.
     pub name: String,

@@ -182,7 +182,9 @@ macro_rules! new_item {
 
 new_item! {
     /// An item of a batch. Options that you leave out come from the queue's defaults.
-    #[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}, "data": {"commit": "3f2a91c"}})))]
+    #[cfg_attr(feature = "schema", schema(example = json!({
+        "key_values": {"repo": "willow", "os": "linux"}, "data": {"commit": "3f2a91c"}
+    })))]
     pub struct NewItem {}
 }
 

@@ -19,7 +19,9 @@ pub struct ParseQueryRequest {
 /// The query, or what is wrong with its text.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"os": {"eq": "linux"}}, "order_by": [{"key": "_willow_age_ms"}]}})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"os": {"eq": "linux"}}, "order_by": [{"key": "_willow_age_ms"}]}
+})))]
 pub struct ParseQueryReply {
     /// The query. Absent if the text has an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -24,7 +24,9 @@ pub use willow_model::words::{PauseKind, Position, RescheduleTo};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1
+})))]
 pub struct Backoff {
     /// The first delay, in ms. With 0, the item is retried at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -116,7 +118,9 @@ impl CreateQueueRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"max_items": 200000, "defaults": {"max_attempts": "unlimited"}})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "max_items": 200000, "defaults": {"max_attempts": "unlimited"}
+})))]
 pub struct UpdateQueueRequest {
     /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`,
     /// which is the default.
@@ -145,7 +149,9 @@ pub struct UpdateQueueRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"max_items": 300000, "defaults": {"priority": 5, "backoff": {"max_ms": 120000}}})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "max_items": 300000, "defaults": {"priority": 5, "backoff": {"max_ms": 120000}}
+})))]
 pub struct PatchQueueRequest {
     /// Backpressure: the maximum number of items that it may hold (waiting, delayed and in flight), or `"unlimited"`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
@@ -301,7 +307,9 @@ pub struct QueueActionRequest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "dry_run": true})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"branch": {"eq": "main"}}}, "dry_run": true
+})))]
 pub struct RemoveItemsRequest {
     /// Selects items by keys and fields. Leave it out for the whole queue. It can have only conditions. `ids` are those of
     /// channels.
@@ -322,7 +330,9 @@ pub struct RemoveItemsRequest {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"to": "front", "query": {"where": {"branch": {"eq": "main"}}}})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "to": "front", "query": {"where": {"branch": {"eq": "main"}}}
+})))]
 pub struct RescheduleRequest {
     /// Where to.
     pub to: RescheduleTo,
@@ -382,7 +392,9 @@ pub struct RemovedReply {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "max_items": 100})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"branch": {"eq": "main"}}}, "max_items": 100
+})))]
 pub struct DeadLetterActionRequest {
     /// Selects dead letters. Leave it out for all.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -80,7 +80,9 @@ pub struct Schedule {
 /// What happened at a due time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"was_due_at": "2026-12-21T02:00:00+01:00", "item": "0190163d-8694-739b-aea5-966c26f8ad99"})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "was_due_at": "2026-12-21T02:00:00+01:00", "item": "0190163d-8694-739b-aea5-966c26f8ad99"
+})))]
 pub struct LastDue {
     /// The due time.
     pub was_due_at: String,

@@ -39,7 +39,9 @@ pub struct SentItem {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"items": [{"name": "orders/0", "position": 17, "id": "order-4711"}]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "items": [{"name": "orders/0", "position": 17, "id": "order-4711"}]
+})))]
 pub struct ResolveSourcesRequest {
     /// 1 to 1000 items.
     #[cfg_attr(feature = "schema", schema(min_items = 1, max_items = 1000))]

@@ -44,7 +44,9 @@ crate::object::object!(IsolateSpaceRequest);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"space": "nightly-builds", "nodes": [4, 5, 6], "copy_rules": true})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "space": "nightly-builds", "nodes": [4, 5, 6], "copy_rules": true
+})))]
 pub struct IsolateQueueRequest {
     /// The name of the new space. By default, it has the name of the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -97,7 +99,9 @@ pub struct Space {
 /// All spaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"spaces": [{"name": "default", "number": 0, "group": 1, "state": "active"}]})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "spaces": [{"name": "default", "number": 0, "group": 1, "state": "active"}]
+})))]
 pub struct Spaces {
     /// By name. `default` always exists.
     pub spaces: Vec<Space>,

@@ -15,7 +15,9 @@ use crate::{keys::IdSchema, page::QuerySchema};
 /// The result of an item, or its progress.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "schema", schema(example = json!({"ended": true, "result": "done", "output": {"url": "https://example.com/report"}, "revision": 21})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "ended": true, "result": "done", "output": {"url": "https://example.com/report"}, "revision": 21
+})))]
 pub struct ItemResult {
     /// Whether the work has finished permanently. If not, poll again.
     pub ended: bool,
@@ -49,7 +51,9 @@ pub struct ItemResult {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"query": {"where": {"branch": {"eq": "main"}}}, "delay_ms": 3600000})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "query": {"where": {"branch": {"eq": "main"}}}, "delay_ms": 3600000
+})))]
 pub struct ChangeItemsRequest {
     /// Only this item.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -37,7 +37,9 @@ pub struct ListedHold {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"hold": "9b1d8a52-0a51-4a52-8f39-0b8a7c1d2e3f", "ttl_ms": 30000})))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "hold": "9b1d8a52-0a51-4a52-8f39-0b8a7c1d2e3f", "ttl_ms": 30000
+})))]
 pub struct HeartbeatHoldRequest {
     /// Which hold.
     #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
