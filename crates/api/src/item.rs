@@ -1,5 +1,11 @@
 //! Items: enqueue, dequeue, ack, nack, release, extend, inspect.
 
+mod delivery;
+mod fair;
+mod new_item;
+mod source;
+mod upkeep;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -18,7 +24,7 @@ use crate::{
 
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
-pub use crate::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
+pub use self::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
 
 /// Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
 /// `source`.

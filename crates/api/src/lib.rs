@@ -14,43 +14,31 @@
 #![warn(missing_docs)]
 #![cfg_attr(feature = "schema", allow(unused_qualifications, reason = "ToSchema expands to qualified paths"))]
 
-pub mod access;
+mod admin;
 pub mod calls;
-pub mod cause;
 pub mod chain;
-pub mod changes;
 pub mod channel;
-pub mod cluster;
 pub mod code;
-mod delivery;
 pub mod event;
-pub mod facets;
-mod fair;
-pub mod forecast;
-pub mod history;
 pub mod item;
 pub mod keys;
 pub mod limiter;
 pub mod lock;
-pub mod lock_history;
-pub mod login;
-mod new_item;
 mod object;
 mod options;
-pub mod overview;
 pub mod page;
 pub mod path;
 pub mod problem;
 pub mod query_text;
 pub mod queue;
+mod reports;
 pub mod request;
 pub mod schedule;
-mod source;
-pub mod space;
-mod upkeep;
 
+pub use admin::{access, changes, cluster, login, space};
 pub use code::ErrorCode;
 pub use keys::{Id, KeyValues, KeyValuesInput, Revision};
 pub use object::read_reply;
 pub use page::{Consistency, Page, QueryInput};
 pub use problem::Problem;
+pub use reports::{cause, facets, forecast, history, lock_history, overview};

@@ -4,6 +4,16 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+
+use super::source::ItemSource;
+use crate::{
+    keys::{Id, KeyValues, KeyValuesInput},
+    limiter::{CalendarPeriod, Limit},
+    object::present,
+    options::with_item_options,
+    queue::{Backoff, ItemDefaults, Position},
+};
+
 #[cfg(feature = "schema")]
 use utoipa::openapi::{Object, ObjectBuilder, Type, schema::SchemaType};
 #[cfg(feature = "schema")]
@@ -11,14 +21,6 @@ use willow_model::limits::IDEMPOTENCY_KEY_BYTES;
 
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
-use crate::{
-    keys::{Id, KeyValues, KeyValuesInput},
-    limiter::{CalendarPeriod, Limit},
-    object::present,
-    options::with_item_options,
-    queue::{Backoff, ItemDefaults, Position},
-    source::ItemSource,
-};
 
 /// JSON that is passed on exactly as it was written. Two values are equal if their text is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
