@@ -5,47 +5,20 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use willow_model::Value;
 
+pub use crate::taint::{QueryTaints, Taint};
 use crate::{
-    item::{Item, TaintEffect},
+    item::Item,
     keys::{Id, KeyValues, KeyValuesInput, Revision},
     limiter::Blocking,
     page::QueryInput,
     queue::ItemCounts,
 };
+
 #[cfg(feature = "schema")]
 use crate::{
     keys::{IdSchema, KeyValuesSchema},
     page::QuerySchema,
 };
-
-/// A mark on a channel. Only workers that tolerate it get items from this channel.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, remote = "Self")]
-#[cfg_attr(feature = "schema", schema(example = json!({"key": "gpu", "value": "a100", "effect": "NoSchedule"})))]
-pub struct Taint {
-    /// Its key. 1 to 256 bytes.
-    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 256))]
-    pub key: String,
-    /// Its value. The default is an empty value.
-    #[serde(default)]
-    #[cfg_attr(feature = "schema", schema(max_length = 256))]
-    pub value: String,
-    /// What it does.
-    pub effect: TaintEffect,
-}
-
-/// Taints for all channels that match a query.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct QueryTaints {
-    /// Selects the channels. Absent for the whole queue.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<QuerySchema>))]
-    pub query: Option<QueryInput>,
-    /// Their taints.
-    pub taints: Vec<Taint>,
-}
 
 /// Replaces the taints for all channels that match a query, also for those that are created later.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -349,7 +322,6 @@ pub struct PauseScope {
 }
 
 crate::object::object! {
-    Taint,
     PatchMetadataRequest,
     PrepareChannelRequest,
     TaintChannelsRequest,

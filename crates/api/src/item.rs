@@ -25,6 +25,7 @@ use crate::{
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
 pub use self::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
+pub use crate::order::{OrderBy, RoundRobin};
 
 /// Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
 /// `source`.
@@ -137,32 +138,6 @@ pub enum DequeueOrder {
     /// queued. In its turn, a value gives its item with the highest priority. Among equals, the oldest item goes first.
     /// Channels without the key count as one value. Workers with the same query and tolerations share their turns.
     Fair(Fair),
-}
-
-/// A named cursor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, remote = "Self")]
-pub struct RoundRobin {
-    /// Its name. Each queue has its own cursors. 1 to 128 bytes.
-    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
-    pub cursor: String,
-}
-
-/// One key to order by.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields, remote = "Self")]
-pub struct OrderBy {
-    /// The key, or `metadata.` and a metadata key.
-    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 137))]
-    pub key: String,
-    /// The direction. The default is `asc`.
-    #[serde(default)]
-    pub direction: Direction,
-    /// The position of channels without the key. The default is `last`.
-    #[serde(default)]
-    pub missing: Missing,
 }
 
 /// How a toleration's value compares.
@@ -450,8 +425,6 @@ pub struct Item {
 
 crate::object::object! {
     EnqueueBatchRequest,
-    RoundRobin,
-    OrderBy,
     Toleration,
     DequeueRequest,
 }

@@ -26,6 +26,7 @@ pub mod limiter;
 pub mod lock;
 mod object;
 mod options;
+mod order;
 pub mod page;
 pub mod path;
 pub mod problem;
@@ -34,6 +35,7 @@ pub mod queue;
 mod reports;
 pub mod request;
 pub mod schedule;
+mod taint;
 
 pub use admin::{access, changes, cluster, login, space};
 pub use code::ErrorCode;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    item::{OrderBy, RoundRobin},
     keys::{IdSchema, KeyValues, KeyValuesSchema, Value},
+    order::{OrderBy, RoundRobin},
 };
 
 pub use willow_query::Query;

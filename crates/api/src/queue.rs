@@ -3,13 +3,14 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channel::QueryTaints,
     keys::{Id, KeyValues, KeyValuesInput, Revision},
     limiter::Limit,
     object::present,
     options::with_item_options,
     page::QueryInput,
+    taint::QueryTaints,
 };
+
 #[cfg(feature = "schema")]
 use crate::{
     keys::{IdSchema, KeyValuesSchema},
