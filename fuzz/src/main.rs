@@ -2,9 +2,9 @@
 
 #![no_main]
 
-#[path = "../../crates/server/src/serve/like_hyper.rs"]
+#[path = "../../crates/server/src/http/fast_path/like_hyper.rs"]
 mod like_hyper;
-#[path = "../../crates/server/src/serve/plain.rs"]
+#[path = "../../crates/server/src/http/fast_path/plain.rs"]
 mod plain;
 
 use std::sync::LazyLock;

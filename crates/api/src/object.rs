@@ -83,18 +83,27 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for KnownFields<A> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, A::Error> {
         let Some(fields) = self.fields else { return self.of.next_key_seed(seed) };
-        while let Some(name) = self.of.next_key::<String>()? {
-            if fields.contains(&name.as_str()) {
-                return seed.deserialize(name.into_deserializer()).map(Some);
-            }
-            self.of.next_value::<IgnoredAny>()?;
-        }
-        Ok(None)
+        next_known_key(&mut self.of, fields)?.map(|name| seed.deserialize(name.into_deserializer())).transpose()
     }
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, A::Error> {
         self.of.next_value_seed(seed)
     }
+}
+
+/// Skips unknown fields. This does not depend on the struct, so it is compiled once for each deserializer.
+#[inline(never)]
+fn next_known_key<'de, A: MapAccess<'de>>(
+    map: &mut A,
+    fields: &[&'static str],
+) -> Result<Option<&'static str>, A::Error> {
+    while let Some(name) = map.next_key::<String>()? {
+        if let Some(known) = fields.iter().find(|field| **field == name) {
+            return Ok(Some(known));
+        }
+        map.next_value::<IgnoredAny>()?;
+    }
+    Ok(None)
 }
 
 /// Implements `Serialize` and `Deserialize` for structs that derive them with `#[serde(remote = "Self")]`. This

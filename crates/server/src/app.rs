@@ -15,26 +15,27 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use willow_api::{Consistency, ErrorCode, Problem};
 use willow_core::{
-    Command, Operation, Outcome, ReadOperation, Refusal, SpaceNumber, access::Permission, all_spaces::GetPageTokenKey,
+    Command, Outcome, Read, ReadOperation, ReadReply, Refusal, SpaceNumber, access::Permission,
+    all_spaces::GetPageTokenKey,
 };
 use willow_node::{Health, PendingOutcome, ProposeError, Proposed, Receipt, SpaceRead, Unavailable};
 
 use crate::{
     Config,
-    access::{PageKey, Quotas, SignedTokens, Who, login::ProviderCalls},
     audit::Audit,
+    auth::{PageKey, Quotas, SignedTokens, Who},
     backend::{Backend, BoxFuture},
+    caches::{Forecasts, Overviews},
     caller::{Caller, Overlap},
+    convert::refusal,
     metrics::Metrics,
-    refusal,
-    reply::{Answer, Failure},
+    reply::{Answer, Failure, shutting_down},
     resources::{
         capacity::{Room, Sharer, Taken},
         memory::Memory,
         open_files::OpenFiles,
         threads::{SHORT_JSON_BYTES, Threads, ended_early},
     },
-    views::{forecasts::Forecasts, overviews::Overviews},
 };
 
 /// How long a node without contact to a leader believes what it knows of identities.
@@ -45,6 +46,9 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many callers count facets at the same time. Each needs up to 9 MB for this.
 const FACETS_AT_ONCE: usize = 4;
+
+/// Concurrent requests to login providers. Each needs a thread, and anonymous clients can cause them.
+const CONCURRENT_PROVIDER_CALLS: usize = 16;
 
 /// The server's state.
 #[derive(Debug)]
@@ -70,7 +74,7 @@ pub(crate) struct App {
     page_key: tokio::sync::OnceCell<PageKey>,
     pub(crate) quotas: Quotas,
     pub(crate) signed_tokens: SignedTokens,
-    pub(crate) provider_calls: ProviderCalls,
+    pub(crate) provider_calls: Arc<Semaphore>,
     without_leader_since: Mutex<Option<Instant>>,
     pub(crate) audit: Option<Audit>,
     pub(crate) memory: Memory,
@@ -85,8 +89,12 @@ pub(crate) struct App {
 impl App {
     /// # Errors
     /// If the audit log cannot be opened.
-    pub(crate) fn new(config: Config, backend: Arc<dyn Backend>, threads: Threads) -> io::Result<Self> {
-        let metrics = Metrics::new();
+    pub(crate) fn new(
+        config: Config,
+        backend: Arc<dyn Backend>,
+        threads: Threads,
+        metrics: Metrics,
+    ) -> io::Result<Self> {
         let audit =
             config.audit_log.as_deref().map(|path| Audit::open(path, metrics.audit_lost.clone())).transpose()?;
         let files = OpenFiles::now(config.peer_listen.is_some());
@@ -106,7 +114,7 @@ impl App {
             audit,
             quotas: Quotas::default(),
             signed_tokens: SignedTokens::default(),
-            provider_calls: ProviderCalls::default(),
+            provider_calls: Semaphore::new(CONCURRENT_PROVIDER_CALLS).into(),
             overviews: Overviews::default(),
             forecasts: Forecasts::default(),
             facet_turns: Semaphore::new(FACETS_AT_ONCE),
@@ -149,23 +157,27 @@ impl App {
         Problem::new(ErrorCode::Overloaded, detail).with(|facts| facts.retry_after_ms = Some(1000))
     }
 
-    /// Puts an operation into the log and waits for its reply, even if this takes long. If the future is dropped, or
-    /// the answer does not reach the caller, everything that the caller was given is taken back.
-    pub(crate) fn propose<O: Operation>(
+    /// Puts a command into the log and waits for its outcome, even if this takes long. If the future is dropped, or
+    /// the response does not reach the caller, everything that the caller was granted is taken back.
+    pub(crate) fn propose(
         &self,
         space: (&str, SpaceNumber),
-        operation: O,
+        command: Command,
         caller: Caller,
-    ) -> impl Future<Output = Result<O::Reply, Failure>> {
-        // Commands and outcomes are large. This way, the future has no room for them.
-        let proposing = self.begin_proposal(space, operation.into(), &caller);
+    ) -> impl Future<Output = Result<Outcome, Failure>> {
+        // Commands and outcomes are large. This way, the future does not store them.
+        let proposing = self.begin_proposal(space, command, &caller);
         async move {
             let waiter = match proposing?.await.map_err(|error| self.failure(error, &caller))? {
-                Proposed::Done(outcome, receipt) => return reply_to::<O>(outcome, receipt, &caller),
+                Proposed::Done(outcome, receipt) => {
+                    caller.answers.add(receipt);
+                    return Ok(outcome);
+                }
                 Proposed::Waiting(waiter) => waiter,
             };
             let (outcome, receipt) = Box::pin(self.wait(waiter, &caller)).await?;
-            reply_to::<O>(outcome, receipt, &caller)
+            caller.answers.add(receipt);
+            Ok(outcome)
         }
     }
 
@@ -218,7 +230,7 @@ impl App {
     }
 
     /// If this node was stopped or cut off for a moment, the caller may have lost rights in the meantime. So this asks the leader.
-    /// Without a leader, only stale reads are possible. [`Who::check_stale`] limits them.
+    /// Without a leader, only stale reads are possible. [`App::check_stale`] limits them.
     ///
     /// `permission` is the one that the call needs.
     pub(crate) async fn confirm_rights(&self, who: &Who, permission: Option<Permission>) -> Result<(), Failure> {
@@ -257,16 +269,39 @@ impl App {
         read: R,
         consistency: Consistency,
     ) -> Result<R::Reply, Failure> {
+        reply_to::<R>(self.read_erased(space, read.into(), consistency).await?)
+    }
+
+    /// The part of [`App::read`] that is the same for all reads.
+    pub(crate) fn read_erased(
+        &self,
+        space: SpaceNumber,
+        read: Read,
+        consistency: Consistency,
+    ) -> impl Future<Output = Result<ReadReply, Failure>> {
         let is_stale = consistency == Consistency::Stale;
-        let read = SpaceRead { space, read: read.into(), seed: rand::random(), is_stale };
-        let reply = self.backend.read(read).await.map_err(refusal::read_error)?;
-        let reply = reply.map_err(refusal::problem)?;
-        R::reply(reply).ok_or_else(|| Failure::unexpected(&std::any::type_name::<R>()))
+        let reading = self.backend.read(SpaceRead { space, read, seed: rand::random(), is_stale });
+        async move { Ok(reading.await.map_err(refusal::read_error)?.map_err(refusal::problem)?) }
     }
 
     /// Whether the server serves nobody, because a new cluster has no administrator yet.
     pub(crate) fn waits_for_administrator(&self) -> bool {
         self.needs_administrator.get() == Some(&true) && !self.backend.directory().is_on
+    }
+
+    /// A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
+    pub(crate) fn check_stale(&self, who: &Who, consistency: Consistency) -> Result<(), Failure> {
+        if consistency == Consistency::Linearizable || !matches!(who, Who::Identity(_)) || !self.is_cut_off() {
+            return Ok(());
+        }
+        let detail = "this node has no contact with the others, and cannot verify whether you may still read this; use \
+             another node";
+        Err(Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into())
+    }
+
+    /// Fetches the keys of an issuer again.
+    pub(crate) async fn read_issuer_keys(&self, url: &str) {
+        self.signed_tokens.read_keys(url, self.config().issuer_ca.clone()).await;
     }
 
     /// Whether the node has had no contact to a leader for so long that it does not know any more who may do what.
@@ -291,6 +326,11 @@ impl App {
         if bytes <= SHORT_JSON_BYTES {
             return Ok(make());
         }
+        self.make_large_reply(Box::new(make)).await
+    }
+
+    /// `make` is boxed, so that the task is compiled once.
+    async fn make_large_reply(&self, make: Box<dyn FnOnce() -> Response + Send>) -> Answer {
         let made = self.threads.long_calls().spawn(async { make() }).await;
         made.map_err(|error| ended_early(&error))
     }
@@ -306,10 +346,9 @@ impl App {
     }
 }
 
-/// The reply to an operation. The caller keeps the receipt until the answer is written.
-fn reply_to<O: Operation>(outcome: Outcome, receipt: Receipt, caller: &Caller) -> Result<O::Reply, Failure> {
-    caller.answers.add(receipt);
-    O::reply(outcome).ok_or_else(|| Failure::unexpected(&std::any::type_name::<O>()))
+/// The reply to a read of the type `R`.
+pub(crate) fn reply_to<R: ReadOperation>(reply: ReadReply) -> Result<R::Reply, Failure> {
+    R::reply(reply).ok_or_else(|| Failure::unexpected(&std::any::type_name::<R>()))
 }
 
 /// Memory for a body.
@@ -331,11 +370,4 @@ impl BodyRoom {
 fn still_waiting() -> Failure {
     let detail = "the request keeps its position in the wait queue; resend it immediately, with the same request_id";
     Problem::new(ErrorCode::StillWaiting, detail).into()
-}
-
-/// The answer to waiting calls, and to new requests, during a shutdown.
-pub(crate) fn shutting_down() -> Failure {
-    let problem = Problem::new(ErrorCode::ShuttingDown, "the server is shutting down");
-    let problem = problem.advise("retry the request, with the same `request_id` if it had one");
-    problem.with(|facts| facts.retry_after_ms = Some(1000)).into()
 }

@@ -23,10 +23,9 @@ use willow_core::RequestId;
 use willow_node::Receipt;
 
 use crate::{
-    access::Who,
+    auth::Who,
     reply::{self, Failure},
     resources::capacity::Sharer,
-    routes::table::Endpoint,
 };
 
 /// The caller of one request.
@@ -45,8 +44,8 @@ pub(crate) struct Caller {
     pub(crate) who: Who,
     /// The state of access control when the identity was found.
     pub(crate) access: u64,
-    /// What the table says about the call.
-    pub(crate) endpoint: Option<&'static Endpoint>,
+    /// The path of its endpoint, with the arguments in braces. Empty if it has no endpoint.
+    pub(crate) route: &'static str,
     /// The caller has not read too many large replies. So there is no room for another one.
     pub(crate) has_unread_replies: bool,
     pub(crate) overlap: Overlap,

@@ -11,35 +11,41 @@
 #![cfg_attr(test, allow(unused_qualifications, reason = "the macros of utoipa expand to qualified paths"))]
 
 mod access;
+mod admission;
 mod app;
 mod audit;
+mod auth;
 mod backend;
+mod caches;
 mod caller;
 mod config;
 mod console;
 mod convert;
 mod extract;
+mod http;
+pub(crate) mod json;
+mod lifecycle;
 mod metrics;
 mod openapi;
+mod os;
 mod pages;
-mod refusal;
 mod reply;
 mod resources;
 mod router;
 mod routes;
-mod serve;
 mod space;
 mod trace_context;
 mod views;
+pub(crate) mod visibility;
 
 #[cfg(test)]
 mod tests;
 
 pub use audit::log_file::LogFile;
 pub use config::{Config, ConfigError, LogFormat, resolve};
+pub use lifecycle::offline::offline_backup;
+pub use lifecycle::peering::PeeringError;
+pub use lifecycle::{Control, RestoredSpace, RunError, Server, recover, restore_space, run};
 pub use resources::memory::give_back as give_memory_back;
-pub use serve::offline::offline_backup;
-pub use serve::peering::PeeringError;
-pub use serve::{Control, RestoredSpace, RunError, Server, recover, restore_space, run};
 pub use willow_core::access::Role;
 pub use willow_node::{BackupContents, BackupSpace, MadeOffline};

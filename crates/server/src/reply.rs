@@ -6,10 +6,7 @@ use axum::{
 };
 use http::{HeaderValue, StatusCode, header};
 use serde::Serialize;
-use willow_api::{ErrorCode, KeyValues, Page, Problem, Revision, problem};
-use willow_core::Listing;
-
-use crate::convert;
+use willow_api::{ErrorCode, Problem, Revision, problem};
 
 /// A problem that is the reply to a request.
 #[derive(Debug)]
@@ -19,6 +16,7 @@ pub(crate) struct Failure(pub(crate) Box<Problem>);
 pub(crate) type Answer = Result<Response, Failure>;
 
 impl From<Problem> for Failure {
+    #[inline(never)]
     fn from(problem: Problem) -> Self {
         Self(Box::new(problem))
     }
@@ -26,7 +24,8 @@ impl From<Problem> for Failure {
 
 impl Failure {
     /// A bug in Willow: something has happened that cannot happen, such as the outcome of another operation.
-    pub(crate) fn unexpected(outcome: &impl std::fmt::Debug) -> Self {
+    #[cold]
+    pub(crate) fn unexpected(outcome: &dyn std::fmt::Debug) -> Self {
         // Only the first word. The rest may contain secrets and data of users.
         let outcome = format!("{outcome:?}");
         let kind = outcome.split(['{', '[']).next();
@@ -83,32 +82,28 @@ pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> Response 
 
 /// JSON with the resource's revision as its `ETag`.
 pub(crate) fn json_at(status: StatusCode, revision: Revision, value: &impl Serialize) -> Response {
-    let mut response = json_with(status, value);
+    with_etag(json_with(status, value), revision)
+}
+
+#[inline(never)]
+fn with_etag(mut response: Response, revision: Revision) -> Response {
     if let Ok(tag) = HeaderValue::try_from(format!("\"{revision}\"")) {
         response.headers_mut().insert(header::ETAG, tag);
     }
     response
 }
 
-/// One page. `is_restricted` says whether there may be resources that the caller must not see.
-pub(crate) fn page<V, T: Serialize>(is_restricted: bool, listing: Listing<V>, item: impl FnMut(V) -> T) -> Response {
-    json(&convert::page(is_restricted, listing, item))
-}
-
-/// One page of a query that may have meant values of another type.
-pub(crate) fn page_with_hint<V, T: Serialize>(
-    is_restricted: bool,
-    listing: Listing<V>,
-    other_values: Option<KeyValues>,
-    item: impl FnMut(V) -> T,
-) -> Response {
-    json(&Page { other_values, ..convert::page(is_restricted, listing, item) })
-}
-
 fn body(status: u16, content_type: &'static str, value: &impl Serialize) -> Response {
     // This is enough for most replies.
     let mut bytes = Vec::with_capacity(512);
-    if let Err(error) = serde_json::to_writer(&mut bytes, value) {
+    let written = serde_json::to_writer(&mut bytes, value);
+    response(status, content_type, written, bytes)
+}
+
+/// The part of [`body`] that is the same for all types.
+#[inline(never)]
+fn response(status: u16, content_type: &'static str, written: serde_json::Result<()>, bytes: Vec<u8>) -> Response {
+    if let Err(error) = written {
         // This would be a bug, because all our maps have strings as keys.
         tracing::error!(%error, "a reply could not be written as JSON");
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
@@ -124,3 +119,14 @@ pub(crate) fn noted(mut response: Response, about: String) -> Response {
     response.extensions_mut().insert(crate::audit::Detail(about));
     response
 }
+
+/// The answer to waiting calls, and to new requests, during a shutdown.
+pub(crate) fn shutting_down() -> Failure {
+    let problem = Problem::new(ErrorCode::ShuttingDown, "the server is shutting down");
+    let problem = problem.advise("retry the request, with the same `request_id` if it had one");
+    problem.with(|facts| facts.retry_after_ms = Some(1000)).into()
+}
+
+/// Marks a reply that goes on for long.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GoesOn;

@@ -2,6 +2,5 @@
 
 pub(crate) mod capacity;
 pub(crate) mod memory;
-pub(crate) mod memory_limit;
 pub(crate) mod open_files;
 pub(crate) mod threads;

@@ -17,18 +17,19 @@ use crate::{
     backend::BoxFuture,
     console,
     extract::{Call, Handler as _},
-    metrics, openapi, pages,
+    openapi, pages,
     reply::{Answer, Failure},
-    routes::table,
+    routes::table::{self, Endpoint},
+    views::scrape,
 };
 
 /// The path of the metrics.
 pub(crate) const METRICS: &str = "/metrics";
 
 /// Gives a call to its handler. `pages` comes from [`pages`].
-pub(crate) fn answer(call: Box<Call>, pages: &Router) -> BoxFuture<'static, Response> {
+pub(crate) fn answer(endpoint: Option<&Endpoint>, call: Box<Call>, pages: &Router) -> BoxFuture<'static, Response> {
     let is_head = call.head.method == Method::HEAD;
-    let answer = match call.caller.endpoint {
+    let answer = match endpoint {
         Some(endpoint) => (endpoint.answer)(call),
         None if call.head.uri.path() == METRICS && (is_head || call.head.method == Method::GET) => {
             metrics_text.answer(call)
@@ -90,7 +91,7 @@ fn text(content_type: &'static str, body: impl Into<Body>) -> Response {
 }
 
 async fn metrics_text(app: Allowed<MetricsRead, InCluster>) -> Answer {
-    Ok(text(metrics::CONTENT_TYPE, metrics::scrape(&app).await?))
+    Ok(text(scrape::CONTENT_TYPE, scrape::scrape(&app).await?))
 }
 
 async fn error_page(axum::extract::Path(code): axum::extract::Path<String>, uri: Uri) -> Response {

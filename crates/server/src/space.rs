@@ -6,16 +6,19 @@
 //! ```
 //! `-` stands for all spaces. Only some queries accept it: those with [`InSpaces`].
 
+mod all_spaces;
+mod erased;
+
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     ops::Deref,
     sync::Arc,
 };
 
-use http::{Uri, uri::PathAndQuery};
+use futures_util::future::Either;
 use willow_api::{Consistency, ErrorCode, Id, Problem};
 use willow_core::{
-    Listing, Operation, ReadOperation, SpaceNumber,
+    Command, Listing, Operation, Outcome, Read, ReadOperation, ReadReply, SpaceNumber,
     access::{Permission, Right, Scope},
     all_spaces::{Collection, PartOf},
     limiter::{CheckHold, GetCounter, GetRule, NamedBucket, Selector},
@@ -26,43 +29,30 @@ use willow_core::{
 use willow_query::Query;
 
 use crate::{
-    access::{Limited, LimitedRead, Limits, NOWHERE, Part, Target, Who},
-    app::App,
+    app::{App, reply_to},
+    auth::Who,
+    backend::BoxFuture,
     caller::Caller,
-    refusal,
+    convert::refusal::{self, no_such_space},
     reply::Failure,
-    routes::table,
-    views::all_spaces,
+    visibility::{Limited, LimitedRead, Limits, NOWHERE, Target},
 };
-
-/// `/v1/spaces/{space}/isolate` moves the space.
-const ISOLATE: &str = "isolate";
+use erased::{ErasedOperation, ErasedRead, Paging};
 
 /// The name of a space, as it stands in the path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SpaceName(Box<str>);
 
+impl From<&str> for SpaceName {
+    fn from(name: &str) -> Self {
+        Self(name.into())
+    }
+}
+
 impl std::fmt::Display for SpaceName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
-}
-
-/// The space of a path, if there is one, and the path without it. The rest of the path may begin with `/v1` or not. So the URL of a
-/// space can also be the base URL of a client that adds `/v1` itself.
-pub(crate) fn split(uri: &Uri) -> Option<(SpaceName, Uri)> {
-    let (name, rest) = uri.path().strip_prefix("/v1/spaces/")?.split_once('/')?;
-    // This is a call about the space, not in it.
-    if name.is_empty() || rest.is_empty() || rest == ISOLATE {
-        return None;
-    }
-    let has_no_version = table::parts_of_spaces().contains(rest.split('/').next().unwrap_or_default());
-    let (version, query) = (if has_no_version { "/v1" } else { "" }, uri.query());
-    let path = format!("{version}/{rest}{}{}", if query.is_some() { "?" } else { "" }, query.unwrap_or_default());
-    let name = SpaceName(name.into());
-    let mut parts = uri.clone().into_parts();
-    parts.path_and_query = Some(PathAndQuery::try_from(path).ok()?);
-    Some((name, Uri::from_parts(parts).ok()?))
 }
 
 /// Stands for all spaces. No space can have this name.
@@ -75,11 +65,9 @@ pub(crate) enum InSpaces {
     All(Arc<App>, Who),
 }
 
-impl Part for InSpaces {
-    const IS_IN_SPACE: bool = true;
-
+impl InSpaces {
     /// A query over all spaces needs a permission that is limited neither to a space nor to key values.
-    async fn enter(
+    pub(crate) async fn open(
         app: &Arc<App>,
         space: Option<&SpaceName>,
         who: &Who,
@@ -93,12 +81,10 @@ impl Part for InSpaces {
                 let detail = "you may not see everything in all spaces; name one space for this request";
                 Err(Problem::new(ErrorCode::Forbidden, detail).into())
             }
-            _ => InSpace::enter(app, space, who, permission).await.map(Self::One),
+            _ => InSpace::open(app, space, who, permission).await.map(Self::One),
         }
     }
-}
 
-impl InSpaces {
     /// Whether the caller may see only some of the resources.
     pub(crate) fn is_restricted(&self) -> bool {
         if let Self::One(space) = self { space.is_restricted() } else { false }
@@ -117,13 +103,16 @@ impl InSpaces {
         match self {
             Self::One(space) => Ok(space.read(Q::new(query), consistency).await?.map(|view| (None, view))),
             Self::All(app, who) => {
-                who.check_stale(app, consistency)?;
+                app.check_stale(who, consistency)?;
                 let listing = all_spaces::query::<Q>(app, query, consistency).await?;
                 Ok(listing.map(|(space, view)| (Some(space), view)))
             }
         }
     }
 }
+
+/// The result of a proposal.
+type Proposal = Result<Outcome, Failure>;
 
 /// The server, for a call in one space.
 #[derive(Clone, Debug)]
@@ -145,10 +134,14 @@ impl Deref for InSpace {
     }
 }
 
-impl Part for InSpace {
-    const IS_IN_SPACE: bool = true;
+async fn find(app: &App, SpaceName(name): &SpaceName, outdated: Option<SpaceNumber>) -> Result<SpaceNumber, Failure> {
+    let found = app.backend.find_space(name, outdated).await.map_err(refusal::read_error)?;
+    found.ok_or_else(|| no_such_space(name).into())
+}
 
-    async fn enter(
+impl InSpace {
+    /// Checks the permission, and finds the space.
+    pub(crate) async fn open(
         app: &Arc<App>,
         space: Option<&SpaceName>,
         who: &Who,
@@ -172,21 +165,7 @@ impl Part for InSpace {
         let number = Box::pin(find(&app, name, None)).await?;
         Ok(Self { app, name: Some(name.clone()), number, who, scope })
     }
-}
 
-async fn find(app: &App, SpaceName(name): &SpaceName, outdated: Option<SpaceNumber>) -> Result<SpaceNumber, Failure> {
-    let found = app.backend.find_space(name, outdated).await.map_err(refusal::read_error)?;
-    found.ok_or_else(|| no_such_space(name).into())
-}
-
-/// What to do about a space that does not exist.
-pub(crate) fn no_such_space(name: &str) -> Problem {
-    let name: String = name.chars().take(100).collect();
-    Problem::new(ErrorCode::SpaceNotFound, format!("there is no space {name}"))
-        .advise("create it with `POST /v1/spaces`, or list all with `GET /v1/spaces`")
-}
-
-impl InSpace {
     /// Whether the caller may see only some of the resources.
     pub(crate) fn is_restricted(&self) -> bool {
         !self.scope.is_all()
@@ -202,9 +181,9 @@ impl InSpace {
         self.who.right()
     }
 
-    /// See [`Who::check_stale`].
+    /// See [`App::check_stale`].
     pub(crate) fn check_stale(&self, consistency: Consistency) -> Result<(), Failure> {
-        self.who.check_stale(&self.app, consistency)
+        self.app.check_stale(&self.who, consistency)
     }
 
     /// The number of the space.
@@ -214,45 +193,53 @@ impl InSpace {
 
     /// See [`App::propose`].
     ///
-    /// Rare ways are boxed, here and in the functions that this calls. Otherwise, each call would copy their state around.
-    pub(crate) async fn propose<O: Operation + Limited + Clone>(
+    /// This is compiled for each operation, so it only converts types. The functions that it calls are not generic. They box
+    /// their rare paths, because each request would otherwise copy their state around.
+    pub(crate) async fn propose<O: Operation + Limited>(
         &self,
         operation: O,
         caller: Caller,
     ) -> Result<O::Reply, Failure> {
-        if !self.scope.is_all() {
-            return Box::pin(self.propose_limited(operation, caller)).await;
-        }
-        match &self.name {
-            None => self.app.propose((DEFAULT_NAME, self.number), operation, caller).await,
-            Some(_) => Box::pin(self.propose_any(operation, caller)).await,
-        }
-    }
-
-    async fn propose_limited<O: Operation + Limited + Clone>(
-        &self,
-        operation: O,
-        caller: Caller,
-    ) -> Result<O::Reply, Failure> {
-        let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
-        caller.turn.wait().await;
-        let (operation, hidden) = self.limited(operation).await?;
-        match self.propose_any(operation, caller).await {
-            Ok(reply) => Ok(reply),
-            Err(failure) => Err(self.without_hidden(failure, hidden).await?),
-        }
-    }
-
-    async fn propose_any<O: Operation + Clone>(&self, operation: O, caller: Caller) -> Result<O::Reply, Failure> {
-        let Some(name) = &self.name else {
-            return self.app.propose((DEFAULT_NAME, self.number), operation, caller).await;
+        let proposing = match self.scope.is_all() {
+            true => self.propose_command(operation.into(), caller),
+            false => Either::Right(self.propose_restricted(Box::new(operation), caller)),
         };
-        match self.app.propose((&name.0, self.number), operation.clone(), caller.clone()).await {
-            Err(failure) if failure.0.code == ErrorCode::SpaceNotFound => {
-                self.app.propose((&name.0, self.newer_number(name).await?), operation, caller).await
+        O::reply(proposing.await?).ok_or_else(|| Failure::unexpected(&std::any::type_name::<O>()))
+    }
+
+    /// Proposes for a caller who may see only some of the resources.
+    fn propose_restricted<'a>(
+        &'a self,
+        mut operation: Box<dyn ErasedOperation + 'a>,
+        caller: Caller,
+    ) -> BoxFuture<'a, Proposal> {
+        Box::pin(async move {
+            let caller = Caller { overlap: caller.overlap.at_most_in_turn(), ..caller };
+            caller.turn.wait().await;
+            let hidden = self.restrict(&mut *operation).await?;
+            let failure = match self.propose_command(operation.into_command(), caller).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(failure) => failure,
+            };
+            Err(self.without_hidden(failure, hidden).await?)
+        })
+    }
+
+    fn propose_command(
+        &self,
+        command: Command,
+        caller: Caller,
+    ) -> Either<impl Future<Output = Proposal>, BoxFuture<'_, Proposal>> {
+        let Some(name) = &self.name else {
+            return Either::Left(self.app.propose((DEFAULT_NAME, self.number), command, caller));
+        };
+        Either::Right(Box::pin(async move {
+            match self.app.propose((&name.0, self.number), command.clone(), caller.clone()).await {
+                Err(failure) if failure.0.code == ErrorCode::SpaceNotFound => {}
+                outcome => return outcome,
             }
-            reply => reply,
-        }
+            self.app.propose((&name.0, self.newer_number(name).await?), command, caller).await
+        }))
     }
 
     /// See [`App::read`].
@@ -261,45 +248,38 @@ impl InSpace {
         read: R,
         consistency: Consistency,
     ) -> Result<R::Reply, Failure> {
-        self.who.check_stale(&self.app, consistency)?;
+        self.app.check_stale(&self.who, consistency)?;
         if self.scope.is_all() {
-            return self.read_any(read, consistency).await;
+            return reply_to::<R>(self.read_erased(read.into(), consistency).await?);
         }
-        let (read, hidden) = self.limited(read).await?;
-        match self.read_any(read.clone(), consistency).await {
-            Ok(mut reply) => {
-                self.find_end(&read, &mut reply, consistency).await?;
-                let key = self.app.page_key().await?;
-                R::clean(&mut reply, &Limits { scope: &self.scope, key, who: &self.who });
-                Ok(reply)
-            }
-            Err(failure) => Err(self.without_hidden(failure, hidden).await?),
-        }
+        let mut paging = Paging::new(read);
+        self.read_restricted(&mut paging, consistency).await?;
+        paging.into_reply()
     }
 
-    /// If only hidden resources follow, the page is the last one. Otherwise, its token would show that there are some.
-    async fn find_end<R: LimitedRead + Clone>(
-        &self,
-        read: &R,
-        page: &mut R::Reply,
+    /// Reads for a caller who may see only some of the resources.
+    fn read_restricted<'a>(
+        &'a self,
+        read: &'a mut dyn ErasedRead,
         consistency: Consistency,
-    ) -> Result<(), Failure> {
-        let mut next = read.after(page);
-        while let Some(read) = next {
-            let reply = self.read_any(read.clone(), consistency).await?;
-            if !R::is_empty(&reply) {
-                return Ok(());
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let hidden = self.restrict(read.operation()).await?;
+            let mut next = match self.read_erased(read.to_read(), consistency).await {
+                Ok(reply) => read.accept(reply)?,
+                Err(failure) => return Err(self.without_hidden(failure, hidden).await?),
+            };
+            while let Some(lookahead) = next {
+                next = read.accept(self.read_erased(lookahead, consistency).await?)?;
             }
-            next = read.after(&reply);
-            if next.is_none() {
-                R::end(page);
-            }
-        }
-        Ok(())
+            let key = self.app.page_key().await?;
+            read.clean(&Limits { scope: &self.scope, key, who: &self.who });
+            Ok(())
+        })
     }
 
-    /// Keeps an operation to what the caller may see. Also returns the id of a lock that is hidden.
-    async fn limited<O: Limited>(&self, mut operation: O) -> Result<(O, Option<Id>), Failure> {
+    /// Restricts an operation to what the caller may see. Returns the id of a lock that is hidden.
+    async fn restrict(&self, operation: &mut dyn Limited) -> Result<Option<Id>, Failure> {
         let key = self.app.page_key().await?;
         operation.limit(&Limits { scope: &self.scope, key, who: &self.who })?;
         let mut hidden = None;
@@ -311,7 +291,7 @@ impl InSpace {
                 }
             }
         }
-        Ok((operation, hidden))
+        Ok(hidden)
     }
 
     /// Whether a resource exists and the caller may see it.
@@ -439,14 +419,18 @@ impl InSpace {
         Ok(holders)
     }
 
-    async fn read_any<R: ReadOperation + Clone>(&self, read: R, consistency: Consistency) -> Result<R::Reply, Failure> {
-        let Some(name) = &self.name else { return self.app.read(self.number, read, consistency).await };
-        match self.app.read(self.number, read.clone(), consistency).await {
-            Err(failure) if failure.0.code == ErrorCode::SpaceNotFound => {
-                self.app.read(self.newer_number(name).await?, read, consistency).await
-            }
-            reply => reply,
+    /// Reads without regard to what the caller may see.
+    async fn read_any<R: ReadOperation>(&self, read: R, consistency: Consistency) -> Result<R::Reply, Failure> {
+        reply_to::<R>(self.read_erased(read.into(), consistency).await?)
+    }
+
+    async fn read_erased(&self, read: Read, consistency: Consistency) -> Result<ReadReply, Failure> {
+        let Some(name) = &self.name else { return self.app.read_erased(self.number, read, consistency).await };
+        match self.app.read_erased(self.number, read.clone(), consistency).await {
+            Err(failure) if failure.0.code == ErrorCode::SpaceNotFound => {}
+            reply => return reply,
         }
+        self.app.read_erased(self.newer_number(name).await?, read, consistency).await
     }
 
     /// The space was deleted, and this node did not know it yet. There may be a new one with the same name.
@@ -454,35 +438,6 @@ impl InSpace {
         match find(&self.app, name, Some(self.number)).await? {
             number if number == self.number => Err(no_such_space(&name.0).into()),
             number => Ok(number),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_space_is_a_base_url_for_every_path() {
-        let cases = [
-            ("/v1/spaces/a/locks", Some("a"), "/v1/locks"),
-            ("/v1/spaces/a/queues/query/items?x=1&y", Some("a"), "/v1/queues/query/items?x=1&y"),
-            ("/v1/spaces/a/v1/locks/query", Some("a"), "/v1/locks/query"),
-            ("/v1/spaces/a/v1/cluster", Some("a"), "/v1/cluster"),
-            ("/v1/spaces/a/livez", Some("a"), "/livez"),
-            ("/v1/spaces/a/isolate", None, "/v1/spaces/a/isolate"),
-            ("http://host:1/v1/spaces/a/locks", Some("a"), "http://host:1/v1/locks"),
-            ("/v1/spaces/a", None, "/v1/spaces/a"),
-            ("/v1/spaces/a/", None, "/v1/spaces/a/"),
-            ("/v1/spaces//locks", None, "/v1/spaces//locks"),
-            ("/v1/spaces", None, "/v1/spaces"),
-            ("/v1/locks", None, "/v1/locks"),
-        ];
-        for (path, name, rest) in cases {
-            let uri: Uri = path.parse().unwrap();
-            let (space, uri) = split(&uri).map_or((None, uri), |(space, uri)| (Some(space), uri));
-            assert_eq!(space, name.map(|name| SpaceName(name.into())), "{path}");
-            assert_eq!(uri.to_string(), rest, "{path}");
         }
     }
 }

@@ -4,13 +4,12 @@ use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
 use willow_core::Refusal;
 
-use super::{Unidentified, Who, identify};
+use super::identify::{Unidentified, identify};
 use crate::{
     app::App,
-    extract::{Call, FromCall},
-    refusal,
+    auth::{ClientCertificate, Who},
+    convert::refusal,
     reply::Failure,
-    serve::ClientCertificate,
 };
 
 /// See the module.
@@ -42,7 +41,7 @@ impl Credentials {
         let now = || identify(app, &self.headers, self.certificate.as_ref());
         let now = match now() {
             Err(Unidentified { keys_url: Some(url), .. }) => {
-                app.signed_tokens.read_keys(app, &url).await;
+                app.read_issuer_keys(&url).await;
                 now()
             }
             now => now,
@@ -52,12 +51,5 @@ impl Credentials {
             return Err(refusal::problem(Refusal::RightsChanged).into());
         }
         Ok(())
-    }
-}
-
-impl FromCall for Credentials {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        let credentials = call.head.extensions.remove::<Self>();
-        credentials.ok_or_else(|| Failure::unexpected(&"a stream whose path does not end with /events"))
     }
 }

@@ -20,36 +20,23 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use serde_json::Value;
-use tokio::sync::Semaphore;
 use willow_api::{ErrorCode, Problem};
 use willow_core::access::{Directory, Issuer, Provider};
+
+use crate::{
+    app::App,
+    auth::fetch::{self, Call},
+    reply::{self, Failure},
+};
 
 pub(crate) use account::Account;
 pub(crate) use attempt::Attempt;
 pub(crate) use discovery::{discover, prompt_for_other_account};
 
-use super::fetch::{self, Call};
-use crate::{
-    app::App,
-    reply::{self, Failure},
-};
-
 /// The token of a login begins with this. So a node can say that a login has ended, even if it has forgotten the token.
 pub(crate) const TOKEN_START: &str = "willow_login_";
-/// Calls to providers at the same time. Each needs a thread, and strangers can cause them.
-const CALLS_AT_ONCE: usize = 16;
 /// How long another call waits for its turn.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The calls of this node to providers.
-#[derive(Debug)]
-pub(crate) struct ProviderCalls(std::sync::Arc<Semaphore>);
-
-impl Default for ProviderCalls {
-    fn default() -> Self {
-        Self(Semaphore::new(CALLS_AT_ONCE).into())
-    }
-}
 
 /// A token for a login.
 pub(crate) fn new_token() -> String {
@@ -81,7 +68,8 @@ pub(crate) async fn account(
     let id_token = tokens["id_token"].as_str();
     let id_token =
         id_token.ok_or_else(|| failed("the provider has sent no ID token; it must allow the scope openid"))?;
-    let claims = app.signed_tokens.id_token(app, issuer, id_token).await;
+    let (now_ms, ca) = (app.backend.wall_clock_ms(), app.config().issuer_ca.clone());
+    let claims = app.signed_tokens.id_token(issuer, id_token, now_ms, ca).await;
     let claims = claims.map_err(|reason| failed(format!("the provider's ID token is not valid: {reason}")))?;
     attempt.check_id_token(issuer, &claims).map_err(failed)?;
     let mut claims = account::Claims::new(claims, directory, issuer, provider);
@@ -120,7 +108,7 @@ fn token_call(issuer: &Issuer, provider: &Provider, attempt: &Attempt, code: &st
 
 /// The JSON object that a provider answers, or why there is none. Fails if the node has no room for the call.
 async fn call(app: &App, call: Call) -> Result<Result<Value, String>, Failure> {
-    let turn = tokio::time::timeout(TURN_TIMEOUT, app.provider_calls.0.clone().acquire_owned()).await;
+    let turn = tokio::time::timeout(TURN_TIMEOUT, app.provider_calls.clone().acquire_owned()).await;
     let Ok(Ok(turn)) = turn else {
         return Err(reply::overloaded("too many logins wait for their provider; retry later"));
     };

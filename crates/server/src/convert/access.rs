@@ -6,7 +6,8 @@ use willow_core::access::{
 };
 use willow_query::{Filter, Query};
 
-use crate::{access::key_set, refusal, reply::Failure};
+use super::invalid;
+use crate::{auth::key_set, reply::Failure};
 
 /// Reads the grants of a request.
 pub(crate) fn grants(grants: Vec<api::Grant>) -> Result<Vec<Grant>, Failure> {
@@ -87,7 +88,7 @@ pub(crate) fn proofs(certificates: Vec<String>, claims: Vec<api::Claims>) -> Res
 }
 
 fn at_most(most: usize, count: usize, field: &str) -> Result<(), Failure> {
-    if count <= most { Ok(()) } else { Err(refusal::out_of_bounds(field, format!("at most {most}")).into()) }
+    if count <= most { Ok(()) } else { Err(invalid::out_of_bounds(field, format!("at most {most}")).into()) }
 }
 
 /// The limits of an identity.
@@ -95,7 +96,7 @@ pub(crate) fn quotas(quotas: api::Quotas) -> Result<Quotas, Failure> {
     let api::Quotas { calls_per_second, calls_at_once } = quotas;
     for (field, value) in [("quotas.calls_per_second", calls_per_second), ("quotas.calls_at_once", calls_at_once)] {
         if value == Some(0) {
-            return Err(refusal::out_of_bounds(field, "at least 1").into());
+            return Err(invalid::out_of_bounds(field, "at least 1").into());
         }
     }
     Ok(Quotas { calls_per_second, calls_at_once })

@@ -1,5 +1,7 @@
 //! When items begin, and what other limits or workers would have changed.
 
+use std::sync::Arc;
+
 use willow_api::{
     Id,
     forecast::{
@@ -10,12 +12,12 @@ use willow_api::{
 use willow_core::queue::ItemState;
 use willow_forecast::{
     what_if::{Answer, Change, Error, GROUP_KEYS_MAX, Gap, Group, Places, Waits},
-    when::Unknown,
+    when::{Forecast, Unknown},
 };
 use willow_model::Key;
 
-use super::{misplaced, out_of_bounds};
-use crate::{refusal, reply::Failure, views::forecasts::Aged};
+use super::{invalid, misplaced, out_of_bounds, refusal};
+use crate::reply::Failure;
 
 /// Changes of each kind in one what-if.
 const CHANGES_MAX: usize = 20;
@@ -80,7 +82,7 @@ pub(crate) fn check(request: &WhatIfRequest) -> Result<Option<Vec<String>>, Fail
         return Err(out_of_bounds("group_by", &format!("at most {GROUP_KEYS_MAX} keys")));
     }
     for (at, key) in keys.iter().enumerate() {
-        Key::new(key.as_str()).map_err(|error| refusal::key_values(&error, format!("group_by[{at}]")))?;
+        Key::new(key.as_str()).map_err(|error| invalid::key_values(&error, format!("group_by[{at}]")))?;
     }
     Ok(Some(keys.clone()))
 }
@@ -164,4 +166,10 @@ fn gap(gap: Gap) -> WhatIfGap {
         }
     };
     WhatIfGap { reason: reason.into(), detail: detail.into() }
+}
+
+/// A forecast, and how long ago its copy was made.
+pub(crate) struct Aged {
+    pub(crate) forecast: Arc<Forecast>,
+    pub(crate) age_ms: u64,
 }

@@ -4,8 +4,8 @@ use willow_api::history::{Activity, CountHistoryRequest, HistoryCounts, HistoryE
 use willow_core::{limiter::Selector, limits, queue as core};
 use willow_model::{Key, fields};
 
-use super::{item::as_json, out_of_bounds, owned, some_query_with};
-use crate::{refusal, reply::Failure};
+use super::{invalid, item::as_json, out_of_bounds, owned, some_query_with};
+use crate::reply::Failure;
 
 pub(crate) fn entry(view: core::HistoryView) -> HistoryEntry {
     let entry = view.entry;
@@ -31,7 +31,7 @@ pub(crate) fn count(queue: Selector, request: CountHistoryRequest) -> Result<cor
         return Err(out_of_bounds("group_by", &format!("1 to {} keys", limits::HISTORY_GROUP_KEYS)));
     }
     let key = |(at, key): (usize, String)| {
-        Key::new(key).map_err(|error| Failure::from(refusal::key_values(&error, format!("group_by[{at}]"))))
+        Key::new(key).map_err(|error| Failure::from(invalid::key_values(&error, format!("group_by[{at}]"))))
     };
     let group_by = keys.into_iter().enumerate().map(key).collect::<Result<_, _>>()?;
     Ok(core::CountHistory { queue, query, group_by })

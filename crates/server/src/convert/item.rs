@@ -19,7 +19,7 @@ use willow_model::{
 };
 use willow_query::OrderBy;
 
-use super::{chosen_name, key_values, label, misplaced, order_key, out_of_bounds, queue, readable, schedule::UTC};
+use super::{UTC, chosen_name, key_values, label, misplaced, order_key, out_of_bounds, queue, readable};
 use crate::{config::JSON_DEPTH, reply::Failure, trace_context};
 
 /// How deep JSON of users may be nested in a reply.
@@ -270,7 +270,7 @@ pub(super) fn data_out(data: &[u8], content_type: &str) -> (Option<RawJson>, Opt
 /// base64 was not checked before.
 pub(super) fn as_json(data: &[u8]) -> Option<RawJson> {
     let text = std::str::from_utf8(data).ok()?;
-    crate::extract::check_depth(data, REPLY_DEPTH).ok()?;
+    crate::json::check_depth(data, REPLY_DEPTH).ok()?;
     readable::check(text).ok()?;
     RawValue::from_string(text.to_owned()).ok().map(RawJson)
 }
@@ -441,7 +441,7 @@ fn checked_output(json: &RawJson, field: &str) -> Result<core::Data, Failure> {
     readable::check(json.get())
         .map_err(|error| misplaced(field, &format!("some parsers cannot read this JSON: {error}")))?;
     let depth = format!("at most {REPLY_DEPTH} levels of arrays and objects");
-    crate::extract::check_depth(json.get().as_bytes(), REPLY_DEPTH).map_err(|_| out_of_bounds(field, &depth))?;
+    crate::json::check_depth(json.get().as_bytes(), REPLY_DEPTH).map_err(|_| out_of_bounds(field, &depth))?;
     Ok(json.get().as_bytes().into())
 }
 

@@ -9,10 +9,10 @@ use willow_api::{
     lock_history::PastHolder,
 };
 use willow_core::{limits, locker};
-use willow_model::Origin;
+use willow_model::{Holding, Origin};
 
 use super::{key_values, label, misplaced, out_of_bounds, owned};
-use crate::{extract::Within, reply::Failure};
+use crate::reply::Failure;
 
 pub(crate) fn session(id: SessionId) -> locker::SessionId {
     locker::SessionId(id.0.to_u128())
@@ -28,7 +28,7 @@ pub(crate) fn listed(session: locker::ListedSession) -> ListedSession {
 }
 
 /// The command for an acquire.
-pub(crate) fn acquire(request: AcquireRequest, within: Within) -> Result<locker::Acquire, Failure> {
+pub(crate) fn acquire(request: AcquireRequest, within: Box<[Holding]>) -> Result<locker::Acquire, Failure> {
     let AcquireRequest { key_values, locks, mode, permits, max_permits, .. } = &request;
     let locks = match (key_values, locks) {
         (Some(key_values), None) => {
@@ -55,7 +55,7 @@ pub(crate) fn acquire(request: AcquireRequest, within: Within) -> Result<locker:
         ttl_ms: request.ttl_ms,
         wait_ms: request.wait_ms.unwrap_or(0),
         owner: label(request.owner, "owner")?,
-        within: within.of_wait(request.wait_ms.unwrap_or(0)),
+        within,
     })
 }
 

@@ -5,14 +5,17 @@ pub(crate) mod cause;
 pub(crate) mod chain;
 pub(crate) mod changes;
 pub(crate) mod cluster;
+pub(crate) mod explain;
 pub(crate) mod facets;
 pub(crate) mod forecast;
 pub(crate) mod history;
+pub(crate) mod invalid;
 pub(crate) mod item;
 pub(crate) mod limiter;
 pub(crate) mod lock;
 pub(crate) mod queue;
 mod readable;
+pub(crate) mod refusal;
 pub(crate) mod schedule;
 pub(crate) mod space;
 
@@ -21,11 +24,14 @@ use willow_core::{Listing, access::can_choose, limiter::Selector};
 use willow_model::{Key, Origin, fields::Fields};
 use willow_query::{Direction, Missing, OrderBy, Pick, Query, plan};
 
-use crate::{refusal, reply::Failure};
+use crate::reply::Failure;
+
+/// The default time zone.
+const UTC: &str = "UTC";
 
 /// Checks key values at the field that has them.
 pub(crate) fn key_values(input: &KeyValuesInput, origin: Origin, field: &str) -> Result<KeyValues, Failure> {
-    input.check(origin).map_err(|error| refusal::key_values(&error, field).into())
+    input.check(origin).map_err(|error| invalid::key_values(&error, field).into())
 }
 
 /// Checks key values that may be absent.
@@ -84,7 +90,7 @@ pub(crate) fn some_query_with(input: Option<&QueryInput>, fields: &Fields) -> Re
 
 fn checked(input: &QueryInput, fields: &Fields, at: &str) -> Result<Query, Failure> {
     let checked = input.check().and_then(|query| query.check_fields(fields).map(|()| query));
-    checked.map_err(|error| refusal::query(&error, at).into())
+    checked.map_err(|error| invalid::query(&error, at).into())
 }
 
 /// Whether the query has nothing that orders or limits what it selects.
@@ -111,7 +117,7 @@ pub(crate) fn order_key(key: String, field: &str) -> Result<Key, Failure> {
 
 /// Checks a key that can also be one of these fields.
 pub(crate) fn known_key(key: String, fields: &Fields, field: &str) -> Result<Key, Failure> {
-    let key = Key::new(key).map_err(|error| Failure::from(refusal::key_values(&error, field)))?;
+    let key = Key::new(key).map_err(|error| Failure::from(invalid::key_values(&error, field)))?;
     let order_by = vec![OrderBy { key: key.clone(), direction: Direction::Asc, missing: Missing::Last }];
     let checked = Query { order_by, ..Query::default() }.check_fields(fields);
     checked.map_err(|error| Problem::new(ErrorCode::InvalidQuery, error.reason).at(field))?;
@@ -142,7 +148,7 @@ pub(crate) fn label(text: Option<String>, field: &str) -> Result<Option<Box<str>
 
 /// A value is out of its bounds.
 pub(crate) fn out_of_bounds(field: &str, bounds: &str) -> Failure {
-    refusal::out_of_bounds(field, bounds).into()
+    invalid::out_of_bounds(field, bounds).into()
 }
 
 /// A field does not fit the others.

@@ -2,7 +2,7 @@
 
 use willow_api::{
     ErrorCode, Problem, QueryInput,
-    channel::{Channel, ChannelExplanation, ItemsAhead, PatchMetadataRequest, PauseScope, QueryTaints, Reason, Taint},
+    channel::{Channel, PatchMetadataRequest, QueryTaints, Taint},
     limiter::Limit,
     queue::{
         Backoff, CreateQueueRequest, ItemCounts, ItemDefaults, PatchQueueRequest, PauseKind, Queue, QueueState,
@@ -13,8 +13,8 @@ use willow_core::{limiter::Selector, queue as core};
 use willow_model::{Key, KeyValues, Origin, Revision, Value};
 use willow_query::{Filter, Query};
 
-use super::{limiter, misplaced, out_of_bounds, some_key_values};
-use crate::{refusal, reply::Failure};
+use super::{invalid, misplaced, out_of_bounds, some_key_values};
+use crate::reply::Failure;
 
 /// The default for the most dead letters of a queue.
 const MAX_DEAD_LETTERS: u64 = 10_000;
@@ -242,7 +242,7 @@ pub(crate) fn metadata(request: PatchMetadataRequest) -> Result<MetadataPatch, F
     }
     let pairs = request.set.into_iter().map(|(key, value)| {
         let field = format!("set.{key}");
-        let bad = |error: willow_model::Error| Failure::from(refusal::key_values(&error, field.clone()));
+        let bad = |error: willow_model::Error| Failure::from(invalid::key_values(&error, field.clone()));
         if let Some(value) = &value {
             KeyValues::builder(Origin::Metadata).push(key.as_str(), value.clone()).map_err(bad)?;
         }
@@ -250,45 +250,4 @@ pub(crate) fn metadata(request: PatchMetadataRequest) -> Result<MetadataPatch, F
     });
     let set = pairs.collect::<Result<_, Failure>>()?;
     Ok((set, request.taints.map(|taints| taints.into_iter().map(taint).collect())))
-}
-
-pub(crate) fn channel_explanation(explanation: core::ChannelExplanation) -> ChannelExplanation {
-    ChannelExplanation {
-        revision: explanation.revision,
-        channel: channel(explanation.channel),
-        eligible: explanation.eligible,
-        reasons: explanation.reasons.into_iter().map(reason).collect(),
-        matching_consumers: explanation.matching_consumers,
-        ahead: None,
-    }
-}
-
-pub(crate) fn ahead(ahead: core::ItemsAhead) -> ItemsAhead {
-    ItemsAhead { in_channel: ahead.in_channel, in_queue: ahead.in_queue, more: ahead.more }
-}
-
-fn tainted(taints: Vec<core::Taint>, queries: Vec<core::QueryTaints>) -> Reason {
-    Reason::Tainted {
-        taints: taints.into_iter().map(taint_out).collect(),
-        by_query: queries.into_iter().map(query_taints).collect(),
-    }
-}
-
-fn reason(reason: core::Reason) -> Reason {
-    match reason {
-        core::Reason::Empty => Reason::Empty,
-        core::Reason::NotDue { due_in_ms } => Reason::NotDue { due_in_ms },
-        core::Reason::Paused(queries) => {
-            let scope = |query: Option<Query>| PauseScope { query: query.map(QueryInput::from) };
-            Reason::Paused { pauses: queries.into_iter().map(scope).collect() }
-        }
-        core::Reason::Tainted(taints) => tainted(taints, vec![]),
-        core::Reason::TaintedByQuery { taints, queries } => tainted(taints, queries),
-        core::Reason::Limited(denied_by) => {
-            Reason::Limited { denied_by: denied_by.into_iter().map(limiter::blocking).collect() }
-        }
-        core::Reason::NoConsumerMatches { waiting } => Reason::NoConsumerMatches { waiting },
-        core::Reason::InFlight { items } => Reason::InFlight { items },
-        core::Reason::After { items } => Reason::After { items: items.into_iter().map(super::item::item).collect() },
-    }
 }

@@ -8,10 +8,8 @@ use willow_api::{
 use willow_core::{limiter::Selector, queue as core};
 use willow_node::{next_due, on_the_clock};
 
-use super::{item, misplaced, queue};
+use super::{UTC, item, misplaced, queue};
 use crate::reply::Failure;
-
-pub(super) const UTC: &str = "UTC";
 
 /// The parts of a cron expression, and how many values each has. Most expressions have no seconds.
 const PARTS: [(&str, u32); 6] = [

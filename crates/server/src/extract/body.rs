@@ -10,7 +10,8 @@ use willow_api::{
     query_text, queue, request, schedule, space,
 };
 
-use super::{Call, FromCall, RawBody, json, params, subject};
+use super::{Call, FromCall, RawBody, params, subject};
+use crate::json;
 use crate::{access::Gate, audit, caller::Caller, config, reply::Failure, resources::capacity::Sharer, trace_context};
 
 /// The body of a request, and its caller. The request id comes from the body or from the header `Idempotency-Key`.
@@ -234,33 +235,19 @@ impl Wire for willow_api::forecast::ItemStartsRequest {}
 impl Wire for willow_api::forecast::WhatIfRequest {}
 impl Wire for page::QueryInput {}
 
+// This is compiled for each type of request. So everything that does not depend on the type is in the functions below.
 impl<T: Wire + Send> FromCall for Body<T> {
     async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        params::refuse_unread(call)?;
-        let max = T::MAX_BYTES.unwrap_or_else(|| call.gate.config().max_body_bytes);
-        if call.body.len().is_some_and(|bytes| bytes > max as u64) {
-            return Err(too_large(max));
-        }
-        let bytes = match &mut call.body {
-            RawBody::Whole(bytes) => std::mem::take(bytes),
-            RawBody::Coming(body) => Box::pin(collect_in_time(&call.gate, call.caller.sharer, body, max)).await?,
-        };
+        let bytes = receive(call, T::MAX_BYTES).await?;
         Self::read(call, &bytes)
     }
 }
 
 impl<T: Wire> Body<T> {
     fn read(call: &Call, bytes: &[u8]) -> Result<Self, Failure> {
-        let may_be_absent = call.caller.endpoint.is_some_and(|endpoint| endpoint.has_optional_body);
-        let mut value = if bytes.is_empty() && may_be_absent {
-            json::read::<T>(b"{}")?
-        } else {
-            check_content_type(&call.head.headers)?;
-            json::check_depth(bytes, T::MAX_DEPTH)?;
-            let value = json::read::<T>(bytes)?;
-            T::check(bytes)?;
-            value
-        };
+        let bytes = checked_json(call, bytes, T::MAX_DEPTH)?;
+        let mut value = json::read::<T>(bytes)?;
+        T::check(bytes)?;
         if let Some(audit::Subject(subject)) = &call.subject
             && let Some(text) = value.subject()
         {
@@ -269,11 +256,41 @@ impl<T: Wire> Body<T> {
         if let Some(traceparent) = trace_context::of_call(&call.head.headers) {
             value.continue_trace(traceparent);
         }
-        let caller = params::caller(call, value.take_request_id())?;
-        // The caller may have lost rights while the body arrived.
-        call.gate.confirm(&caller)?;
+        let caller = confirmed_caller(call, value.take_request_id())?;
         Ok(Self { value, caller })
     }
+}
+
+/// The bytes of the body. `max` replaces the setting `max_body_bytes`.
+async fn receive(call: &mut Call, max: Option<usize>) -> Result<Bytes, Failure> {
+    params::refuse_unread(call)?;
+    let max = max.unwrap_or_else(|| call.gate.config().max_body_bytes);
+    if call.body.len().is_some_and(|bytes| bytes > max as u64) {
+        return Err(too_large(max));
+    }
+    match &mut call.body {
+        RawBody::Whole(bytes) => Ok(std::mem::take(bytes)),
+        RawBody::Coming(body) => Box::pin(collect_in_time(&call.gate, call.caller.sharer, body, max)).await,
+    }
+}
+
+/// The JSON to parse, after the checks of its media type and its depth.
+#[inline(never)]
+fn checked_json<'a>(call: &Call, bytes: &'a [u8], max_depth: usize) -> Result<&'a [u8], Failure> {
+    if bytes.is_empty() && call.has_optional_body {
+        return Ok(b"{}");
+    }
+    check_content_type(&call.head.headers)?;
+    json::check_depth(bytes, max_depth)?;
+    Ok(bytes)
+}
+
+/// The caller, who may have lost rights while the body arrived.
+#[inline(never)]
+fn confirmed_caller(call: &Call, request_id: Option<String>) -> Result<Caller, Failure> {
+    let caller = params::caller(call, request_id)?;
+    call.gate.confirm(&caller)?;
+    Ok(caller)
 }
 
 async fn collect_in_time(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {

@@ -18,6 +18,8 @@ pub(crate) struct Call {
     pub(crate) space: Option<SpaceName>,
     /// Set if the audit log has this call.
     pub(crate) subject: Option<audit::Subject>,
+    /// Whether an empty body means `{}`.
+    pub(crate) has_optional_body: bool,
     /// Whether the handler has an argument for the query parameters.
     pub(crate) has_read_parameters: bool,
 }

@@ -9,7 +9,7 @@ use willow_api::{ErrorCode, Problem, Revision};
 use willow_core::RequestId;
 
 use super::{Call, FromCall};
-use crate::{access::Who, caller::Caller, refusal, reply::Failure};
+use crate::{auth::Who, caller::Caller, convert::invalid, reply::Failure};
 
 /// Query parameters of the URL.
 #[derive(Debug)]
@@ -164,7 +164,7 @@ fn client(headers: &HeaderMap) -> Result<Option<&str>, Failure> {
 }
 
 fn bad_request_id(field: &str) -> Failure {
-    refusal::out_of_bounds(field, format!("1 to {} bytes of text", willow_core::limits::REQUEST_ID_BYTES)).into()
+    invalid::out_of_bounds(field, format!("1 to {} bytes of text", willow_core::limits::REQUEST_ID_BYTES)).into()
 }
 
 /// The value should be in quotes, but we also accept it without them.

@@ -72,7 +72,7 @@ impl<A: Argument, B: Argument> FromCall for Args<(A, B)> {
 
 /// The name of each argument in the table, and its text in the path.
 fn arguments(call: &Call) -> impl Iterator<Item = (&str, &str)> {
-    let names = call.caller.endpoint.map_or("", |endpoint| endpoint.path).split('/');
+    let names = call.caller.route.split('/');
     let parts = names.zip(call.head.uri.path().split('/'));
     parts.filter_map(|(name, text)| Some((name.strip_prefix('{')?.strip_suffix('}')?, text)))
 }

@@ -1,9 +1,6 @@
 //! Metrics for Prometheus. Labels are routes, methods, statuses and states. They are never keys of users, because each
 //! would create a new time series.
 
-mod record;
-mod scrape;
-
 use std::{
     sync::OnceLock,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -14,9 +11,6 @@ use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
     registry::{Registry, Unit},
 };
-
-pub(crate) use record::{Record, method};
-pub(crate) use scrape::{CONTENT_TYPE, scrape};
 
 /// Upper bounds of the latency histogram, in seconds: from a read in memory to a call that waits for 5 minutes.
 const LATENCY_BOUNDS: [f64; 16] =
@@ -37,11 +31,11 @@ struct RouteLabels {
 
 /// What a request is counted under.
 #[derive(Debug)]
-struct Route {
-    path: &'static str,
-    method: &'static str,
+pub(crate) struct Route {
+    pub(crate) path: &'static str,
+    pub(crate) method: &'static str,
     /// The number of its row in the table of calls.
-    row: Option<usize>,
+    pub(crate) row: Option<usize>,
 }
 
 /// Which certificate: `clients` for the one that clients see, `nodes` for the one that other nodes see.
@@ -55,12 +49,12 @@ type Durations = Family<RouteLabels, Histogram, fn() -> Histogram>;
 /// The metrics of the server itself. Those of the node and the queues are collected at each scrape.
 #[derive(Debug)]
 pub(crate) struct Metrics {
-    registry: Registry,
+    pub(crate) registry: Registry,
     requests: Family<RequestLabels, Counter>,
     durations: Durations,
     /// The series for the status 200 of each row. To look them up by their labels would take longer than to apply a command.
     of_rows: Box<[OnceLock<(Counter, Histogram)>]>,
-    in_flight: Gauge,
+    pub(crate) in_flight: Gauge,
     pub(crate) short_way_requests: Counter,
     long_polls: Gauge,
     pub(crate) connections: Gauge,
@@ -70,11 +64,12 @@ pub(crate) struct Metrics {
     pub(crate) requests_refused: Counter,
     pub(crate) audit_lost: Counter,
     certificate_ends: Family<CertificateLabels, Gauge>,
-    started: SystemTime,
+    pub(crate) started: SystemTime,
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Self {
+    /// `endpoints` is the number of rows in the endpoint table.
+    pub(crate) fn new(endpoints: usize) -> Self {
         let mut registry = Registry::with_prefix("willow");
         let requests = Family::default();
         let durations: Durations = Family::new_with_constructor(|| Histogram::new(LATENCY_BOUNDS));
@@ -125,7 +120,7 @@ impl Metrics {
         let shed =
             counter(&mut registry, "http_requests_refused", "Requests answered 503 because too many were in progress");
         Self {
-            of_rows: crate::routes::table::all().map(|_| OnceLock::new()).collect(),
+            of_rows: (0..endpoints).map(|_| OnceLock::new()).collect(),
             short_way_requests: counter(
                 &mut registry,
                 "http_short_way_requests",
@@ -148,7 +143,7 @@ impl Metrics {
     }
 
     /// Counts a request that has ended.
-    fn count(&self, &Route { path: route, method, row }: &Route, status: u16, took: Duration) {
+    pub(crate) fn count(&self, &Route { path: route, method, row }: &Route, status: u16, took: Duration) {
         let find = || {
             let requests = self.requests.get_or_create(&RequestLabels { route, method, status }).clone();
             (requests, self.durations.get_or_create(&RouteLabels { route, method }).clone())

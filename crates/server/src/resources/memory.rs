@@ -1,7 +1,6 @@
 //! Stores nothing more when the server needs too much memory. Otherwise, the system would end it, and nobody could use it.
 
 use std::{
-    fs,
     hint::black_box,
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
@@ -10,8 +9,7 @@ use std::{
 use willow_api::{ErrorCode, Problem};
 use willow_core::Command;
 
-use super::memory_limit::memory_limit;
-use crate::reply::Failure;
+use crate::{os, reply::Failure};
 
 /// How often the server looks at its memory. In this time, callers can make it need some hundred MB more.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -36,7 +34,7 @@ impl Memory {
 
     /// Changes the limit. It means the same as for [`Self::new`].
     pub(crate) fn limit_to(&self, most: u64) {
-        let by_default = || available().map_or(u64::MAX, |bytes| bytes / 100 * PART);
+        let by_default = || os::available_memory().map_or(u64::MAX, |bytes| bytes / 100 * PART);
         self.most.store(if most > 0 { most } else { by_default() }, Ordering::Relaxed);
     }
 
@@ -44,7 +42,7 @@ impl Memory {
     pub(crate) async fn watch(&self) {
         loop {
             let most = self.most.load(Ordering::Relaxed);
-            let is_full = resident().is_some_and(|bytes| bytes > most);
+            let is_full = os::resident_memory().is_some_and(|bytes| bytes > most);
             if is_full != self.is_full.swap(is_full, Ordering::Relaxed) {
                 match is_full {
                     true => tracing::error!(bytes = most, "the memory limit is reached, so nothing more can be stored"),
@@ -80,23 +78,4 @@ impl Memory {
 pub fn give_back() {
     // A thread that has allocated nothing has nothing to end. If there can be no thread, the next look tries again.
     let _started = std::thread::Builder::new().name("memory".to_owned()).spawn(|| drop(black_box(vec![0_u8; 1])));
-}
-
-/// The bytes that this process needs now.
-pub(crate) fn resident() -> Option<u64> {
-    kilobytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
-}
-
-/// The memory of the machine, or what the container or the service may have of it.
-fn available() -> Option<u64> {
-    let machine = kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    // Without a limit, cgroup v1 shows a huge number.
-    Some(memory_limit(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo")).unwrap_or(u64::MAX).min(machine))
-}
-
-/// A value in a file of the kernel, in bytes.
-fn kilobytes(text: &str, name: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    line.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kilobytes| kilobytes * 1024)
 }

@@ -6,16 +6,12 @@
 //!  ◄──────────────────────────── the limit of the system ────────────────────────────►
 //! ```
 
-use std::fs;
-
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use crate::os;
 
 /// For new files of the log, snapshots, backups, the keys of issuers, and answers to connections that are refused.
 const KEPT_FREE: usize = 128;
 /// For the connections to and from other nodes. Each node needs up to eight.
 const KEPT_FREE_FOR_NODES: usize = 256;
-/// macOS allows no more, although it says that there is no limit.
-const MOST_ON_MACOS: u64 = 10_240;
 
 /// How many connections the limit of the system allows.
 #[derive(Clone, Copy, Debug)]
@@ -28,8 +24,8 @@ pub(crate) struct OpenFiles {
 impl OpenFiles {
     /// To be called when the server has opened its other files.
     pub(crate) fn now(has_other_nodes: bool) -> Self {
-        let most = limit().map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        Self::new(most, count().unwrap_or(0), has_other_nodes)
+        let most = os::open_files_limit().map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        Self::new(most, os::open_files().unwrap_or(0), has_other_nodes)
     }
 
     fn new(most: usize, open: usize, has_other_nodes: bool) -> Self {
@@ -53,29 +49,6 @@ impl OpenFiles {
     }
 }
 
-/// Raises the soft limit, which is 1024 in most shells, to the hard one. The soft limit is for programs that use `select`.
-pub(crate) fn raise_limit() {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    if current == maximum {
-        return;
-    }
-    let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
-    if let Err(error) = raise(maximum).or_else(|_| raise(Some(MOST_ON_MACOS))) {
-        tracing::warn!(%error, "the limit on open files cannot be raised, so there are fewer connections");
-    }
-}
-
-/// The number of open files, if the system tells it.
-pub(crate) fn count() -> Option<usize> {
-    // The folder itself is open, too.
-    Some(fs::read_dir("/dev/fd").ok()?.count().saturating_sub(1))
-}
-
-/// The most open files. `None` if there is no limit.
-pub(crate) fn limit() -> Option<u64> {
-    getrlimit(Resource::Nofile).current
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,6 +66,6 @@ mod tests {
         assert_eq!(OpenFiles::new(1024, 24, true).for_connections, 616);
         assert_eq!(OpenFiles::new(100, 24, true).for_connections, 25, "there are always some connections");
         let files = OpenFiles::now(false);
-        assert!(files.for_connections < files.most && count().is_some_and(|open| open > 2), "{files:?}");
+        assert!(files.for_connections < files.most && os::open_files().is_some_and(|open| open > 2), "{files:?}");
     }
 }

@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{app::shutting_down, reply::Failure};
+use crate::reply::{Failure, shutting_down};
 
 /// The most bytes of JSON in a short call. More would keep a thread busy for some tenths of a millisecond.
 pub(crate) const SHORT_JSON_BYTES: usize = 16 * 1024;

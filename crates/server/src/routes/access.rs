@@ -9,19 +9,19 @@ use willow_api::{
     },
     queue::DoneReply,
 };
-use willow_core::access::{
-    self, Command, CreateIdentity, Grant, NewToken, Permission, Quotas, Scope, TokenHash, UpdateIdentity,
+use willow_core::{
+    access::{self, Command, CreateIdentity, Grant, NewToken, Permission, Quotas, Scope, TokenHash, UpdateIdentity},
+    limiter::Selector,
 };
-use willow_core::limiter::Selector;
 use willow_model::Origin;
 use willow_node::{AccessChanged, GroupId};
 
 use crate::{
-    access::{AccessManage, Allowed, InCluster, Nothing, Who},
+    access::{AccessManage, Allowed, InCluster, Nothing},
+    auth::Who,
     caller::Caller,
-    convert::{self, access as to},
+    convert::{self, access as to, refusal},
     extract::{Args, Body},
-    refusal,
     reply::{self, Answer, Failure},
 };
 

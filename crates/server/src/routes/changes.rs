@@ -86,7 +86,7 @@ impl Sight {
 
 /// Adds an entry about something that is done already. So the caller need not know if this fails.
 pub(super) async fn add_entry(app: &App, space: (&str, SpaceNumber), entry: AddEntry, caller: Caller) {
-    if let Ok(Err(failure)) = tokio::time::timeout(ENTRY_TIMEOUT, app.propose(space, entry, caller)).await {
+    if let Ok(Err(failure)) = tokio::time::timeout(ENTRY_TIMEOUT, app.propose(space, entry.into(), caller)).await {
         tracing::warn!(reason = failure.0.detail, "the change is not in the journal");
     }
 }

@@ -16,9 +16,8 @@ use willow_node::{GroupId, NodeId, SnapshotError};
 use crate::{
     access::{Allowed, ClusterBackup, ClusterManage, ClusterRead, InCluster},
     caller::Caller,
-    convert,
+    convert::{self, refusal},
     extract::{self, Args, Commas, Parameters},
-    refusal,
     reply::{self, Answer},
 };
 

@@ -19,7 +19,7 @@ use willow_core::{
 use willow_model::{Origin, fields};
 use willow_query::Filter;
 
-use super::{ReadParams, explain::add_holders};
+use super::{ReadParams, paging, queue::explain::add_holders};
 use crate::{
     access::{Allowed, LimitsManage, LimitsRead, LimitsUse},
     convert::{self, limiter as to},
@@ -75,7 +75,7 @@ pub(crate) async fn query_counters(
 ) -> Answer {
     let counters =
         app.query::<QueryCounters>(convert::query(&body.value, &fields::COUNTERS)?, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), counters, |(space, view)| Counter { space, ..to::counter(view) }))
+    Ok(paging::page(app.is_restricted(), counters, |(space, view)| Counter { space, ..to::counter(view) }))
 }
 
 pub(crate) async fn get_counter(
@@ -94,7 +94,7 @@ pub(crate) async fn query_buckets(
 ) -> Answer {
     let query = convert::query_without_cursor(&body.value, &fields::BUCKETS)?;
     let buckets = app.read(QueryBuckets { query, of_rules: Filter::all() }, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), buckets, to::bucket))
+    Ok(paging::page(app.is_restricted(), buckets, to::bucket))
 }
 
 pub(crate) async fn query_holds(
@@ -104,7 +104,7 @@ pub(crate) async fn query_holds(
 ) -> Answer {
     let query = convert::query_without_cursor(&body.value, &fields::HOLDS)?;
     let holds = app.read(QueryHolds { query }, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), holds, to::listed_hold))
+    Ok(paging::page(app.is_restricted(), holds, to::listed_hold))
 }
 
 pub(crate) async fn heartbeat_hold(app: Allowed<LimitsUse>, body: Body<HeartbeatHoldRequest>) -> Answer {

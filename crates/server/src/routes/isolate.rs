@@ -21,9 +21,8 @@ use super::changes::add_entry;
 use crate::{
     access::{Allowed, InCluster, SpacesManage},
     app::App,
-    convert::space as to,
+    convert::{invalid, refusal, space as to},
     extract::{Args, Body, Named},
-    refusal,
     reply::{self, Answer, Failure},
     space::InSpace,
 };
@@ -33,7 +32,7 @@ const RULES_NAMED: usize = 5;
 
 fn check_nodes(nodes: &[u64]) -> Result<Vec<NodeId>, Failure> {
     if nodes.len() > GROUP_NODES {
-        return Err(refusal::out_of_bounds("nodes", format!("at most {GROUP_NODES} nodes")).into());
+        return Err(invalid::out_of_bounds("nodes", format!("at most {GROUP_NODES} nodes")).into());
     }
     Ok(nodes.iter().copied().map(NodeId).collect())
 }

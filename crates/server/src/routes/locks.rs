@@ -13,7 +13,7 @@ use willow_core::locker::{
 };
 use willow_model::fields;
 
-use super::ReadParams;
+use super::{ReadParams, paging};
 use crate::{
     access::{Allowed, LocksForce, LocksRead, LocksUse},
     caller::Caller,
@@ -26,6 +26,7 @@ use crate::{
 
 pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: Body<AcquireRequest>) -> Answer {
     let has_waited = body.value.wait_ms.is_some_and(|ms| ms > 0);
+    let within = within.of_wait(body.value.wait_ms.unwrap_or(0));
     match app.propose(convert::lock::acquire(body.value, within)?, body.caller).await {
         Ok(acquired) => Ok(reply::json(&convert::lock::acquired(acquired))),
         Err(failure) if failure.0.facts.circle.is_some() => Err(Box::pin(with_circle(&app, failure)).await),
@@ -75,7 +76,7 @@ pub(crate) async fn query_locks(
     };
     let other_values = other_values::find(&query, &locks, first).await;
     let lock = |(space, view)| Lock { space, ..convert::lock::lock(view) };
-    Ok(reply::page_with_hint(app.is_restricted(), locks, other_values, lock))
+    Ok(paging::page_with_hint(app.is_restricted(), locks, other_values, lock))
 }
 
 pub(crate) async fn query_lock_history(
@@ -85,7 +86,7 @@ pub(crate) async fn query_lock_history(
 ) -> Answer {
     let query = convert::query_without_cursor(&body.value, &fields::PAST_HOLDERS)?;
     let holders = app.read(QueryLockHistory { query }, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), holders, convert::lock::past_holder))
+    Ok(paging::page(app.is_restricted(), holders, convert::lock::past_holder))
 }
 
 pub(crate) async fn get_lock(

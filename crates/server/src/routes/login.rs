@@ -13,15 +13,15 @@ use willow_node::ProposeError;
 use super::access::{changed, check_administrator};
 use crate::{
     access::{
-        self, AccessManage, Allowed, InCluster, Nothing, Public, Who,
+        self, AccessManage, Allowed, InCluster, Nothing, Public,
         login::{self, Account, Attempt},
     },
     app::App,
     audit,
+    auth::Who,
     caller::Caller,
-    convert,
+    convert::{self, refusal},
     extract::{Args, Body},
-    refusal,
     reply::{self, Answer, Failure},
 };
 
@@ -120,8 +120,8 @@ async fn change(app: &App, command: Command) -> Result<(), Failure> {
 
 /// Adds a line to the audit log. These calls are not audited as a whole, because strangers could fill the disk with them.
 fn note(app: &App, caller: &Caller, person: &str, what: &str) {
-    if let (Some(log), Some(endpoint)) = (&app.audit, caller.endpoint) {
-        let (by, path, detail) = (person.to_owned(), endpoint.path.to_owned(), Some(audit::shortened(what)));
+    if let Some(log) = &app.audit {
+        let (by, path, detail) = (person.to_owned(), caller.route.to_owned(), Some(audit::shortened(what)));
         log.add(audit::Entry { time: audit::now(), by, method: "POST", path, space: None, status: 200, detail });
     }
 }

@@ -2,35 +2,26 @@
 //! reply. [`table`] has everything else about a call, in one row.
 
 pub(crate) mod access;
-mod bulk;
 mod calls;
 mod chains;
 mod changes;
-pub(crate) mod channels;
 pub(crate) mod cluster;
 pub(crate) mod counters;
 mod events;
-mod explain;
 pub(crate) mod facets;
-mod forecast;
-pub(crate) mod history;
 pub(crate) mod isolate;
-mod items;
 pub(crate) mod locks;
 mod login;
 pub(crate) mod operations;
 mod overview;
+mod paging;
 mod query_text;
-pub(crate) mod queues;
+pub(crate) mod queue;
 pub(crate) mod requests;
 pub(crate) mod rules;
-pub(crate) mod schedules;
 pub(crate) mod sessions;
-mod sources;
 pub(crate) mod spaces;
 pub(crate) mod table;
-pub(crate) mod taints;
-pub(crate) mod watch;
 
 use serde::Deserialize;
 use willow_api::Consistency;

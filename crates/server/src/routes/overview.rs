@@ -5,8 +5,9 @@ use crate::{
     access::{Allowed, Nothing},
     extract::Parameters,
     reply::{self, Answer},
+    views::overviews,
 };
 
 pub(crate) async fn get_overview(app: Allowed<Nothing>, Parameters(params): Parameters<ReadParams>) -> Answer {
-    Ok(reply::json(&app.overviews.get(&app, params.consistency).await?))
+    Ok(reply::json(&overviews::get(&app, params.consistency).await?))
 }

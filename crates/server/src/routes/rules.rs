@@ -7,20 +7,21 @@ use willow_api::{
     limiter::{CreateOverrideRequest, CreateRuleRequest, Rule, UpdateOverrideRequest, UpdateRuleRequest},
     queue::DoneReply,
 };
-use willow_core::limiter::{
-    CreateOverride, CreateRule, DeleteOverride, DeleteRule, GetOverride, GetRule, OverrideView, QueryOverrides,
-    QueryRules, RuleView, UpdateOverride, UpdateRule,
+use willow_core::{
+    limiter::{
+        CreateOverride, CreateRule, DeleteOverride, DeleteRule, GetOverride, GetRule, OverrideView, QueryOverrides,
+        QueryRules, RuleView, UpdateOverride, UpdateRule,
+    },
+    space_list::{QueueOfSpace, SpaceRecord},
 };
-use willow_core::space_list::{QueueOfSpace, SpaceRecord};
 use willow_model::{KeyValues, Origin, ValueRef, fields::Fields, reserved};
 
-use super::ReadParams;
+use super::{ReadParams, paging};
 use crate::{
     access::{Allowed, LimitsManage, LimitsRead},
     caller::Caller,
-    convert::{self, limiter as to},
+    convert::{self, limiter as to, refusal},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    refusal,
     reply::{self, Answer, Failure},
     space::{InSpace, InSpaces},
 };
@@ -80,7 +81,7 @@ pub(crate) async fn query_rules(
     body: Body<QueryInput>,
 ) -> Answer {
     let rules = app.query::<QueryRules>(convert::query(&body.value, &convert::RULES)?, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), rules, |(space, view)| Rule { space, ..to::rule(view) }))
+    Ok(paging::page(app.is_restricted(), rules, |(space, view)| Rule { space, ..to::rule(view) }))
 }
 
 pub(crate) async fn get_rule(
@@ -144,7 +145,7 @@ pub(crate) async fn query_overrides(
 ) -> Answer {
     let query = convert::query(&body.value, &Fields::none("queries for overrides"))?;
     let overrides = app.read(QueryOverrides { rule, query }, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), overrides, to::override_))
+    Ok(paging::page(app.is_restricted(), overrides, to::override_))
 }
 
 pub(crate) async fn get_override(

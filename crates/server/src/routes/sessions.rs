@@ -11,7 +11,7 @@ use willow_core::{
 };
 use willow_model::fields;
 
-use super::ReadParams;
+use super::{ReadParams, paging};
 use crate::{
     access::{Allowed, LocksRead, LocksUse},
     convert,
@@ -34,7 +34,7 @@ pub(crate) async fn query_sessions(
 ) -> Answer {
     let query = convert::query_without_cursor(&body.value, &fields::SESSIONS)?;
     let sessions = app.read(QuerySessions { query }, params.consistency).await?;
-    Ok(reply::page(app.is_restricted(), sessions, convert::lock::listed))
+    Ok(paging::page(app.is_restricted(), sessions, convert::lock::listed))
 }
 
 pub(crate) async fn heartbeat_session(app: Allowed<LocksUse>, body: Body<SessionRequest>) -> Answer {

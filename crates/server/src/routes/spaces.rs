@@ -12,11 +12,12 @@ use super::changes::add_entry;
 use crate::{
     access::{Allowed, InCluster, SpaceList, SpacesManage, SpacesRead},
     caller::Caller,
-    convert::space as to,
+    convert::{
+        refusal::{self, no_such_space},
+        space as to,
+    },
     extract::{Args, Body, Parameters},
-    refusal,
     reply::{self, Answer},
-    space::no_such_space,
 };
 
 pub(crate) async fn create_space(app: Allowed<SpacesManage, InCluster>, body: Body<CreateSpaceRequest>) -> Answer {

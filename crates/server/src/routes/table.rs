@@ -243,7 +243,7 @@ macro_rules! endpoints {
             &[$(Endpoint {
                 method: method!($method),
                 path: $path,
-                signature: Signature::of::<$allowed, _, _>(&crate::routes::$module::$handler),
+                signature: Signature::of::<$allowed, _, _>(&$module::$handler),
                 effect: Effect::$effect,
                 time: Time::$time,
                 reply: Reply::$reply,
@@ -252,7 +252,7 @@ macro_rules! endpoints {
                 has_optional_body: is_optional!($($($body)+)?),
                 #[cfg(test)]
                 errors: &[$(willow_api::ErrorCode::$error),*],
-                answer: |call| crate::extract::Handler::answer(crate::routes::$module::$handler, call),
+                answer: |call| crate::extract::Handler::answer($module::$handler, call),
             }),+]
         };
     };

@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 
 use http::Method;
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 use willow_api::ErrorCode;
 use willow_core::access::{Permission, Role};
 
 use super::harness::{Harness, PATIENCE, Reply};
-use crate::{Config, access::HELD_BACK, openapi};
+use crate::{Config, auth::HELD_BACK, openapi};
 
 const IDENTITIES: &str = "/v1/access/identities";
 

@@ -10,7 +10,7 @@ use willow_core::{Refusal, catalogue, limiter, locker, queue, space_list};
 use willow_model::Id;
 
 use super::harness::Harness;
-use crate::refusal;
+use crate::convert::refusal;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 const NOBODY: &str = "00000000-0000-0000-0000-000000000000";

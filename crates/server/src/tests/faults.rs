@@ -11,7 +11,7 @@ use super::{
     access::Guarded,
     harness::{Harness, PATIENCE},
 };
-use crate::refusal;
+use crate::convert::refusal;
 
 #[tokio::test]
 async fn every_failure_of_a_proposal_has_its_code() {

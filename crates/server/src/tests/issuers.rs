@@ -24,7 +24,7 @@ use super::{
     harness::{EPOCH_MS, Reply},
     tls::certificate,
 };
-use crate::access::testing::{public_key, signed};
+use crate::auth::signed::testing::{public_key, signed};
 
 /// An issuer at an address of this machine.
 struct Issuer {

@@ -13,7 +13,7 @@ use super::{
     harness::{EPOCH_MS, PATIENCE, Reply},
     provider::{Provider, parameters},
 };
-use crate::{Config, access::testing::signed};
+use crate::{Config, auth::signed::testing::signed};
 
 const ACME: &str = "/v1/access/providers/acme";
 const IDENTITIES: &str = "/v1/access/identities";

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::harness::EPOCH_MS;
-use crate::access::testing::{public_key, signed};
+use crate::auth::signed::testing::{public_key, signed};
 
 pub(super) struct Provider {
     pub(super) url: String,

@@ -37,8 +37,7 @@ use willow_query::{Query, TextError};
 use crate::{
     access::Credentials,
     convert,
-    reply::{Answer, Failure},
-    serve::GoesOn,
+    reply::{Answer, Failure, GoesOn},
     space::InSpace,
 };
 

@@ -10,7 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::sync::Semaphore;
 use willow_api::{Consistency, Id};
 use willow_core::{
     ReadOperation, SpaceNumber,
@@ -20,12 +19,14 @@ use willow_core::{
 use willow_forecast::{
     Source, Workload,
     what_if::{self, Question},
-    when::{self, Forecast},
+    when,
 };
 use willow_query::Query;
 
-use super::shared_answers::SharedAnswers;
-use crate::{app::App, reply::Failure, resources::threads::ended_early, space::InSpace};
+use crate::{
+    app::App, caches::CachedForecast, convert::forecast::Aged, reply::Failure, resources::threads::ended_early,
+    space::InSpace,
+};
 
 /// A forecast is kept at least for this time.
 const KEPT_MIN: Duration = Duration::from_secs(1);
@@ -37,30 +38,6 @@ const KEPT_MAX: Duration = Duration::from_secs(5 * 60);
 const KEPT_FACTOR_IF_WRONG: u32 = 10;
 /// Who asks for a new item waits at most so long for this.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Forecasts that are kept at the same time, each with up to 300 KB.
-const QUEUES: usize = 100;
-
-/// The newest forecasts.
-#[derive(Debug)]
-pub(crate) struct Forecasts {
-    kept: SharedAnswers<(SpaceNumber, Id), Kept, QUEUES>,
-    /// One estimate and one what-if run at a time. This bounds their memory, and leaves processors to others.
-    estimate_turn: Arc<Semaphore>,
-    what_if_turn: Arc<Semaphore>,
-}
-
-#[derive(Debug)]
-struct Kept {
-    forecast: Arc<Forecast>,
-    begun: Instant,
-    ready: Instant,
-}
-
-/// A forecast, and how long ago its copy was made.
-pub(crate) struct Aged {
-    pub(crate) forecast: Arc<Forecast>,
-    pub(crate) age_ms: u64,
-}
 
 /// Reads everything in a space. Handlers check first what their callers may see.
 struct WholeSpace {
@@ -69,86 +46,61 @@ struct WholeSpace {
     consistency: Consistency,
 }
 
-impl Default for Forecasts {
-    fn default() -> Self {
-        let turn = || Arc::new(Semaphore::new(1));
-        Self { kept: SharedAnswers::default(), estimate_turn: turn(), what_if_turn: turn() }
-    }
-}
-
-impl Forecasts {
-    /// A forecast of the queue that knows these waiting items, unless they are too far behind.
-    pub(crate) async fn of_queue(
-        &self,
-        app: &InSpace,
-        queue: Id,
-        items: &[Id],
-        consistency: Consistency,
-    ) -> Result<Aged, Failure> {
-        let asked = Instant::now();
-        let mut place = self.kept.place((app.number(), queue)).await;
-        if let Some(kept) = &*place {
-            let took = kept.ready - kept.begun;
-            let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
-            // In a long queue, some item is always new or late. If each caused a new forecast, this would cost too much.
-            let is_short = !kept.forecast.lacks_items;
-            let lacks_item = is_short && items.iter().any(is_new);
-            let is_wrong = is_short && items.iter().any(|item| kept.is_overdue(item));
-            let factor = if is_wrong { KEPT_FACTOR_IF_WRONG } else { KEPT_FACTOR };
-            let is_fresh = kept.ready.elapsed() < (took * factor).clamp(KEPT_MIN, KEPT_MAX);
-            if kept.begun >= asked || (is_fresh && !lacks_item) {
-                return Ok(kept.aged());
-            }
-            tokio::time::sleep_until((kept.ready + (took * KEPT_FACTOR_IF_WRONG).min(WAIT_MAX)).into()).await;
+/// A forecast of the queue that knows these waiting items, unless they are too far behind.
+pub(crate) async fn of_queue(
+    app: &InSpace,
+    queue: Id,
+    items: &[Id],
+    consistency: Consistency,
+) -> Result<Aged, Failure> {
+    let asked = Instant::now();
+    let mut place = app.forecasts.kept.place((app.number(), queue)).await;
+    if let Some(kept) = &*place {
+        let took = kept.ready - kept.begun;
+        let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
+        // In a long queue, some item is always new or late. If each caused a new forecast, this would cost too much.
+        let is_short = !kept.forecast.lacks_items;
+        let lacks_item = is_short && items.iter().any(is_new);
+        let is_wrong = is_short && items.iter().any(|item| is_overdue(kept, item));
+        let factor = if is_wrong { KEPT_FACTOR_IF_WRONG } else { KEPT_FACTOR };
+        let is_fresh = kept.ready.elapsed() < (took * factor).clamp(KEPT_MIN, KEPT_MAX);
+        if kept.begun >= asked || (is_fresh && !lacks_item) {
+            return Ok(aged(kept));
         }
-        let source = WholeSpace::of_queue(app, queue, consistency).await?;
-        let turn = Arc::clone(&self.estimate_turn).acquire_owned().await;
-        let begun = Instant::now();
-        let workload = Workload::copy(&source, &[Selector::Id(queue)], when::HISTORY_ENTRIES).await?;
-        // If the caller goes away, the next one gets this forecast.
-        let compute = move || {
-            let _turn = turn;
-            let forecast = Arc::new(when::estimate(&workload));
-            place.insert(Kept { forecast, begun, ready: Instant::now() }).aged()
-        };
-        tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
+        tokio::time::sleep_until((kept.ready + (took * KEPT_FACTOR_IF_WRONG).min(WAIT_MAX)).into()).await;
     }
-
-    /// Plays the past of these queues. Also returns the names of all queues that were played.
-    pub(crate) async fn what_if(
-        &self,
-        app: &InSpace,
-        queues: &[Id],
-        question: Question,
-        consistency: Consistency,
-    ) -> Result<(Vec<String>, Result<what_if::Answer, what_if::Error>), Failure> {
-        let source = match queues {
-            [queue] => WholeSpace::of_queue(app, *queue, consistency).await?,
-            _ => WholeSpace { app: Arc::clone(app), space: app.number(), consistency },
-        };
-        let turn = Arc::clone(&self.what_if_turn).acquire_owned().await;
-        let selectors: Vec<Selector> = queues.iter().copied().map(Selector::Id).collect();
-        let workload = Workload::copy(&source, &selectors, what_if::HISTORY_ENTRIES / queues.len().max(1)).await?;
-        let compute = move || {
-            let _turn = turn;
-            (workload.queue_names().map(str::to_owned).collect(), what_if::answer(&workload, &question))
-        };
-        tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
-    }
+    let source = WholeSpace::of_queue(app, queue, consistency).await?;
+    let turn = Arc::clone(&app.forecasts.estimate_turn).acquire_owned().await;
+    let begun = Instant::now();
+    let workload = Workload::copy(&source, &[Selector::Id(queue)], when::HISTORY_ENTRIES).await?;
+    // If the caller goes away, the next one gets this forecast.
+    let compute = move || {
+        let _turn = turn;
+        let forecast = Arc::new(when::estimate(&workload));
+        aged(place.insert(CachedForecast { forecast, begun, ready: Instant::now() }))
+    };
+    tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
 }
 
-impl Kept {
-    /// Whether the range of an item that still waits has passed since the forecast was made.
-    fn is_overdue(&self, item: &Id) -> bool {
-        let times = self.forecast.items.get(item).and_then(|start| start.times.ok());
-        let range_ms = times.map_or(0, |times| times.latest_ms.saturating_sub(self.forecast.made_ms));
-        range_ms > 0 && Duration::from_millis(range_ms) < self.begun.elapsed()
-    }
-
-    fn aged(&self) -> Aged {
-        let age_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Aged { forecast: Arc::clone(&self.forecast), age_ms }
-    }
+/// Plays the past of these queues. Also returns the names of all queues that were played.
+pub(crate) async fn what_if(
+    app: &InSpace,
+    queues: &[Id],
+    question: Question,
+    consistency: Consistency,
+) -> Result<(Vec<String>, Result<what_if::Answer, what_if::Error>), Failure> {
+    let source = match queues {
+        [queue] => WholeSpace::of_queue(app, *queue, consistency).await?,
+        _ => WholeSpace { app: Arc::clone(app), space: app.number(), consistency },
+    };
+    let turn = Arc::clone(&app.forecasts.what_if_turn).acquire_owned().await;
+    let selectors: Vec<Selector> = queues.iter().copied().map(Selector::Id).collect();
+    let workload = Workload::copy(&source, &selectors, what_if::HISTORY_ENTRIES / queues.len().max(1)).await?;
+    let compute = move || {
+        let _turn = turn;
+        (workload.queue_names().map(str::to_owned).collect(), what_if::answer(&workload, &question))
+    };
+    tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
 }
 
 impl WholeSpace {
@@ -175,4 +127,16 @@ impl Source for WholeSpace {
     fn zone(&self, name: &str, now_ms: u64) -> Option<Zone> {
         willow_node::zone(name, now_ms).ok()
     }
+}
+
+/// Whether the range of an item that still waits has passed since the forecast was made.
+fn is_overdue(kept: &CachedForecast, item: &Id) -> bool {
+    let times = kept.forecast.items.get(item).and_then(|start| start.times.ok());
+    let range_ms = times.map_or(0, |times| times.latest_ms.saturating_sub(kept.forecast.made_ms));
+    range_ms > 0 && Duration::from_millis(range_ms) < kept.begun.elapsed()
+}
+
+fn aged(kept: &CachedForecast) -> Aged {
+    let age_ms = u64::try_from(kept.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
+    Aged { forecast: Arc::clone(&kept.forecast), age_ms }
 }

@@ -12,22 +12,22 @@ use std::{
 };
 
 use willow_api::{
-    Consistency, ErrorCode, Problem,
+    Consistency, ErrorCode,
     cause::{Cause, CauseKind},
     limiter::Bucket,
     overview::{LockTotals, Overview, QueueTotals, WaitingChannel},
 };
 use willow_core::{
-    SpaceNumber,
-    access::{Permission, Right},
+    access::Permission,
     limiter::{NamedBucket, QueryBuckets},
     queue::{self, GetOverview},
 };
 use willow_query::{Filter, Query};
 
-use super::{chains, shared_answers::SharedAnswers};
+use super::chains;
 use crate::{
     app::App,
+    caches::CachedOverview,
     convert::{self, history::minute, limiter::bucket},
     reply::Failure,
     space::InSpace,
@@ -42,8 +42,6 @@ const KEPT_FACTOR: u32 = 100;
 const KEPT_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 });
 /// How long an isolated queue may take to answer. Without a leader, it would keep everybody from the other queues for 8 s.
 const MOVED_QUEUE: Duration = Duration::from_secs(1);
-/// Answers that are kept at the same time, each with some KB.
-const ANSWERS: usize = 200;
 
 /// Users of a limit that an overview names.
 const HOLDERS: usize = 3;
@@ -57,40 +55,22 @@ static FULLEST: LazyLock<Query> = LazyLock::new(|| {
     format!("{query} limit {LIMITS}").parse().expect("the query is well-formed")
 });
 
-/// Who shares an answer. `None` stands for all who may see everything.
-type Sharers = (SpaceNumber, bool, Option<Right>);
-
-/// The newest answers.
-#[derive(Debug, Default)]
-pub(crate) struct Overviews(SharedAnswers<Sharers, Kept, ANSWERS>);
-
-#[derive(Debug)]
-struct Kept {
-    /// Those who waited for an answer that has failed do not all try again.
-    overview: Result<Overview, Problem>,
-    made: Instant,
-    until: Instant,
-}
-
-impl Overviews {
-    /// An overview of the space, as far as the caller may see it.
-    pub(crate) async fn get(&self, app: &InSpace, consistency: Consistency) -> Result<Overview, Failure> {
-        app.check_stale(consistency)?;
-        let seen =
-            [Permission::QueuesRead, Permission::LocksRead, Permission::LimitsRead].map(|may| app.seen_with(may));
-        let right = if seen.iter().any(InSpace::is_restricted) { app.right() } else { None };
-        let mut kept = self.0.place((app.number(), consistency == Consistency::Stale, right)).await;
-        if let Some(kept) = kept.as_ref().filter(|kept| Instant::now() < kept.until) {
-            let age_ms = u64::try_from(kept.made.elapsed().as_millis()).unwrap_or(u64::MAX);
-            return Ok(Overview { age_ms, ..kept.overview.clone()? });
-        }
-        let made = Instant::now();
-        let overview = read(app, &seen, consistency).await.map_err(|failure| *failure.0);
-        let kept_for = if overview.is_ok() { made.elapsed() * KEPT_FACTOR } else { Duration::ZERO };
-        let until = Instant::now() + kept_for.clamp(KEPT_MIN, KEPT_MAX);
-        *kept = Some(Kept { overview: overview.clone(), made, until });
-        Ok(overview?)
+/// An overview of the space, as far as the caller may see it.
+pub(crate) async fn get(app: &InSpace, consistency: Consistency) -> Result<Overview, Failure> {
+    app.check_stale(consistency)?;
+    let seen = [Permission::QueuesRead, Permission::LocksRead, Permission::LimitsRead].map(|may| app.seen_with(may));
+    let right = if seen.iter().any(InSpace::is_restricted) { app.right() } else { None };
+    let mut kept = app.overviews.place((app.number(), consistency == Consistency::Stale, right)).await;
+    if let Some(kept) = kept.as_ref().filter(|kept| Instant::now() < kept.until) {
+        let age_ms = u64::try_from(kept.made.elapsed().as_millis()).unwrap_or(u64::MAX);
+        return Ok(Overview { age_ms, ..kept.overview.clone()? });
     }
+    let made = Instant::now();
+    let overview = read(app, &seen, consistency).await.map_err(|failure| *failure.0);
+    let kept_for = if overview.is_ok() { made.elapsed() * KEPT_FACTOR } else { Duration::ZERO };
+    let until = Instant::now() + kept_for.clamp(KEPT_MIN, KEPT_MAX);
+    *kept = Some(CachedOverview { overview: overview.clone(), made, until });
+    Ok(overview?)
 }
 
 async fn read(

@@ -7,7 +7,7 @@ use willow_api::{ErrorCode, Problem, login::GROUPS_CLAIM};
 use willow_core::access::{self, Directory, Issuer, LogIn, Provider, TokenHash, has_value};
 
 use crate::{
-    access::{
+    auth::{
         email::{EMAIL, Verification},
         signed::text,
     },

@@ -8,9 +8,9 @@ use willow_api::{
 use willow_core::access::{ClientSecret, Issuer, Keys, LOGIN_MS, Provider};
 
 use crate::{
-    access::fetch::{Call, is_protected},
     app::App,
-    refusal,
+    auth::fetch::{Call, is_protected},
+    convert::invalid,
     reply::Failure,
 };
 
@@ -40,7 +40,7 @@ pub(crate) async fn discover(app: &App, name: String, request: PutProviderReques
         request;
     let lifetime_ms = lifetime_ms.unwrap_or(LIFETIME_MS);
     if !LOGIN_MS.contains(&lifetime_ms) {
-        return Err(refusal::out_of_bounds("lifetime_ms", "from a minute to 30 days").into());
+        return Err(invalid::out_of_bounds("lifetime_ms", "from a minute to 30 days").into());
     }
     let document = read(app, url.trim_end_matches(DOCUMENT).trim_end_matches('/')).await?;
     let offers = |method: &str| document.token_endpoint_auth_methods_supported.iter().any(|one| one == method);

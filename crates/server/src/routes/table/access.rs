@@ -9,7 +9,10 @@ use willow_api::{
     queue::DoneReply,
 };
 
-use crate::access::{AccessManage, Nothing};
+use crate::{
+    access::{AccessManage, Nothing},
+    routes::access,
+};
 
 endpoints! { "access"
     /// List identities and grants

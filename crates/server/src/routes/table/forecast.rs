@@ -3,7 +3,8 @@
 #[cfg(test)]
 use willow_api::forecast::{ItemStart, ItemStarts, ItemStartsRequest, WhatIfReply, WhatIfRequest};
 
-use crate::access::QueuesRead;
+use crate::{access::QueuesRead, routes::queue::forecast};
+
 #[cfg(test)]
 use crate::routes::ReadParams;
 

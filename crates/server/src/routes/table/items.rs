@@ -22,12 +22,19 @@ use willow_api::{
     },
 };
 
-use crate::access::{ItemsAdd, ItemsTake, QueuesManage, QueuesRead};
+use crate::{
+    access::{ItemsAdd, ItemsTake, QueuesManage, QueuesRead},
+    routes::{
+        chains, events, facets,
+        queue::{bulk, explain, history, items, queues, sources, watch},
+    },
+};
+
 #[cfg(test)]
 use crate::routes::{
     ReadParams,
     events::StreamParams,
-    items::{DataParams, ItemParams, ResultParams},
+    queue::items::{DataParams, ItemParams, ResultParams},
 };
 
 endpoints! { "queue"

@@ -14,7 +14,11 @@ use willow_api::{
     queue::DoneReply,
 };
 
-use crate::access::{LimitsManage, LimitsRead, LimitsUse};
+use crate::{
+    access::{LimitsManage, LimitsRead, LimitsUse},
+    routes::{counters, facets, rules},
+};
+
 #[cfg(test)]
 use crate::routes::ReadParams;
 

@@ -14,7 +14,11 @@ use willow_api::{
     page::QuerySchema,
 };
 
-use crate::access::{LocksForce, LocksRead, LocksUse};
+use crate::{
+    access::{LocksForce, LocksRead, LocksUse},
+    routes::{chains, events, facets, locks, sessions},
+};
+
 #[cfg(test)]
 use crate::routes::{ReadParams, events::StreamParams, locks::ForceParams};
 

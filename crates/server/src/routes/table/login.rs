@@ -9,7 +9,10 @@ use willow_api::{
     queue::DoneReply,
 };
 
-use crate::access::{AccessManage, Nothing, Public};
+use crate::{
+    access::{AccessManage, Nothing, Public},
+    routes::login,
+};
 
 endpoints! { "access"
     /// Add or replace a provider

@@ -11,7 +11,11 @@ use willow_api::{
     request::{CancelReply, CancelRequest},
 };
 
-use crate::access::{ClusterBackup, ClusterManage, ClusterRead, Nothing, Public};
+use crate::{
+    access::{ClusterBackup, ClusterManage, ClusterRead, Nothing, Public},
+    routes::{calls, chains, changes, cluster, operations, overview, query_text, requests},
+};
+
 #[cfg(test)]
 use crate::routes::{
     ReadParams,

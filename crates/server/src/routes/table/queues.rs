@@ -18,7 +18,14 @@ use willow_api::{
     space::{IsolateQueueRequest, Space},
 };
 
-use crate::access::{QueuesManage, QueuesRead, SpacesManage};
+use crate::{
+    access::{QueuesManage, QueuesRead, SpacesManage},
+    routes::{
+        facets, isolate,
+        queue::{channels, explain, queues, schedules, taints},
+    },
+};
+
 #[cfg(test)]
 use crate::routes::ReadParams;
 

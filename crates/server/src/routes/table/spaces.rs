@@ -3,7 +3,11 @@
 #[cfg(test)]
 use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, Space, Spaces};
 
-use crate::access::{SpacesManage, SpacesRead};
+use crate::{
+    access::{SpacesManage, SpacesRead},
+    routes::{isolate, spaces},
+};
+
 #[cfg(test)]
 use crate::routes::spaces::DeleteParams;
 

@@ -1,0 +1,258 @@
+//! The first checks of a request: may a web page send it, is there room for it, and does the server still accept
+//! requests?
+
+mod batch;
+
+use std::{convert::Infallible, ops::Deref, sync::Arc, time::Instant};
+
+use axum::response::{IntoResponse, Response};
+use futures_util::{FutureExt as _, future::Map};
+use http::{Request, Version};
+use hyper::body::Incoming;
+use tower::{Layer as _, Service as _};
+
+use super::{
+    admitted::{Admitted, Running, Via},
+    connection::Connection,
+    cross_origin::{self, FOR_ALLOWED_PAGES},
+    overflow,
+    record::{Record, method},
+    routed::Routed,
+    unread_replies,
+};
+use crate::{
+    access::{self, Callers, Credentials, Gate, Unidentified},
+    app::App,
+    audit,
+    auth::{HELD_BACK, Who},
+    caller::{Answers, Caller, Overlap, Turn},
+    extract::{BatchRequest, Call, RawBody},
+    reply::{Failure, shutting_down},
+    resources::{capacity::Sharer, threads::SHORT_JSON_BYTES},
+    router::{self, METRICS},
+    routes::table::{Effect, Endpoint, Reply, Time},
+};
+use batch::Batch;
+
+/// The service of one connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Admit(pub(crate) Arc<Connection>);
+
+impl Deref for Admit {
+    type Target = Arc<Connection>;
+
+    fn deref(&self) -> &Arc<Connection> {
+        &self.0
+    }
+}
+
+impl hyper::service::Service<Request<Incoming>> for Admit {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = Map<Admitted, fn(Response) -> Result<Response, Infallible>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        if self.is_spare {
+            // The connection ends after this answer.
+            self.end.cancel();
+            if !overflow::is_served(&request) {
+                let app = Arc::clone(&self.app);
+                self.activity.request_begins();
+                return Admitted::later(async move { overflow::refuse(&app, request).await }).map(Ok);
+            }
+        }
+        let via = if request.version() == Version::HTTP_2 { Via::Http2 } else { Via::Http1 };
+        self.begin(Routed::new(request.map(RawBody::Coming)), via).map(Ok)
+    }
+}
+
+impl Admit {
+    /// Begins to serve a request of this connection.
+    pub(crate) fn begin(&self, routed: Routed, via: Via) -> Admitted {
+        if !cross_origin::is_for_allowed_pages(&routed.request, &self.config) {
+            return self.admit(routed, Running::new(self, via), false);
+        }
+        let admit = self.clone();
+        let mut service = FOR_ALLOWED_PAGES.layer(tower::service_fn(move |request| {
+            admit.admit(Routed::new(request), Running::new(&admit, via.clone()), false).map(Ok::<_, Infallible>)
+        }));
+        Admitted::later(service.call(routed.request).map(|Ok(response)| response))
+    }
+
+    /// Begins to serve a call inside of the request that has these answers.
+    fn inside(&self, request: Request<RawBody>, outer: Answers) -> Admitted {
+        self.admit(Routed::new(request), Running::new(self, Via::Carrier(outer)), false)
+    }
+
+    /// `has_new_keys` says that the keys of the caller's issuer were just read again.
+    fn admit(&self, routed: Routed, mut running: Running, has_new_keys: bool) -> Admitted {
+        let (request, endpoint) = (&routed.request, routed.endpoint);
+        if let Err(failure) = cross_origin::check(request, &self.config) {
+            return Admitted::refused(failure, running);
+        }
+        // Health and metrics always answer, even under load and during shutdown.
+        let is_counted = request.uri().path().starts_with("/v1/");
+        if is_counted && self.app.stopping.is_cancelled() {
+            return Admitted::refused(shutting_down(), running);
+        }
+        let access = self.app.backend.directory().state;
+        let is_public = endpoint.is_some_and(|endpoint| endpoint.signature.callers == Callers::Everybody);
+        let identified = match is_public && routed.in_space.is_none() || access::is_public_page(request.uri().path()) {
+            true => Ok(Who::Stranger),
+            false => access::identify(&self.app, request.headers(), self.certificate.as_ref()),
+        };
+        let who = match identified {
+            Ok(who) => who,
+            Err(Unidentified { keys_url: Some(url), .. }) if !has_new_keys => {
+                return self.admit_with_new_keys(routed, running, url);
+            }
+            Err(Unidentified { failure, .. }) => {
+                audit_refusal(&self.app, request, &failure);
+                return Admitted::refused(failure, running);
+            }
+        };
+        if let Who::Identity(identity) = &who {
+            running.sharer = Sharer::Identity(identity.right.identity);
+        }
+        if is_counted && let Err(failure) = running.take_room() {
+            return Admitted::refused(failure, running);
+        }
+        let caller = self.caller(who, access, &running, endpoint);
+        if endpoint.is_some_and(|endpoint| endpoint.reply == Reply::Large)
+            && let Err(failure) = caller.check_unread_replies()
+        {
+            return Admitted::refused(failure, running);
+        }
+        if let Who::Identity(identity) = &caller.who
+            && endpoint.is_none_or(|endpoint| endpoint.effect.counts_under_quota())
+        {
+            let is_watch = endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Watches);
+            match self.app.quotas.count(identity, is_watch, Instant::now()) {
+                Ok(counted) => running.quota = counted,
+                Err(failure) => return held_back(failure, running),
+            }
+        }
+        self.serve(routed, running, caller)
+    }
+
+    fn caller(&self, who: Who, access: u64, running: &Running, endpoint: Option<&'static Endpoint>) -> Caller {
+        let sharer = running.sharer;
+        let may_be_large = endpoint.is_some_and(|one| matches!(one.reply, Reply::Large | Reply::LargeWithNext));
+        let has_unread_replies = may_be_large && !unread_replies::has_room(&self.app, &self.activity, sharer);
+        let from = willow_node::Caller::connection(sharer.number(), self.number);
+        let (overlap, turn) = match &running.via {
+            // Under a quota, the next call could be refused only because it has begun early.
+            Via::Pipelined(turn) if who.quotas().calls_at_once.is_some() => (Overlap::MayNot, turn.clone()),
+            Via::Pipelined(turn) => (Overlap::May, turn.clone()),
+            Via::Http1 | Via::Http2 | Via::Carrier(_) => (Overlap::Alone, Turn::default()),
+        };
+        let route = endpoint.map_or("", |endpoint| endpoint.path);
+        Caller { from, sharer, who, access, route, has_unread_replies, overlap, turn, ..Caller::default() }
+    }
+
+    /// Sends the request to its handler, on the threads where it belongs.
+    fn serve(&self, Routed { request, in_space, endpoint }: Routed, running: Running, caller: Caller) -> Admitted {
+        let (mut head, body) = request.into_parts();
+        let space = in_space.map(|(space, uri)| {
+            head.uri = uri;
+            space
+        });
+        if endpoint.is_some_and(|endpoint| endpoint.reply == Reply::Events) {
+            let credentials = Credentials::new(&caller.who, &head.headers, self.certificate.as_ref(), &self.end);
+            head.extensions.insert(credentials);
+        }
+        if endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Carries) {
+            let batch = Batch::new(self.clone(), space.clone(), &head.headers, caller.answers.clone());
+            head.extensions.insert(BatchRequest::new(batch));
+        }
+        let (answers, gate) = (caller.answers.clone(), Gate::new(&self.app));
+        let has_optional_body = endpoint.is_some_and(|endpoint| endpoint.has_optional_body);
+        let mut call = Box::new(Call {
+            gate,
+            head,
+            body,
+            caller,
+            space,
+            subject: None,
+            has_optional_body,
+            has_read_parameters: false,
+        });
+        let is_long = may_take_long(call.head.uri.path(), call.body.len(), endpoint);
+        let record = Record::begin(&self.app, endpoint, &mut call);
+        let admitted = Admitted::here(router::answer(endpoint, call, &self.pages), running, record, answers);
+        if is_long { admitted.on_long_calls(&self.app) } else { admitted }
+    }
+
+    /// Reads the keys at this URL before it decides. Meanwhile, the request counts as one of its address.
+    fn admit_with_new_keys(&self, routed: Routed, mut running: Running, url: Box<str>) -> Admitted {
+        if let Err(failure) = running.take_room() {
+            return Admitted::refused(failure, running);
+        }
+        let admit = self.clone();
+        Admitted::later(async move {
+            tokio::select! {
+                () = admit.app.read_issuer_keys(&url) => {}
+                () = admit.app.stopping.cancelled() => {}
+            }
+            running.room = None;
+            admit.admit(routed, running, true).await
+        })
+    }
+}
+
+/// Refuses a caller who has used up the quota, but not at once. See [`HELD_BACK`].
+fn held_back(failure: Failure, running: Running) -> Admitted {
+    if matches!(running.via, Via::Carrier(_)) {
+        // The calls beside it must not wait for this.
+        return Admitted::refused(failure, running);
+    }
+    let later = tokio::time::sleep(HELD_BACK.mul_f64(rand::random_range(1.0..2.0)));
+    Admitted::later(async move {
+        let _running = running;
+        later.await;
+        failure.into_response()
+    })
+}
+
+/// Writes down that a stranger was refused.
+fn audit_refusal<B>(app: &App, request: &Request<B>, Failure(problem): &Failure) {
+    if let Some(log) = &app.audit {
+        let (method, path) = (method(request.method()), audit::shortened(request.uri().path()));
+        let (status, detail) = (problem.status, Some(problem.detail.clone()));
+        log.add_refusal(audit::Entry {
+            time: audit::now(),
+            by: String::new(),
+            method,
+            path,
+            space: None,
+            status,
+            detail,
+        });
+    }
+}
+
+/// Whether a call may keep a thread so busy that other calls should not wait for it.
+fn may_take_long(path: &str, body_bytes: Option<u64>, endpoint: Option<&Endpoint>) -> bool {
+    let has_long_body = body_bytes.is_none_or(|bytes| bytes > SHORT_JSON_BYTES as u64);
+    has_long_body || endpoint.map_or(path == METRICS, |endpoint| endpoint.time == Time::Long)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::routes::table;
+
+    #[test]
+    fn short_calls_never_wait_for_searches() {
+        let is_long = |path: &str, body_bytes: usize| {
+            may_take_long(path, Some(body_bytes as u64), table::find(&http::Method::POST, path))
+        };
+        for path in ["/v1/locks/query", "/v1/locks/query/facets", "/v1/queues/a/items/query/facets", METRICS] {
+            assert!(is_long(path, 0), "{path}");
+        }
+        for path in ["/v1/locks", "/v1/queues/facets/dequeue", "/docs"] {
+            assert!(!is_long(path, SHORT_JSON_BYTES), "{path}");
+        }
+        assert!(is_long("/v1/locks", SHORT_JSON_BYTES + 1), "its body is large");
+    }
+}

@@ -1,0 +1,76 @@
+//! Resolves the path of a request to its space and its endpoint.
+
+use http::{Request, Uri, uri::PathAndQuery};
+
+use crate::{
+    extract::RawBody,
+    routes::table::{self, Endpoint},
+    space::SpaceName,
+};
+
+/// `/v1/spaces/{space}/isolate` moves the space.
+const ISOLATE: &str = "isolate";
+
+/// A request, and what its path means.
+#[derive(Debug)]
+pub(crate) struct Routed {
+    pub(crate) request: Request<RawBody>,
+    /// The space in the path, and the path without it.
+    pub(super) in_space: Option<(SpaceName, Uri)>,
+    pub(crate) endpoint: Option<&'static Endpoint>,
+}
+
+impl Routed {
+    pub(crate) fn new(request: Request<RawBody>) -> Self {
+        let in_space = split(request.uri());
+        let path = in_space.as_ref().map_or_else(|| request.uri(), |(_, uri)| uri).path();
+        let endpoint = table::find(request.method(), path);
+        Self { request, in_space, endpoint }
+    }
+}
+
+/// The space of a path, if there is one, and the path without it. The rest of the path may begin with `/v1` or not. So the URL of a
+/// space can also be the base URL of a client that adds `/v1` itself.
+fn split(uri: &Uri) -> Option<(SpaceName, Uri)> {
+    let (name, rest) = uri.path().strip_prefix("/v1/spaces/")?.split_once('/')?;
+    // This is a call about the space, not in it.
+    if name.is_empty() || rest.is_empty() || rest == ISOLATE {
+        return None;
+    }
+    let has_no_version = table::parts_of_spaces().contains(rest.split('/').next().unwrap_or_default());
+    let (version, query) = (if has_no_version { "/v1" } else { "" }, uri.query());
+    let path = format!("{version}/{rest}{}{}", if query.is_some() { "?" } else { "" }, query.unwrap_or_default());
+    let name = SpaceName::from(name);
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(PathAndQuery::try_from(path).ok()?);
+    Some((name, Uri::from_parts(parts).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_space_is_a_base_url_for_every_path() {
+        let cases = [
+            ("/v1/spaces/a/locks", Some("a"), "/v1/locks"),
+            ("/v1/spaces/a/queues/query/items?x=1&y", Some("a"), "/v1/queues/query/items?x=1&y"),
+            ("/v1/spaces/a/v1/locks/query", Some("a"), "/v1/locks/query"),
+            ("/v1/spaces/a/v1/cluster", Some("a"), "/v1/cluster"),
+            ("/v1/spaces/a/livez", Some("a"), "/livez"),
+            ("/v1/spaces/a/isolate", None, "/v1/spaces/a/isolate"),
+            ("http://host:1/v1/spaces/a/locks", Some("a"), "http://host:1/v1/locks"),
+            ("/v1/spaces/a", None, "/v1/spaces/a"),
+            ("/v1/spaces/a/", None, "/v1/spaces/a/"),
+            ("/v1/spaces//locks", None, "/v1/spaces//locks"),
+            ("/v1/spaces", None, "/v1/spaces"),
+            ("/v1/locks", None, "/v1/locks"),
+        ];
+        for (path, name, rest) in cases {
+            let uri: Uri = path.parse().unwrap();
+            let (space, uri) = split(&uri).map_or((None, uri), |(space, uri)| (Some(space), uri));
+            assert_eq!(space, name.map(SpaceName::from), "{path}");
+            assert_eq!(uri.to_string(), rest, "{path}");
+        }
+    }
+}

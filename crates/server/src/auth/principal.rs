@@ -1,0 +1,97 @@
+//! The principal of a request, and its permissions.
+
+use std::{cell::LazyCell, sync::Arc};
+
+use willow_api::{ErrorCode, Problem};
+use willow_core::{
+    Command,
+    access::{Identity, Permission, Right, Scope},
+};
+
+use crate::reply::Failure;
+
+/// Who sends a request.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum Who {
+    /// Somebody who has not proved anything. They may read documentation.
+    #[default]
+    Stranger,
+    /// Anybody, because access control is off. They may do everything.
+    Anybody,
+    /// An identity.
+    Identity(Arc<Identity>),
+}
+
+impl Who {
+    /// What the caller may do with a permission. `space` is `None` for the cluster.
+    pub(crate) fn scope(&self, permission: Permission, space: Option<&str>) -> Scope {
+        match self {
+            Self::Stranger => Scope::of(&Arc::default(), permission, space),
+            Self::Anybody => Scope::All,
+            Self::Identity(identity) => Scope::of(&identity.grants, permission, space),
+        }
+    }
+
+    /// Its rights, if access control is on.
+    pub(crate) fn right(&self) -> Option<Right> {
+        if let Self::Identity(identity) = self { Some(identity.right) } else { None }
+    }
+
+    /// Its quotas. Only identities can have some.
+    pub(crate) fn quotas(&self) -> willow_core::access::Quotas {
+        if let Self::Identity(identity) = self { identity.quotas } else { willow_core::access::Quotas::default() }
+    }
+
+    /// The name of the identity, for logs. Empty if access control is off.
+    pub(crate) fn name(&self) -> &str {
+        if let Self::Identity(identity) = self { &identity.name } else { "" }
+    }
+
+    /// Keeps a name that the identity has chosen apart from the same name of others.
+    pub(crate) fn own(&self, name: &str) -> Option<String> {
+        if let Self::Identity(identity) = self { Some(identity.right.identity.own_name(name)) } else { None }
+    }
+
+    /// Refuses a command that sets reserved keys, unless the caller may do that in this space.
+    pub(crate) fn check_reserved_keys(&self, command: &Command, space: &str) -> Result<(), Failure> {
+        let scope = LazyCell::new(|| self.scope(Permission::ReservedKeysSet, Some(space)));
+        let refused = command.find_reserved_key(|key_values| {
+            key_values.reserved_keys().next()?;
+            scope.refused_key(key_values)
+        });
+        let Some(key) = refused else { return Ok(()) };
+        let detail = format!(
+            "you need the permission reserved_keys.set to use the key {key} here; ask an administrator to grant it, or choose \
+             a key that does not start with `_`"
+        );
+        Err(Problem::new(ErrorCode::Forbidden, detail).into())
+    }
+
+    /// Refuses a caller who may do nothing in a space. So a call that needs no permission does not show whether it exists.
+    pub(crate) fn check_space(&self, space: &str) -> Result<(), Failure> {
+        match self {
+            Self::Identity(identity) if !identity.grants.iter().any(|grant| grant.is_in(space)) => {
+                let detail = format!("you have no permissions in the space {space}; ask an administrator for a grant");
+                Err(Problem::new(ErrorCode::Forbidden, detail).into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a permission.
+    pub(crate) fn check(&self, permission: Option<Permission>, space: Option<&str>) -> Result<Scope, Failure> {
+        let Some(permission) = permission else { return Ok(Scope::All) };
+        let scope = self.scope(permission, space);
+        if scope.is_nothing() { Err(forbidden(permission, space)) } else { Ok(scope) }
+    }
+}
+
+/// The caller may not do this.
+fn forbidden(permission: Permission, space: Option<&str>) -> Failure {
+    let place = space.map(|space| format!(" in the space {space}")).unwrap_or_default();
+    let detail = format!(
+        "you need the permission {permission}{place}; ask an administrator to grant it",
+        permission = permission.as_str()
+    );
+    Problem::new(ErrorCode::Forbidden, detail).into()
+}

@@ -1,0 +1,55 @@
+//! Results that are expensive to compute, and that many clients share. `views` fills and reads them.
+
+mod keyed;
+
+use std::{sync::Arc, time::Instant};
+
+use tokio::sync::Semaphore;
+use willow_api::{Id, Problem, overview::Overview};
+use willow_core::{SpaceNumber, access::Right};
+use willow_forecast::when::Forecast;
+
+use keyed::SharedAnswers;
+
+/// Forecasts that are kept at the same time, each with up to 300 KB.
+const QUEUES: usize = 100;
+/// Overviews that are cached at the same time, each with some KB.
+const OVERVIEWS: usize = 200;
+
+/// The newest forecasts.
+#[derive(Debug)]
+pub(crate) struct Forecasts {
+    pub(crate) kept: SharedAnswers<(SpaceNumber, Id), CachedForecast, QUEUES>,
+    /// One estimate and one what-if run at a time. This bounds their memory, and leaves processors to others.
+    pub(crate) estimate_turn: Arc<Semaphore>,
+    pub(crate) what_if_turn: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+pub(crate) struct CachedForecast {
+    pub(crate) forecast: Arc<Forecast>,
+    pub(crate) begun: Instant,
+    pub(crate) ready: Instant,
+}
+
+impl Default for Forecasts {
+    fn default() -> Self {
+        let turn = || Arc::new(Semaphore::new(1));
+        Self { kept: SharedAnswers::default(), estimate_turn: turn(), what_if_turn: turn() }
+    }
+}
+
+/// The clients that share an overview: its space, whether reads are stale, and the rights. `None` stands for all
+/// clients that may see everything.
+type Audience = (SpaceNumber, bool, Option<Right>);
+
+/// The newest overviews.
+pub(crate) type Overviews = SharedAnswers<Audience, CachedOverview, OVERVIEWS>;
+
+#[derive(Debug)]
+pub(crate) struct CachedOverview {
+    /// Those who waited for an answer that has failed do not all try again.
+    pub(crate) overview: Result<Overview, Problem>,
+    pub(crate) made: Instant,
+    pub(crate) until: Instant,
+}

@@ -1,0 +1,91 @@
+//! The one strict reading of a plain request: HTTP/1.1, a path, and a small body whose length is given once.
+//!
+//! Nothing is refused here. Whatever is not plain beyond doubt is left to hyper, byte for byte. So the only thing that can
+//! go wrong is that something is plain here, and means something else to hyper. `like_hyper.rs` looks for this.
+
+use std::mem::MaybeUninit;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+
+/// The most bytes before the body. It is less than any `max_header_bytes`.
+const HEAD_BYTES: usize = 8000;
+const HEADERS: usize = 40;
+/// The most bytes of a body. Larger ones count against the memory for bodies while they arrive.
+const BODY_BYTES: usize = 16 * 1024;
+
+/// What some bytes begin with.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is matched at once; most are requests")]
+pub(crate) enum Reading {
+    /// A plain request of so many bytes.
+    Plain(Request<Bytes>, usize),
+    /// A part of a head.
+    PartOfHead,
+    /// A plain head, but not all of its body.
+    PartOfBody,
+    /// Something else.
+    Other,
+}
+
+/// Reads the first request in these bytes. It shares their memory.
+pub(crate) fn read(bytes: &Bytes) -> Reading {
+    let mut room = [const { MaybeUninit::uninit() }; HEADERS];
+    let mut parsed = httparse::Request::new(&mut []);
+    let head_bytes = match parsed.parse_with_uninit_headers(&bytes[..bytes.len().min(HEAD_BYTES)], &mut room) {
+        Ok(httparse::Status::Complete(head_bytes)) => head_bytes,
+        Ok(httparse::Status::Partial) if bytes.len() < HEAD_BYTES => return Reading::PartOfHead,
+        _ => return Reading::Other,
+    };
+    let (Some((method, uri)), Some((headers, body_bytes))) =
+        (first_line(&parsed, bytes), headers(parsed.headers, bytes))
+    else {
+        return Reading::Other;
+    };
+    let end = head_bytes + body_bytes;
+    if bytes.len() < end {
+        return Reading::PartOfBody;
+    }
+    let mut request = Request::new(bytes.slice(head_bytes..end));
+    (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
+    Reading::Plain(request, end)
+}
+
+fn first_line(parsed: &httparse::Request<'_, '_>, bytes: &Bytes) -> Option<(Method, Uri)> {
+    let method = match parsed.method? {
+        "POST" => Method::POST,
+        "GET" => Method::GET,
+        "PUT" => Method::PUT,
+        "PATCH" => Method::PATCH,
+        "DELETE" => Method::DELETE,
+        _ => return None,
+    };
+    let path = parsed.path.filter(|path| path.starts_with('/') && parsed.version == Some(1))?;
+    Some((method, Uri::from_maybe_shared(bytes.slice_ref(path.as_bytes())).ok()?))
+}
+
+/// The headers, and the length of the body.
+fn headers(parsed: &[httparse::Header<'_>], bytes: &Bytes) -> Option<(HeaderMap, usize)> {
+    let (mut headers, mut body_bytes) = (HeaderMap::with_capacity(parsed.len()), None);
+    for httparse::Header { name, value } in parsed {
+        let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
+        let is_plain = match name {
+            header::CONTENT_LENGTH => body_bytes.replace(length(value)?).is_none(),
+            header::CONNECTION => value.eq_ignore_ascii_case(b"keep-alive"),
+            header::TRANSFER_ENCODING | header::UPGRADE | header::EXPECT => false,
+            _ => true,
+        };
+        if !is_plain {
+            return None;
+        }
+        headers.append(name, HeaderValue::from_maybe_shared(bytes.slice_ref(value)).ok()?);
+    }
+    Some((headers, body_bytes.unwrap_or(0)))
+}
+
+/// Only digits count: no sign, and no list.
+fn length(text: &[u8]) -> Option<usize> {
+    let is_number = (1..=5).contains(&text.len()) && text.iter().all(u8::is_ascii_digit);
+    let number = is_number.then(|| text.iter().fold(0, |number, digit| number * 10 + usize::from(digit - b'0')));
+    number.filter(|bytes| *bytes <= BODY_BYTES)
+}

@@ -1,0 +1,14 @@
+//! The handlers of the work queue: queues, channels, items, schedules and their reports.
+
+pub(super) mod bulk;
+pub(super) mod channels;
+pub(super) mod explain;
+pub(super) mod forecast;
+mod hints;
+pub(super) mod history;
+pub(super) mod items;
+pub(super) mod queues;
+pub(super) mod schedules;
+pub(super) mod sources;
+pub(super) mod taints;
+pub(super) mod watch;

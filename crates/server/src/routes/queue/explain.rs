@@ -1,0 +1,94 @@
+//! Why items are not delivered: what is in the way, who uses the limits, and how many items come first.
+
+use willow_api::{
+    Consistency, Id,
+    channel::{ChannelExplanation, ItemExplanation, Reason},
+    limiter::Blocking,
+};
+use willow_core::{
+    access::Permission,
+    limiter::{NamedBucket, Selector},
+    queue::{self, CountItemsAhead, ExplainChannel, GetItem, ItemState},
+};
+
+use crate::{
+    access::{Allowed, QueuesRead},
+    convert,
+    extract::{Args, Named, Parameters},
+    reply::{self, Answer, Failure},
+    routes::ReadParams,
+    space::InSpace,
+};
+
+/// Limits of which an answer names the holders.
+const LIMITS_WITH_HOLDERS: usize = 10;
+
+/// Adds who uses these limits.
+pub(in crate::routes) async fn add_holders(
+    app: &InSpace,
+    limits: &mut [Blocking],
+    consistency: Consistency,
+) -> Result<(), Failure> {
+    for limit in limits.iter_mut().take(LIMITS_WITH_HOLDERS) {
+        let (Some(rule), Some(values), false) = (limit.rule, limit.bucket.clone(), limit.has_window()) else {
+            continue;
+        };
+        let holders = app.holders(NamedBucket { rule, override_: limit.override_, values }, consistency).await?;
+        limit.holders = holders.into_iter().map(convert::limiter::holder).collect();
+    }
+    Ok(())
+}
+
+async fn explain(
+    app: &InSpace,
+    queue: Selector,
+    channel: Id,
+    consistency: Consistency,
+) -> Result<ChannelExplanation, Failure> {
+    let mut explanation = app.read(ExplainChannel { queue, channel }, consistency).await?;
+    let limits_seen = app.seen_with(Permission::LimitsRead);
+    for reason in &mut explanation.reasons {
+        match reason {
+            queue::Reason::Limited(limits) => drop(limits_seen.hide_rules(limits, |limit| Some(limit.rule)).await?),
+            // Others may wait, too.
+            queue::Reason::NoConsumerMatches { waiting } if app.is_restricted() => *waiting = 0,
+            queue::Reason::After { items } if app.is_restricted() => items.clear(),
+            _ => {}
+        }
+    }
+    let mut explanation = convert::explain::channel_explanation(explanation);
+    for reason in &mut explanation.reasons {
+        if let Reason::Limited { denied_by } = reason {
+            add_holders(app, denied_by, consistency).await?;
+        }
+    }
+    Ok(explanation)
+}
+
+pub(crate) async fn explain_channel(
+    app: Allowed<QueuesRead>,
+    Args((Named(queue), channel)): Args<(Named, Id)>,
+    Parameters(params): Parameters<ReadParams>,
+) -> Answer {
+    let mut explanation = explain(&app, queue.clone(), channel, params.consistency).await?;
+    let ahead = app.read(CountItemsAhead { queue, channel, item: None, query: None }, params.consistency).await?;
+    explanation.ahead = ahead.map(convert::explain::ahead);
+    Ok(reply::json(&explanation))
+}
+
+pub(crate) async fn explain_item(
+    app: Allowed<QueuesRead>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    Parameters(params): Parameters<ReadParams>,
+) -> Answer {
+    let mut view = app.read(GetItem { queue: queue.clone(), item }, params.consistency).await?;
+    view.data = None;
+    let (mut ahead, mut explained) = (None, None);
+    if view.state != ItemState::Dead {
+        let channel = view.channel;
+        let count = CountItemsAhead { queue: queue.clone(), channel, item: Some(item), query: None };
+        ahead = app.read(count, params.consistency).await?.map(convert::explain::ahead);
+        explained = Some(explain(&app, queue, channel, params.consistency).await?);
+    }
+    Ok(reply::json(&ItemExplanation { item: convert::item::item(view), ahead, channel: explained }))
+}

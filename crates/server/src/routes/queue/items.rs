@@ -1,0 +1,449 @@
+//! Items.
+
+use http::StatusCode;
+use serde::Deserialize;
+use willow_api::{
+    Consistency, ErrorCode, Id, Problem, QueryInput,
+    item::{
+        self as wire, AckBatchReply, AckBatchRequest, AckResult, DequeueReply, DequeueRequest, EnqueueBatchReply,
+        EnqueueBatchRequest, EnqueueRequest, EnqueueResult, EnqueueStatus, ExtendRequest, ItemError, ItemState,
+        LeaseRequest, NackRequest, SettleRequest,
+    },
+    queue::DoneReply,
+};
+use willow_core::{
+    Operation,
+    limiter::Selector,
+    limits,
+    queue::{
+        self, Ack, CancelItem, Delivery, Dequeue, Enqueue, Extend, FindUnknownKeys, GetItem, GetItemResult, Nack,
+        NewItem, Order, QueryItems, Release, Settle, SettleReply,
+    },
+};
+use willow_model::fields;
+use willow_query::{Direction, Filter, Missing, OrderBy};
+
+use super::hints::unknown_keys;
+use crate::{
+    access::{Allowed, ItemsAdd, ItemsTake, QueuesManage, QueuesRead},
+    caller::Caller,
+    convert::{self, item as to, refusal},
+    extract::{Args, Body, Commas, Named, Parameters},
+    reply::{self, Answer, Failure, shutting_down},
+    routes::paging,
+    space::InSpace,
+    views::other_values,
+    visibility::Limited,
+};
+
+/// Query parameters of a lookup of items.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+pub(crate) struct DataParams {
+    /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
+    /// before the request. With `stale`, it may be out of date.
+    #[cfg_attr(test, param(inline))]
+    pub(crate) consistency: Consistency,
+    /// Whether to include the data of the items. Then a page may have fewer items.
+    pub(crate) data: bool,
+}
+
+/// The only answer to a batch of one item.
+fn only<T>(mut answers: Vec<Result<T, queue::Error>>) -> Result<T, Failure> {
+    let answer = answers.pop().ok_or_else(|| Failure::unexpected(&"no answer to one item"))?;
+    answer.map_err(|error| refusal::queue_item(error).into())
+}
+
+/// Adds one item.
+pub(in crate::routes) async fn add(app: &InSpace, queue: Selector, item: NewItem, caller: Caller) -> Answer {
+    let answers = app.propose(Enqueue { queue, items: vec![item] }, caller).await.map_err(|mut failure| {
+        // There is no list in the request.
+        let field = failure.0.facts.field.take();
+        failure.0.facts.field = field.map(|field| field.trim_start_matches("items[0].").to_owned());
+        failure
+    })?;
+    let done = match only(answers) {
+        Ok(done) => to::enqueued(&done),
+        Err(mut failure) => {
+            app.hide_limits(std::iter::once(&mut *failure.0)).await?;
+            return Err(failure);
+        }
+    };
+    let is_new = done.status == EnqueueStatus::Created;
+    Ok(reply::json_with(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &done))
+}
+
+pub(crate) async fn enqueue_item(
+    app: Allowed<ItemsAdd>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<EnqueueRequest>,
+) -> Answer {
+    let (item, _taken) = body.value.split();
+    let item = to::new_item(item, app.backend.wall_clock_ms())?;
+    add(&app, queue, item, body.caller).await
+}
+
+pub(crate) async fn enqueue_items(
+    app: Allowed<ItemsAdd>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<EnqueueBatchRequest>,
+) -> Answer {
+    check_batch(body.value.items.len())?;
+    let now_ms = app.backend.wall_clock_ms();
+    let new_item =
+        |(at, item)| to::new_item(item, now_ms).map_err(|failure| failure.inside(format_args!("items[{at}].")));
+    let items = body.value.items.into_iter().enumerate().map(new_item).collect::<Result<Vec<_>, _>>()?;
+    let have_sources: Vec<bool> = items.iter().map(|item| item.source.is_some()).collect();
+    // As in one log entry: if an item of a source is refused, those after it have to wait.
+    let is_stopped = |answers: &[Result<_, Box<Problem>>]| {
+        let is_refused = |answer: &Result<_, Box<Problem>>| {
+            answer.as_ref().is_err_and(|error| error.code != ErrorCode::AlreadyAdded)
+        };
+        answers.iter().zip(&have_sources).any(|(answer, has_source)| *has_source && is_refused(answer))
+    };
+    let parts = parts(items).into_iter().map(|items| (items.len(), Enqueue { queue: queue.clone(), items }));
+    let mut answers = in_parts(&app, &body.caller, parts.collect(), is_stopped).await?;
+    app.hide_limits(answers.iter_mut().filter_map(|answer| answer.as_mut().err().map(|error| &mut **error))).await?;
+    let result = |answer| match answer {
+        Ok(done) => EnqueueResult::Added(to::enqueued(&done)),
+        Err(error) => EnqueueResult::Refused(ItemError { error }),
+    };
+    Ok(reply::json(&EnqueueBatchReply { results: answers.into_iter().map(result).collect() }))
+}
+
+/// Processes a batch in parts, so that other callers have their turns in between. Each part comes with the number of
+/// its items. If `is_stopped` says so about the answers, the parts after them are not processed.
+async fn in_parts<T, O: Operation<Reply = Vec<Result<T, queue::Error>>> + Limited + Clone>(
+    app: &InSpace,
+    caller: &Caller,
+    parts: Vec<(usize, O)>,
+    is_stopped: impl Fn(&[Result<T, Box<Problem>>]) -> bool,
+) -> Result<Vec<Result<T, Box<Problem>>>, Failure> {
+    let (mut answers, count) = (Vec::new(), parts.len());
+    for (number, (items, part)) in parts.into_iter().enumerate() {
+        if is_stopped(&answers) {
+            let error = || Err(Box::new(refusal::queue_item(queue::Error::EarlierItemRefused)));
+            answers.extend(std::iter::repeat_with(error).take(items));
+            continue;
+        }
+        match app.propose(part, caller.part(number, count)).await {
+            Ok(done) => {
+                answers.extend(done.into_iter().map(|done| done.map_err(|error| Box::new(refusal::queue_item(error)))));
+            }
+            Err(failure) if number == 0 => return Err(failure),
+            // The parts before it have succeeded. So each item of this part reports the error.
+            Err(Failure(mut error)) => {
+                error.facts.field = error.facts.field.map(|field| in_whole_call(field, answers.len()));
+                answers.extend((0..items).map(|_| Err(error.clone())));
+            }
+        }
+    }
+    Ok(answers)
+}
+
+/// `items[3].key_values` of a part that has `before` items before it, as a field of the whole call.
+fn in_whole_call(field: String, before: usize) -> String {
+    let place = field.strip_prefix("items[").and_then(|rest| rest.split_once(']'));
+    let at = place.and_then(|(at, rest)| Some((at.parse::<usize>().ok()?, rest)));
+    at.map_or_else(|| field.clone(), |(at, rest)| format!("items[{}]{rest}", before + at))
+}
+
+/// The most bytes of items in one log entry, so that other callers have their turns in between.
+const PART_BYTES: usize = 1024 * 1024;
+
+/// Divides a batch. The same items always give the same parts, so that a repeated request gets the recorded answer for
+/// each.
+fn parts(items: Vec<NewItem>) -> Vec<Vec<NewItem>> {
+    let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for item in items {
+        let size = item.data.len() + item.key_values.as_bytes().len();
+        if !part.is_empty() && bytes + size > PART_BYTES {
+            parts.push(std::mem::take(&mut part));
+            bytes = 0;
+        }
+        bytes += size;
+        part.push(item);
+    }
+    parts.push(part);
+    parts
+}
+
+pub(in crate::routes) fn check_batch(items: usize) -> Result<(), Failure> {
+    if (1..=limits::BATCH_ITEMS).contains(&items) {
+        Ok(())
+    } else {
+        Err(convert::out_of_bounds("items", &format!("1 to {} items", limits::BATCH_ITEMS)))
+    }
+}
+
+/// Looks for keys of a dequeue that may be misspelled: those of its query, and that of a fair order.
+fn search_unknown_keys(dequeue: &Dequeue) -> FindUnknownKeys {
+    let mut query = dequeue.query.clone();
+    query.order_by = match &dequeue.order {
+        Order::Fair(fair) => {
+            vec![OrderBy { key: fair.key.clone(), direction: Direction::Asc, missing: Missing::Last }]
+        }
+        _ => vec![],
+    };
+    FindUnknownKeys { queue: dequeue.queue.clone(), query }
+}
+
+/// Whether the channel of an item does not have the key by which a dequeue is fair. Its metadata is not known here.
+fn lacks_fair_key(delivery: &Delivery, search: &FindUnknownKeys) -> bool {
+    let mut keys = search.query.order_by.iter().map(|by| &by.key);
+    keys.any(|key| key.metadata_key().is_none() && delivery.key_values.get(key).is_none())
+}
+
+/// About how many bytes of JSON a delivery has besides its data.
+const DELIVERY_BYTES: usize = 300;
+
+pub(crate) async fn dequeue_items(
+    app: Allowed<ItemsTake>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<DequeueRequest>,
+) -> Answer {
+    let dequeue = to::dequeue(body.value, queue)?;
+    let search = search_unknown_keys(&dequeue);
+    let deliveries = app.propose(dequeue, body.caller).await?;
+    let other_values =
+        if deliveries.is_empty() { Box::pin(other_values::of_channels(&app, &search)).await } else { None };
+    // With a misspelled key, an order is not fair, but there are items.
+    let search = deliveries.iter().all(|delivery| lacks_fair_key(delivery, &search)).then_some(search);
+    let unknown_keys = if search.is_some() { Box::pin(unknown_keys(&app, search)).await } else { Vec::new() };
+    let bytes = deliveries.iter().map(|delivery| delivery.data.len() + DELIVERY_BYTES).sum();
+    let reply =
+        || DequeueReply { items: deliveries.into_iter().map(to::delivery).collect(), unknown_keys, other_values };
+    app.make_reply(bytes, move || reply::json(&reply())).await
+}
+
+/// How many items are acknowledged in one log entry, so that other callers have their turns in between.
+const ACKS_AT_ONCE: usize = 250;
+
+/// How many deliveries are settled in one log entry.
+const SETTLED_AT_ONCE: usize = ACKS_AT_ONCE;
+
+pub(crate) async fn ack_items(
+    app: Allowed<ItemsTake>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<AckBatchRequest>,
+) -> Answer {
+    check_batch(body.value.items.len())?;
+    let delivered = body.value.items.iter().map(|item| to::delivered(item.item, item.lease_token));
+    let delivered: Vec<queue::Delivered> = delivered.collect();
+    let parts = delivered.chunks(ACKS_AT_ONCE);
+    let parts = parts.map(|part| (part.len(), Ack { queue: queue.clone(), items: part.to_vec() }));
+    let answers = in_parts(&app, &body.caller, parts.collect(), |_| false).await?;
+    let result = |(item, answer): (&queue::Delivered, Result<(), Box<Problem>>)| AckResult {
+        item: item.item,
+        acked: answer.is_ok(),
+        error: answer.err(),
+    };
+    Ok(reply::json(&AckBatchReply { results: delivered.iter().zip(answers).map(result).collect() }))
+}
+
+pub(crate) async fn ack_item(
+    app: Allowed<ItemsTake>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    body: Body<LeaseRequest>,
+) -> Answer {
+    let items = vec![to::delivered(item, body.value.lease_token)];
+    only(app.propose(Ack { queue, items }, body.caller).await?)?;
+    Ok(reply::json(&DoneReply {}))
+}
+
+pub(crate) async fn nack_item(
+    app: Allowed<ItemsTake>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    body: Body<NackRequest>,
+) -> Answer {
+    let NackRequest { lease_token, delay_ms, position, reason, .. } = body.value;
+    let nack = Nack {
+        queue,
+        delivered: to::delivered(item, lease_token),
+        delay_ms,
+        position,
+        reason: convert::label(reason, "reason")?,
+    };
+    let nacked = app.propose(nack, body.caller).await?;
+    Ok(reply::json(&to::nacked(nacked)))
+}
+
+pub(crate) async fn release_item(
+    app: Allowed<ItemsTake>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    body: Body<LeaseRequest>,
+) -> Answer {
+    let release = Release { queue, delivered: to::delivered(item, body.value.lease_token) };
+    app.propose(release, body.caller).await?;
+    Ok(reply::json(&DoneReply {}))
+}
+
+pub(crate) async fn extend_item(
+    app: Allowed<ItemsTake>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    body: Body<ExtendRequest>,
+) -> Answer {
+    let ExtendRequest { lease_token, lease_ms, .. } = body.value;
+    let extend = Extend { queue, delivered: to::delivered(item, lease_token), lease_ms };
+    let renewal = app.propose(extend, body.caller).await?;
+    Ok(reply::json(&convert::limiter::renewed(renewal)))
+}
+
+pub(crate) async fn settle_items(
+    app: Allowed<ItemsTake>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<SettleRequest>,
+) -> Answer {
+    let SettleRequest { items, next, .. } = body.value;
+    check_batch(items.len())?;
+    if next.is_some() {
+        body.caller.check_unread_replies()?;
+    }
+    let settlements = items.into_iter().enumerate().map(|(at, item)| to::settlement(item, at));
+    let settlements = settlements.collect::<Result<Vec<_>, _>>()?;
+    let mut next = next.map(|next| to::next(next, queue.clone())).transpose()?;
+    let parts = settlements.chunks(SETTLED_AT_ONCE);
+    let (last, mut answers, mut taken) = (parts.len() - 1, Vec::new(), Vec::new());
+    for (number, part) in parts.enumerate() {
+        let next = if number == last { next.take().map(Box::new) } else { None };
+        let settle = Settle { queue: queue.clone(), settlements: part.to_vec(), next };
+        match app.propose(settle, body.caller.part(number, last + 1)).await {
+            Ok(SettleReply { results, next }) => {
+                answers
+                    .extend(results.into_iter().map(|done| done.map_err(|error| Box::new(refusal::queue_item(error)))));
+                taken = next;
+            }
+            Err(failure) if number == 0 => return Err(failure),
+            Err(Failure(error)) => answers.extend(part.iter().map(|_| Err(error.clone()))),
+        }
+    }
+    let results = settlements.iter().zip(answers).map(|(of, answer)| to::settled(of.delivered.item, answer)).collect();
+    let bytes = taken.iter().map(|delivery| delivery.data.len() + DELIVERY_BYTES).sum();
+    let reply = || wire::SettleReply { results, next: taken.into_iter().map(to::delivery).collect() };
+    app.make_reply(bytes, move || reply::json(&reply())).await
+}
+
+pub(crate) async fn cancel_item(
+    app: Allowed<QueuesManage>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    caller: Caller,
+) -> Answer {
+    let cancelled = app.propose(CancelItem { queue, item }, caller).await?;
+    Ok(reply::json(&to::cancelled(cancelled)))
+}
+
+/// Query parameters of a lookup of live items.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+pub(crate) struct ItemParams {
+    /// The read consistency. With `linearizable`, the default, the response includes all changes that were acknowledged
+    /// before the request. With `stale`, it may be out of date.
+    #[cfg_attr(test, param(inline))]
+    consistency: Consistency,
+    /// Whether to include the data of the items. Then a page may have fewer items.
+    data: bool,
+    /// Only items in these states: `waiting`, `delayed`, `in_flight`, separated by commas. The default is all of them.
+    #[cfg_attr(test, param(value_type = String, example = "waiting,in_flight"))]
+    states: Commas<ItemState>,
+}
+
+pub(crate) async fn query_items(
+    app: Allowed<QueuesRead>,
+    Args(Named(queue)): Args<Named>,
+    Parameters(params): Parameters<ItemParams>,
+    body: Body<QueryInput>,
+) -> Answer {
+    if params.states.0.contains(&ItemState::Dead) {
+        return Err(Problem::new(ErrorCode::InvalidParameter, "dead letters are no longer in their channels")
+            .advise("list them with `POST /v1/queues/{queue}/dead-letters/query`")
+            .at("states")
+            .into());
+    }
+    let query = convert::query(&body.value, &fields::ITEMS)?;
+    let states: Vec<_> = params.states.0.into_iter().map(to::state).collect();
+    let read = async |query, with_data| {
+        let read = QueryItems { queue: queue.clone(), query, states: states.clone(), with_data };
+        app.read(read, params.consistency).await
+    };
+    let items = read(query.clone(), params.data).await?;
+    let first = async |query| Some(read(query, false).await.ok()?.items.pop()?.key_values);
+    let other_values = other_values::find(&query, &items, first).await;
+    Ok(paging::page_with_hint(app.is_restricted(), items, other_values, to::item))
+}
+
+pub(crate) async fn get_item(
+    app: Allowed<QueuesRead>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    Parameters(params): Parameters<crate::routes::ReadParams>,
+) -> Answer {
+    let view = app.read(GetItem { queue, item }, params.consistency).await?;
+    Ok(reply::json(&to::item(view)))
+}
+
+/// The longest wait of a read, in ms. Callers who wait for longer repeat the call.
+const READ_WAIT_MAX_MS: u64 = 60_000;
+/// A read waits in parts of so many ms. It may go to another node, which has to answer within 10 s.
+const READ_WAIT_PART_MS: u64 = 5000;
+
+/// Reads until the reply is final, or until `wait_ms` are over. `read` gets the time for which it may wait.
+pub(in crate::routes) async fn read_until<T, F: Future<Output = Result<T, Failure>>>(
+    app: &InSpace,
+    mut wait_ms: u64,
+    read: impl Fn(u64) -> F,
+    is_final: impl Fn(&T) -> bool,
+) -> Result<T, Failure> {
+    if wait_ms > READ_WAIT_MAX_MS {
+        return Err(convert::out_of_bounds("wait_ms", &format!("0 to {READ_WAIT_MAX_MS}; then call again")));
+    }
+    let _waiting = (wait_ms > 0).then(|| app.metrics.long_poll());
+    loop {
+        let part_ms = wait_ms.min(READ_WAIT_PART_MS);
+        wait_ms -= part_ms;
+        let reply = tokio::select! {
+            biased;
+            () = app.stopping.cancelled() => return Err(shutting_down()),
+            reply = read(part_ms) => reply?,
+        };
+        if wait_ms == 0 || is_final(&reply) {
+            return Ok(reply);
+        }
+    }
+}
+
+/// Query parameters of a wait for a result.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+pub(crate) struct ResultParams {
+    /// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait for the result.
+    #[cfg_attr(test, param(example = 0, maximum = 60000))]
+    wait_ms: u64,
+}
+
+pub(crate) async fn get_item_result(
+    app: Allowed<ItemsAdd>,
+    Args((Named(queue), item)): Args<(Named, Id)>,
+    Parameters(ResultParams { wait_ms }): Parameters<ResultParams>,
+) -> Answer {
+    let read = |wait_ms| {
+        let read = GetItemResult { queue: queue.clone(), item, wait_ms, within: Filter::all() };
+        app.read(read, Consistency::Linearizable)
+    };
+    let result = read_until(&app, wait_ms, read, |result| matches!(result, queue::ItemResult::Ended { .. })).await;
+    Ok(reply::json(&to::result(result.map_err(say_if_forgotten)?)))
+}
+
+/// An item that is missing here may well have been done: the history forgets results when it is full.
+fn say_if_forgotten(failure: Failure) -> Failure {
+    if failure.0.code != ErrorCode::ItemNotFound {
+        return failure;
+    }
+    let detail = "nothing is known of this item any more: it was done or removed, or never existed";
+    let advice = "a queue keeps results as long as its history has capacity, so make `history_bytes` larger";
+    Problem::new(ErrorCode::ItemNotFound, detail).advise(advice).into()
+}

@@ -1,0 +1,195 @@
+//! Queues: settings, pauses, dead letters.
+
+use axum::response::Response;
+use http::StatusCode;
+use willow_api::{
+    Consistency, ErrorCode, QueryInput,
+    queue::{
+        CreateQueueRequest, DeletingReply, DoneReply, PatchQueueRequest, PauseReply, Queue, QueueActionRequest,
+        QueueState, UpdateQueueRequest,
+    },
+};
+use willow_core::{
+    limiter::Selector,
+    queue::{
+        ConfigureQueue, DeleteQueue, FindUnknownKeys, GetActivity, GetQueryTaints, GetQueue, Pause, PauseKind,
+        QueryConsumers, QueryDeadLetters, QueryQueues, QueueChange, QueueView, Resume, UpdateQueue,
+    },
+};
+use willow_model::fields;
+use willow_query::Filter;
+
+use super::{hints::unknown_keys, items::DataParams};
+use crate::{
+    access::{Allowed, QueuesManage, QueuesRead},
+    app::App,
+    caller::Caller,
+    convert::{self, queue as to, refusal},
+    extract::{Args, Body, IfMatch, Named, Parameters},
+    reply::{self, Answer, Failure},
+    routes::{ReadParams, paging},
+    space::{InSpace, InSpaces},
+};
+
+/// The size of its history and its taints are not in the view of a queue, so they have to be read.
+async fn queue_reply(app: &InSpace, status: StatusCode, view: QueueView, consistency: Consistency) -> Response {
+    let queue = Selector::Id(view.id);
+    let taints = app.read(GetQueryTaints { queue: queue.clone(), within: Filter::all() }, consistency).await;
+    let query_taints = taints.unwrap_or_default().into_iter().map(to::query_taints).collect();
+    let activity = app.read(GetActivity { queue }, consistency).await;
+    let history_bytes = activity.ok().map(|activity| activity.history_bytes);
+    reply::json_at(status, view.revision, &Queue { history_bytes, query_taints, ..to::queue(view) })
+}
+
+/// Creates or changes a queue. Older nodes cannot read the command that also sets the size of its history, so it is only used if
+/// this is needed.
+async fn configure(app: &InSpace, change: QueueChange, history_bytes: Option<u64>, caller: Caller) -> Answer {
+    let status = if matches!(change, QueueChange::Create(_)) { StatusCode::CREATED } else { StatusCode::OK };
+    let view = match (history_bytes, change) {
+        (Some(history_bytes), change) => app.propose(ConfigureQueue { change, history_bytes }, caller).await,
+        (None, QueueChange::Create(create)) => app.propose(create, caller).await,
+        (None, QueueChange::Update(update)) => app.propose(update, caller).await,
+        (None, QueueChange::Patch(patch)) => app.propose(patch, caller).await,
+    };
+    Ok(queue_reply(app, status, view?, Consistency::Linearizable).await)
+}
+
+pub(crate) async fn create_queue(app: Allowed<QueuesManage>, body: Body<CreateQueueRequest>) -> Answer {
+    let history_bytes = body.value.history_bytes;
+    configure(&app, QueueChange::Create(to::create(body.value)?), history_bytes, body.caller).await
+}
+
+pub(crate) async fn query_queues(
+    app: Allowed<QueuesRead, InSpaces>,
+    Parameters(params): Parameters<ReadParams>,
+    body: Body<QueryInput>,
+) -> Answer {
+    let mut queues =
+        app.query::<QueryQueues>(convert::query(&body.value, &fields::QUEUES)?, params.consistency).await?;
+    if let InSpaces::One(app) = &*app
+        && queues.items.iter().any(|(_, queue)| queue.moved_to.is_some())
+    {
+        queues.items = with_isolated(app, queues.items, params.consistency).await?;
+    }
+    Ok(paging::page(app.is_restricted(), queues, |(space, view)| Queue { space, ..to::queue(view) }))
+}
+
+/// Their old space knows only the names and labels of queues that are isolated. So this reads them where they are.
+async fn with_isolated(
+    app: &InSpace,
+    queues: Vec<(Option<String>, QueueView)>,
+    consistency: Consistency,
+) -> Result<Vec<(Option<String>, QueueView)>, Failure> {
+    let spaces = app.backend.spaces(consistency).await.map_err(refusal::read_error)?;
+    let mut all = Vec::with_capacity(queues.len());
+    for (space, queue) in queues {
+        let Some(moved_to) = queue.moved_to else {
+            all.push((space, queue));
+            continue;
+        };
+        let name = spaces.iter().find(|space| space.space == moved_to).map(|space| space.name.to_string());
+        match App::read(app, moved_to, GetQueue { queue: Selector::Id(queue.id) }, consistency).await {
+            Ok(queue) => all.push((name, queue)),
+            // It was deleted there.
+            Err(failure) if matches!(failure.0.code, ErrorCode::QueueNotFound | ErrorCode::SpaceNotFound) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(all)
+}
+
+pub(crate) async fn query_consumers(
+    app: Allowed<QueuesRead>,
+    Args(Named(queue)): Args<Named>,
+    Parameters(params): Parameters<ReadParams>,
+    body: Body<QueryInput>,
+) -> Answer {
+    let query = convert::query_without_cursor(&body.value, &fields::CONSUMERS)?;
+    let consumers = app.read(QueryConsumers { queue, query }, params.consistency).await?;
+    Ok(paging::page(app.is_restricted(), consumers, to::waiting_consumer))
+}
+
+pub(crate) async fn get_queue(
+    app: Allowed<QueuesRead>,
+    Args(Named(queue)): Args<Named>,
+    Parameters(params): Parameters<ReadParams>,
+) -> Answer {
+    let view = app.read(GetQueue { queue }, params.consistency).await?;
+    Ok(queue_reply(&app, StatusCode::OK, view, params.consistency).await)
+}
+
+pub(crate) async fn update_queue(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    IfMatch(if_match): IfMatch,
+    body: Body<UpdateQueueRequest>,
+) -> Answer {
+    let UpdateQueueRequest { max_items, max_dead_letters, history_bytes, defaults, .. } = body.value;
+    let config = to::config(max_items, max_dead_letters, defaults)?;
+    let update = QueueChange::Update(UpdateQueue { queue, config, if_match });
+    configure(&app, update, history_bytes, body.caller).await
+}
+
+pub(crate) async fn patch_queue(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    IfMatch(if_match): IfMatch,
+    body: Body<PatchQueueRequest>,
+) -> Answer {
+    let history_bytes = body.value.history_bytes;
+    configure(&app, QueueChange::Patch(to::patch(queue, body.value, if_match)?), history_bytes, body.caller).await
+}
+
+pub(crate) async fn delete_queue(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    IfMatch(if_match): IfMatch,
+    caller: Caller,
+) -> Answer {
+    app.propose(DeleteQueue { queue, if_match }, caller).await?;
+    Ok(reply::json_with(StatusCode::ACCEPTED, &DeletingReply { state: QueueState::Deleting }))
+}
+
+async fn pause(app: &InSpace, queue: Selector, body: Body<QueueActionRequest>, kind: PauseKind) -> Answer {
+    let query = convert::condition(body.value.query.as_ref(), &convert::COMMANDS)?;
+    let search = query.clone().map(|query| FindUnknownKeys { queue: queue.clone(), query });
+    app.propose(Pause { queue, query, kind }, body.caller).await?;
+    Ok(reply::json(&PauseReply { unknown_keys: unknown_keys(app, search).await }))
+}
+
+pub(crate) async fn pause_queue(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<QueueActionRequest>,
+) -> Answer {
+    pause(&app, queue, body, PauseKind::Dequeue).await
+}
+
+pub(crate) async fn drain_queue(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<QueueActionRequest>,
+) -> Answer {
+    pause(&app, queue, body, PauseKind::Enqueue).await
+}
+
+pub(crate) async fn resume_queue(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<QueueActionRequest>,
+) -> Answer {
+    let query = convert::some_query(body.value.query.as_ref())?;
+    app.propose(Resume { queue, query }, body.caller).await?;
+    Ok(reply::json(&DoneReply {}))
+}
+
+pub(crate) async fn query_dead_letters(
+    app: Allowed<QueuesRead>,
+    Args(Named(queue)): Args<Named>,
+    Parameters(params): Parameters<DataParams>,
+    body: Body<QueryInput>,
+) -> Answer {
+    let query = convert::query(&body.value, &fields::DEAD_LETTERS)?;
+    let items = app.read(QueryDeadLetters { queue, query, with_data: params.data }, params.consistency).await?;
+    Ok(paging::page(app.is_restricted(), items, convert::item::item))
+}

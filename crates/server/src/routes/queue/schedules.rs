@@ -1,0 +1,64 @@
+//! Schedules of recurring items.
+
+use willow_api::{
+    Consistency, QueryInput,
+    queue::DoneReply,
+    schedule::{ScheduleActionRequest, SetScheduleRequest},
+};
+use willow_core::queue::{DeleteSchedule, GetSchedule, QuerySchedules};
+use willow_model::{KeyValues, Origin, fields::Fields};
+
+use super::items::add;
+use crate::{
+    access::{Allowed, QueuesManage, QueuesRead},
+    convert::{self, schedule as to},
+    extract::{Args, Body, Named, Parameters},
+    reply::{self, Answer, Failure},
+    routes::{ReadParams, paging},
+};
+
+pub(crate) async fn set_schedule(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<SetScheduleRequest>,
+) -> Answer {
+    let set = to::set(body.value, queue.clone(), app.backend.wall_clock_ms())?;
+    let key_values = set.item.key_values.clone();
+    app.propose(set, body.caller).await?;
+    let view = app.read(GetSchedule { queue, key_values }, Consistency::default()).await?;
+    Ok(reply::json(&to::schedule(view)))
+}
+
+pub(crate) async fn query_schedules(
+    app: Allowed<QueuesRead>,
+    Args(Named(queue)): Args<Named>,
+    Parameters(params): Parameters<ReadParams>,
+    body: Body<QueryInput>,
+) -> Answer {
+    let query = convert::query(&body.value, &Fields::none("queries for schedules"))?;
+    let schedules = app.read(QuerySchedules { queue, query }, params.consistency).await?;
+    Ok(paging::page(app.is_restricted(), schedules, to::schedule))
+}
+
+pub(crate) async fn delete_schedule(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<ScheduleActionRequest>,
+) -> Answer {
+    app.propose(DeleteSchedule { queue, key_values: key_values(&body.value)? }, body.caller).await?;
+    Ok(reply::json(&DoneReply {}))
+}
+
+pub(crate) async fn run_schedule(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<ScheduleActionRequest>,
+) -> Answer {
+    let read = GetSchedule { queue: queue.clone(), key_values: key_values(&body.value)? };
+    let schedule = app.read(read, Consistency::default()).await?;
+    add(&app, queue, schedule.item, body.caller).await
+}
+
+fn key_values(request: &ScheduleActionRequest) -> Result<KeyValues, Failure> {
+    convert::key_values(&request.key_values, Origin::User, "key_values")
+}

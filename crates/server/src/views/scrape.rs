@@ -1,0 +1,242 @@
+//! One scrape: the metrics of the server, and the current values of the node and the queues.
+
+use std::{
+    fmt,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet, text},
+    metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
+    registry::{Registry, Unit},
+};
+use willow_api::Consistency;
+use willow_core::{
+    SpaceNumber,
+    queue::{Counts, GetOverview, QueryQueues},
+};
+use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
+
+use crate::{app::App, os, reply::Failure};
+
+/// The content type of [`scrape`]'s text.
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// The most pages of 1000 queues in one scrape, so that a scrape does not take too long.
+const QUEUE_PAGES: usize = 10;
+
+/// All metrics as OpenMetrics text.
+pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
+    let outage = app.backend.outage();
+    let moment = Moment {
+        stats: app.backend.stats(),
+        ready: app.backend.health().is_ready(),
+        report: app.backend.report(),
+        is_memory_full: app.memory.is_full(),
+        is_diverged: matches!(outage, Some(Unavailable::Diverged(_))),
+        queues: if outage.is_none() { Some(queue_totals(app).await?) } else { None },
+    };
+    let process = Process { started: app.metrics.started };
+    let mut registry = Registry::with_prefix("willow");
+    registry.register_collector(Box::new(moment));
+    let mut of_process = Registry::default();
+    of_process.register_collector(Box::new(process));
+    let mut out = String::with_capacity(16 * 1024);
+    let written = text::encode_registry(&mut out, &app.metrics.registry)
+        .and_then(|()| text::encode_registry(&mut out, &registry))
+        .and_then(|()| text::encode_registry(&mut out, &of_process))
+        .and_then(|()| text::encode_eof(&mut out));
+    written.map_err(|error| Failure::unexpected(&error))?;
+    Ok(out)
+}
+
+/// The number of queues, and the sums of their contents.
+#[derive(Clone, Copy, Debug, Default)]
+struct QueueTotals {
+    queues: u64,
+    channels: u64,
+    counts: Counts,
+    dead: u64,
+    consumers: u64,
+    /// How long the next item of any channel has been due, in ms.
+    oldest_waiting_ms: u64,
+}
+
+async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
+    let mut totals = QueueTotals::default();
+    let mut query = willow_query::Query { limit: willow_model::limits::PAGE_LIMIT, ..Default::default() };
+    for _ in 0..QUEUE_PAGES {
+        let page = app.read(SpaceNumber::DEFAULT, QueryQueues { query: query.clone() }, Consistency::Stale).await?;
+        for queue in page.items {
+            totals.queues += 1;
+            totals.channels += queue.channels;
+            totals.counts.waiting += queue.counts.waiting;
+            totals.counts.delayed += queue.counts.delayed;
+            totals.counts.in_flight += queue.counts.in_flight;
+            totals.dead += queue.dead_letters;
+            totals.consumers += queue.consumers_waiting;
+        }
+        match page.next_page_token {
+            Some(token) => query.page_token = Some(token),
+            None => break,
+        }
+    }
+    let overview = app.read(SpaceNumber::DEFAULT, GetOverview { queues: None }, Consistency::Stale).await?;
+    totals.oldest_waiting_ms = overview.oldest_waiting.first().map_or(0, |channel| channel.waits_ms);
+    Ok(totals)
+}
+
+/// The values of the node and the queues at one moment.
+#[derive(Debug)]
+struct Moment {
+    stats: Stats,
+    ready: bool,
+    report: NodeReport,
+    is_memory_full: bool,
+    is_diverged: bool,
+    /// `None` while the node is out of service.
+    queues: Option<QueueTotals>,
+}
+
+impl Collector for Moment {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let Self { stats, ready, report, is_memory_full, is_diverged, queues } = self;
+        let mut out = Out(&mut encoder);
+        out.gauge("node_ready", "1 when the node takes writes", u64::from(*ready))?;
+        out.gauge("node_applied_index", "Index of the last log entry applied", stats.applied_index)?;
+        out.counter("node_commands", "Commands applied", stats.commands)?;
+        out.histogram("node_batch_commands", "Commands of each batch", None, &stats.batch_commands, 1.0)?;
+        let seconds = Some(&Unit::Seconds);
+        out.histogram("node_durable", "From proposing a batch until it was on disk", seconds, &stats.durable_us, 1e6)?;
+        out.histogram("node_apply", "From being on disk until a batch was answered", seconds, &stats.apply_us, 1e6)?;
+        out.gauge("node_queue_depth", "Commands waiting to be proposed", stats.queue_depth)?;
+        out.gauge("node_waiters", "Requests that are waiting", stats.waiting_callers)?;
+        out.counter("node_overloaded", "Proposals refused because too many were queued", stats.overloaded)?;
+        out.counter("node_snapshots", "Snapshots written", stats.snapshots)?;
+        out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
+        out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
+        out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
+        out.gauge("node_memory_full", "1 when nothing more is stored, to save memory", u64::from(*is_memory_full))?;
+        out.gauge(
+            "node_groups_in_repair",
+            "Raft groups whose lost data the node has not recovered yet",
+            stats.groups_in_repair,
+        )?;
+        out.counter("node_repairs", "Times that the node has lost data and needed the others", stats.repairs)?;
+        out.gauge(
+            "node_diverged",
+            "1 when the node has stopped because its state contradicts others",
+            u64::from(*is_diverged),
+        )?;
+        out.counter(
+            "node_digest_checks",
+            "Comparisons of the digests of replicas, as their leader",
+            stats.digest_checks,
+        )?;
+        out.counter("node_digest_mismatches", "Comparisons in which the digests differed", stats.digest_mismatches)?;
+        if let Some(free_bytes) = report.free_bytes {
+            out.gauge("node_disk_free_bytes", "Free bytes on the disk of the data directory", free_bytes)?;
+        }
+        // Prometheus compares it with its own clock.
+        out.seconds("node_time", "The clock of this machine, as Unix time", since_1970(SystemTime::now()))?;
+        out.groups(&report.groups)?;
+        let Some(queues) = queues else { return Ok(()) };
+        out.gauge("queues", "Queues", queues.queues)?;
+        out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
+        out.gauge("queue_consumers_waiting", "Workers waiting for an item", queues.consumers)?;
+        let oldest = queues.oldest_waiting_ms as f64 / 1e3;
+        out.seconds("queue_oldest_waiting", "How long the oldest item has waited; paused ones do not count", oldest)?;
+        let by_state = [
+            ("waiting", queues.counts.waiting),
+            ("delayed", queues.counts.delayed),
+            ("in_flight", queues.counts.in_flight),
+            ("dead", queues.dead),
+        ];
+        let by_state = by_state.map(|(state, items)| (state.to_owned(), items));
+        out.labelled("queue_items", "Items of all queues, by state", "state", by_state)
+    }
+}
+
+fn since_1970(time: SystemTime) -> f64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+}
+
+/// What tools expect to know about every process. The names are those of the Prometheus client libraries.
+#[derive(Debug)]
+struct Process {
+    started: SystemTime,
+}
+
+impl Collector for Process {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let mut out = Out(&mut encoder);
+        out.seconds("process_start_time", "Start of the process, as Unix time", since_1970(self.started))?;
+        let bytes = os::resident_memory().unwrap_or_default();
+        out.gauge("process_resident_memory_bytes", "Memory that the process needs", bytes)?;
+        if let Some(open) = os::open_files() {
+            out.gauge("process_open_fds", "Open files, which include connections", open as u64)?;
+        }
+        match os::open_files_limit() {
+            Some(most) => out.gauge("process_max_fds", "The most open files that the system allows", most),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Writes single metrics.
+struct Out<'a, 'e>(&'a mut DescriptorEncoder<'e>);
+
+impl Out<'_, '_> {
+    fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        ConstGauge::new(value).encode(self.0.encode_descriptor(name, help, None, MetricType::Gauge)?)
+    }
+
+    fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+        ConstCounter::new(value).encode(self.0.encode_descriptor(name, help, None, MetricType::Counter)?)
+    }
+
+    /// The values are in parts of a unit. We divide them, and do not multiply by a fraction. So 50 µs is written as
+    /// 0.00005, and not as 0.000049999999999999999.
+    fn histogram(&mut self, name: &str, help: &str, unit: Option<&Unit>, from: &Histogram, parts: f64) -> fmt::Result {
+        let bounds = from.bounds.iter().map(|bound| *bound as f64 / parts).chain([f64::INFINITY]);
+        let buckets: Vec<(f64, u64)> = bounds.zip(from.buckets.iter().copied()).collect();
+        let mut encoder: MetricEncoder<'_> = self.0.encode_descriptor(name, help, unit, MetricType::Histogram)?;
+        encoder.encode_histogram::<NoLabelSet>(from.sum as f64 / parts, from.count(), &buckets, None)
+    }
+
+    fn seconds(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
+        let encoder = self.0.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
+        ConstGauge::new(value).encode(encoder)
+    }
+
+    /// A gauge with one label.
+    fn labelled(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        values: impl IntoIterator<Item = (String, u64)>,
+    ) -> fmt::Result {
+        let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (of, value) in values {
+            ConstGauge::new(value).encode(encoder.encode_family(&[(label, of.as_str())])?)?;
+        }
+        Ok(())
+    }
+
+    /// This node's view of its Raft groups. The label is the id of the group, as in `willow cluster status`.
+    fn groups(&mut self, groups: &[GroupReport]) -> fmt::Result {
+        let mut each = |name: &str, help: &str, value: fn(&GroupReport) -> u64| {
+            self.labelled(name, help, "group", groups.iter().map(|group| (group.group.0.to_string(), value(group))))
+        };
+        // A leader that is cut off does not know this yet. But `node_ready` does.
+        each("group_leading", "1 if this node leads the group, as far as it knows", |group| {
+            u64::from(group.role == Role::Leader)
+        })?;
+        each("group_voters", "Nodes that vote in the group", |group| group.voters.len() as u64)?;
+        each("group_term", "Grows with each election", |group| group.term)?;
+        each("group_committed_index", "Last entry that is committed", |group| group.committed_index)?;
+        each("group_applied_index", "Last entry that this node has applied", |group| group.applied_index)
+    }
+}

@@ -1,0 +1,550 @@
+//! Keeps operations to what their callers may see. What is hidden looks as if it did not exist.
+//!
+//! ```text
+//!  it names key values ──► they must be in the scope
+//!  it has a query      ──► the scope is joined with the query
+//!  it has an id        ──► the resource is looked up; if it is hidden, the operation gets an id that nothing has
+//! ```
+
+mod facets;
+mod in_use;
+mod items;
+mod reads;
+
+use willow_api::{ErrorCode, Id, Problem};
+use willow_core::{
+    Listing, ReadOperation,
+    access::{Scope, can_choose},
+    chain::{FindDeadlocks, GetLockChain},
+    changes::{FindChanges, Followed},
+    command::CancelRequest,
+    journal::{AddEntry, QueryJournal},
+    limiter::{
+        CreateOverride, CreateRule, Decrement, DeleteOverride, DeleteRule, ExplainLimits, GetCounter, GetOverride,
+        GetRule, HeartbeatHold, Increment, QueryCounters, QueryHolds, QueryOverrides, QueryRules, ReleaseHold,
+        Selector, SetCounter, UpdateOverride, UpdateRule,
+    },
+    locker::{
+        Acquire, CreateSession, Downgrade, EndSession, ForceRelease, GetLock, HeartbeatLock, HeartbeatSession,
+        QueryLockHistory, QueryLocks, Release, SessionId, ValidateLock,
+    },
+    queue::{
+        Cancel, ConfigureQueue, CountHistory, CountItems, CountItemsAhead, CreateQueue, DeleteChannel, DeleteQueue,
+        DeleteSchedule, Dequeue, Enqueue, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel, GetItemResult,
+        GetQueryTaints, GetQueue, GetSchedule, Order, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge,
+        PurgeDeadLetters, QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QuerySchedules,
+        QueueChange, ResolveSources, Resume, SetSchedule, TaintChannels, UpdateQueue,
+    },
+};
+use willow_model::KeyValues;
+use willow_query::{Filter, Pick, Query};
+
+use crate::{
+    auth::{PageKey, Who},
+    reply::Failure,
+};
+
+/// Marks an unsaved rule. No stored rule has a name with a control character.
+const UNSAVED: char = '\0';
+
+/// No resource has this id.
+pub(crate) const NOWHERE: Id = Id::from_u128(0);
+
+/// What a caller may see, for one call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits<'a> {
+    pub(crate) scope: &'a Scope,
+    pub(crate) key: &'a PageKey,
+    pub(crate) who: &'a Who,
+}
+
+/// A resource of which an operation has only the id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Lock(Id),
+    Counter(Id),
+    Rule(Selector),
+    Channel(Selector, Id),
+    Item(Selector, Id),
+    /// All locks of a session.
+    Session(SessionId),
+    /// The counter of a hold.
+    Hold(Id),
+}
+
+/// An operation that can be kept to what its caller may see.
+pub(crate) trait Limited: Send {
+    /// Joins the scope with the queries of the operation, or refuses the operation for what it names.
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure>;
+
+    /// The resources that must be looked up, because the operation has only their ids.
+    fn targets(&self) -> Vec<Target> {
+        Vec::new()
+    }
+
+    /// Replaces the id of a target that the caller may not see by [`NOWHERE`].
+    fn hide(&mut self, _target: usize) {}
+}
+
+/// A read that can be kept to what its caller may see.
+pub(crate) trait LimitedRead: Limited + ReadOperation<Reply: Send> {
+    /// Removes what shows more than the caller may see.
+    fn clean(_reply: &mut Self::Reply, _limits: &Limits<'_>) {}
+
+    /// A read of the next resource after this page. `None` if there is none, or if the reply is no page.
+    fn after(&self, _reply: &Self::Reply) -> Option<Self> {
+        None
+    }
+
+    /// Whether a reply of [`LimitedRead::after`] shows that the page before was the last one.
+    fn is_empty(_reply: &Self::Reply) -> bool {
+        false
+    }
+
+    /// Makes a page the last one.
+    fn end(_reply: &mut Self::Reply) {}
+}
+
+impl Limits<'_> {
+    /// Whether the caller may use a resource with these key values.
+    fn check(&self, key_values: &KeyValues) -> Result<(), Failure> {
+        if self.scope.contains(key_values) { Ok(()) } else { Err(outside(self.scope)) }
+    }
+
+    /// The limits within one queue. The answer does not depend on whether the queue exists.
+    fn in_queue<T>(
+        &self,
+        queue: &Selector,
+        then: impl FnOnce(&Limits<'_>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let scope = self.scope.of_queue(queue);
+        if scope.is_nothing() {
+            return Err(refused("your permission is for other queues; ask an administrator for a grant for this one"));
+        }
+        then(&Limits { scope: &scope, ..*self })
+    }
+
+    /// Whether the caller may see everything in the queue. Its settings and its counts are about everything.
+    fn whole_queue(&self, queue: &Selector) -> Result<(), Failure> {
+        self.in_queue(queue, |limits| if limits.scope.is_all() { Ok(()) } else { Err(only_channels(limits.scope)) })
+    }
+
+    fn query(&self, query: &mut Query) -> Result<(), Failure> {
+        query.filter = self.scope.join(std::mem::replace(&mut query.filter, Filter::all()));
+        // A plan shows how many resources there are.
+        query.explain = false;
+        if let Some(token) = &mut query.page_token {
+            *token = self.key.show(token)?;
+        }
+        if let Some(Pick::RoundRobin { cursor }) = &mut query.pick {
+            self.own(cursor);
+        }
+        Ok(())
+    }
+
+    /// Keeps a name that the caller has chosen apart from those of others.
+    fn own(&self, name: &mut Box<str>) {
+        if let Some(own) = self.who.own(name) {
+            *name = own.into();
+        }
+    }
+
+    fn some_query(&self, query: &mut Option<Query>) -> Result<(), Failure> {
+        *query = self.scope.join_optional(query.take());
+        Ok(())
+    }
+
+    fn clean<V>(&self, listing: &mut Listing<V>) {
+        listing.unknown_keys.clear();
+        if let Some(token) = &mut listing.next_page_token {
+            *token = self.key.hide(token);
+        }
+    }
+}
+
+fn refused(detail: impl Into<String>) -> Failure {
+    Problem::new(ErrorCode::Forbidden, detail).into()
+}
+
+fn outside(scope: &Scope) -> Failure {
+    refused(format!("you may do this only where {}", scope.condition()))
+}
+
+fn only_channels(scope: &Scope) -> Failure {
+    let reason =
+        format!("this applies to the whole queue, and you may see only its channels where {}", scope.condition());
+    Problem::new(ErrorCode::Forbidden, reason).advise("list them with `POST /v1/queues/{queue}/channels/query`").into()
+}
+
+/// Operations that name nothing that could be hidden. Ids of sessions and holds are secret.
+macro_rules! free {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+                Ok(())
+            }
+        })+
+    };
+}
+
+free!(CancelRequest, CreateSession, EndSession, ReleaseHold, AddEntry);
+// Its handler leaves out what the caller may not see.
+free!(FindDeadlocks);
+
+/// Operations on key values.
+macro_rules! with_key_values {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                limits.check(&self.key_values)
+            }
+        })+
+    };
+}
+
+with_key_values!(Increment, Decrement, CreateRule);
+
+impl Limited for SetCounter {
+    /// This checks no limit. So a counter could use up limits that it shares with others.
+    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+        Err(refused("to set a counter, you need limits.manage for all key values; use increment and decrement"))
+    }
+}
+
+/// Operations on a lock or a counter, given by its id.
+macro_rules! with_id {
+    ($($operation:ty: $target:ident($field:ident)),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+                Ok(())
+            }
+
+            fn targets(&self) -> Vec<Target> {
+                vec![Target::$target(self.$field)]
+            }
+
+            fn hide(&mut self, _: usize) {
+                self.$field = NOWHERE;
+            }
+        })+
+    };
+}
+
+/// No session has this id.
+const NO_SESSION: SessionId = SessionId(0);
+
+/// A heartbeat renews everything that the session holds. Somebody who has lost the right to some of it must not keep it.
+impl Limited for HeartbeatSession {
+    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        vec![Target::Session(self.session)]
+    }
+
+    fn hide(&mut self, _: usize) {
+        self.session = NO_SESSION;
+    }
+}
+
+impl Limited for HeartbeatLock {
+    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        vec![Target::Lock(self.lock), Target::Session(self.session)]
+    }
+
+    fn hide(&mut self, target: usize) {
+        match target {
+            0 => self.lock = NOWHERE,
+            _ => self.session = NO_SESSION,
+        }
+    }
+}
+
+with_id! {
+    HeartbeatHold: Hold(hold), Release: Lock(lock), Downgrade: Lock(lock), ForceRelease: Lock(lock), GetLock: Lock(lock),
+    ValidateLock: Lock(lock), GetLockChain: Lock(lock), GetCounter: Counter(counter),
+}
+
+/// Operations on a rule, or on something that belongs to it. If they have key values, these must be in the scope, too.
+macro_rules! with_rule {
+    ($($operation:ty $(: $field:ident)?),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, _limits: &Limits<'_>) -> Result<(), Failure> {
+                $(_limits.check(&self.$field)?;)?
+                Ok(())
+            }
+
+            fn targets(&self) -> Vec<Target> {
+                vec![Target::Rule(self.rule.clone())]
+            }
+
+            fn hide(&mut self, _: usize) {
+                self.rule = Selector::Id(NOWHERE);
+            }
+        })+
+    };
+}
+
+with_rule!(GetRule, UpdateRule, DeleteRule, CreateOverride: key_values, GetOverride, UpdateOverride, DeleteOverride);
+
+impl Limited for QueryOverrides {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        limits.query(&mut self.query)
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        vec![Target::Rule(self.rule.clone())]
+    }
+
+    fn hide(&mut self, _: usize) {
+        self.rule = Selector::Id(NOWHERE);
+    }
+}
+
+impl Limited for Acquire {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        self.locks.iter().try_for_each(|lock| limits.check(&lock.key_values))
+    }
+}
+
+impl Limited for ExplainLimits {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        limits.check(&self.key_values)?;
+        self.rules.iter().try_for_each(|rule| limits.check(&rule.key_values))
+    }
+
+    /// An unsaved rule replaces the stored one with its name.
+    fn targets(&self) -> Vec<Target> {
+        self.rules.iter().map(|rule| Target::Rule(Selector::Name(rule.name.clone()))).collect()
+    }
+
+    /// If the caller may not see the stored rule, the unsaved one stands beside it.
+    fn hide(&mut self, target: usize) {
+        let name = &mut self.rules[target].name;
+        *name = format!("{UNSAVED}{name}").into();
+    }
+}
+
+/// Queries in a space.
+macro_rules! with_query {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                limits.query(&mut self.query)
+            }
+        })+
+    };
+}
+
+with_query!(QueryLocks, QueryLockHistory, QueryRules, QueryCounters, QueryHolds);
+
+/// Queries in a queue.
+macro_rules! with_query_in_queue {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                let Self { queue, query, .. } = self;
+                limits.in_queue(queue, |limits| limits.query(query))
+            }
+        })+
+    };
+}
+
+with_query_in_queue!(
+    QueryChannels,
+    QueryItems,
+    QueryDeadLetters,
+    QuerySchedules,
+    FindUnknownKeys,
+    QueryHistory,
+    CountHistory,
+);
+
+impl Limited for FindChanges {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { followed, query, .. } = self;
+        match followed {
+            Followed::Locks => limits.query(query),
+            Followed::Items(queue) => limits.in_queue(queue, |limits| limits.query(query)),
+        }
+    }
+}
+
+impl Limited for QueryJournal {
+    /// An entry can be about anything. So its handler needs no permission, and leaves out what the caller may not see.
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        Err(outside(limits.scope))
+    }
+}
+
+/// Operations on the channels of a queue that match a query, or on all of them.
+macro_rules! with_some_query {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                let Self { queue, query, .. } = self;
+                limits.in_queue(queue, |limits| limits.some_query(query))
+            }
+        })+
+    };
+}
+
+with_some_query!(Cancel, CountItems, Pause, Resume, Purge, PurgeDeadLetters);
+
+/// The taints are only for channels that the caller may see.
+impl Limited for TaintChannels {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, filter, .. } = self;
+        limits.in_queue(queue, |limits| {
+            *filter = limits.scope.join(std::mem::replace(filter, Filter::all()));
+            Ok(())
+        })
+    }
+}
+
+/// Shows the taints that the caller could have set.
+impl Limited for GetQueryTaints {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, within } = self;
+        limits.in_queue(queue, |limits| {
+            *within = limits.scope.condition();
+            Ok(())
+        })
+    }
+}
+
+/// The item may be gone, so the caller must be allowed to see the key values that it had.
+impl Limited for GetItemResult {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, within, .. } = self;
+        limits.in_queue(queue, |limits| {
+            *within = limits.scope.condition();
+            Ok(())
+        })
+    }
+}
+
+/// Operations on a whole queue.
+macro_rules! with_whole_queue {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                limits.whole_queue(&self.queue)
+            }
+        })+
+    };
+}
+
+with_whole_queue!(GetQueue, GetActivity, QueryConsumers, UpdateQueue, PatchQueue, DeleteQueue);
+
+impl Limited for CreateQueue {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        limits.whole_queue(&Selector::Name(self.name.clone()))
+    }
+}
+
+impl Limited for ConfigureQueue {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        match &mut self.change {
+            QueueChange::Create(create) => create.limit(limits),
+            QueueChange::Update(update) => update.limit(limits),
+            QueueChange::Patch(patch) => patch.limit(limits),
+        }
+    }
+}
+
+impl Limited for Enqueue {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, items } = self;
+        // Otherwise, somebody could use a key before others do, and their items would count as repeats.
+        // An item that is added once in a period is the same for all callers, and they cannot choose its key.
+        for key in items.iter_mut().filter_map(|item| item.idempotency_key.as_mut()).filter(|key| can_choose(key)) {
+            limits.own(key);
+        }
+        // Otherwise, somebody could say that the queue has the items of others already.
+        items.iter_mut().filter_map(|item| item.source.as_mut()).for_each(|source| limits.own(&mut source.name));
+        limits.in_queue(queue, |limits| {
+            let place = |at: usize| move |Failure(problem)| problem.at(format!("items[{at}].key_values")).into();
+            let mut items = items.iter().enumerate();
+            items.try_for_each(|(at, item)| limits.check(&item.key_values).map_err(place(at)))
+        })
+    }
+}
+
+/// The same queues and the same names of sources as for an enqueue.
+impl Limited for ResolveSources {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        for source in &mut self.items {
+            if let Some(own) = limits.who.own(&source.name) {
+                source.name = own.into();
+            }
+        }
+        Enqueue { queue: self.queue.clone(), items: Vec::new() }.limit(limits)
+    }
+}
+
+impl Limited for Dequeue {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, query, order, .. } = self;
+        if let Order::RoundRobin { cursor, .. } = order {
+            limits.own(cursor);
+        }
+        limits.in_queue(queue, |limits| limits.query(query))
+    }
+}
+
+/// Operations in a queue that name key values.
+macro_rules! with_key_values_in_queue {
+    ($($operation:ty: $($field:ident).+),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                limits.in_queue(&self.queue, |limits| limits.check(&self.$($field).+))
+            }
+        })+
+    };
+}
+
+with_key_values_in_queue! {
+    PrepareChannel: key_values, SetSchedule: item.key_values, GetSchedule: key_values, DeleteSchedule: key_values,
+}
+
+/// Operations on a channel.
+macro_rules! with_channel {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Limited for $operation {
+            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+                limits.in_queue(&self.queue, |_| Ok(()))
+            }
+
+            fn targets(&self) -> Vec<Target> {
+                vec![Target::Channel(self.queue.clone(), self.channel)]
+            }
+
+            fn hide(&mut self, _: usize) {
+                self.channel = NOWHERE;
+            }
+        })+
+    };
+}
+
+impl Limited for CountItemsAhead {
+    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        let Self { queue, query, .. } = self;
+        limits.in_queue(queue, |limits| limits.some_query(query))
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        vec![Target::Channel(self.queue.clone(), self.channel)]
+    }
+
+    fn hide(&mut self, _: usize) {
+        self.channel = NOWHERE;
+    }
+}
+
+with_channel!(GetChannel, ExplainChannel, DeleteChannel, PatchMetadata);
