@@ -24,12 +24,12 @@ use willow_core::{
 
 use crate::{
     Config,
-    app::{App, BodyRoom},
-    auth::Who,
+    app::{App, BodyReservation},
+    auth::Principal,
     caller::Caller,
     convert::refusal,
     reply::Failure,
-    resources::capacity::Sharer,
+    resources::capacity::Tenant,
     space::{InSpace, InSpaces, SpaceName},
 };
 use identify::needs_token;
@@ -57,11 +57,11 @@ impl Gate {
     async fn enter<T: Part>(
         &self,
         space: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<T, Failure> {
-        self.0.confirm_rights(who, permission).await?;
-        T::enter(&self.0, space, who, permission).await
+        self.0.confirm_rights(principal, permission).await?;
+        T::enter(&self.0, space, principal, permission).await
     }
 
     /// The settings.
@@ -75,16 +75,16 @@ impl Gate {
         if directory.state == caller.access {
             return Ok(());
         }
-        match &caller.who {
-            Who::Anybody if directory.is_on => Err(needs_token("access control has just been enabled")),
-            who if self.0.has_lost_rights(who) => Err(refusal::problem(Refusal::RightsChanged).into()),
+        match &caller.principal {
+            Principal::Unrestricted if directory.is_on => Err(needs_token("access control has just been enabled")),
+            principal if self.0.has_lost_rights(principal) => Err(refusal::problem(Refusal::RightsChanged).into()),
             _ => Ok(()),
         }
     }
 
-    /// See [`App::body_room`].
-    pub(crate) fn body_room(&self, sharer: Sharer) -> BodyRoom {
-        self.0.body_room(sharer)
+    /// See [`App::reserve_body`].
+    pub(crate) fn reserve_body(&self, tenant: Tenant) -> BodyReservation {
+        self.0.reserve_body(tenant)
     }
 }
 
@@ -141,15 +141,19 @@ pub(crate) trait Part: Sized {
     fn enter(
         app: &Arc<App>,
         space: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> impl Future<Output = Result<Self, Failure>> + Send;
 }
 
 impl<N: Needs, T: Part> Allowed<N, T> {
     /// Checks the permission of a caller.
-    pub(crate) async fn authorize(gate: &Gate, space: Option<&SpaceName>, who: &Who) -> Result<Self, Failure> {
-        Ok(Self(gate.enter(space, who, N::PERMISSION).await?, PhantomData))
+    pub(crate) async fn authorize(
+        gate: &Gate,
+        space: Option<&SpaceName>,
+        principal: &Principal,
+    ) -> Result<Self, Failure> {
+        Ok(Self(gate.enter(space, principal, N::PERMISSION).await?, PhantomData))
     }
 }
 
@@ -159,10 +163,10 @@ impl Part for InSpace {
     fn enter(
         app: &Arc<App>,
         space: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> impl Future<Output = Result<Self, Failure>> + Send {
-        Self::open(app, space, who, permission)
+        Self::open(app, space, principal, permission)
     }
 }
 
@@ -172,10 +176,10 @@ impl Part for InSpaces {
     fn enter(
         app: &Arc<App>,
         space: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> impl Future<Output = Result<Self, Failure>> + Send {
-        Self::open(app, space, who, permission)
+        Self::open(app, space, principal, permission)
     }
 }
 
@@ -184,7 +188,7 @@ impl Part for InSpaces {
 pub(crate) struct InCluster {
     app: Arc<App>,
     /// Who calls.
-    pub(crate) who: Who,
+    pub(crate) principal: Principal,
 }
 
 impl Deref for InCluster {
@@ -220,11 +224,11 @@ impl Part for InCluster {
     async fn enter(
         app: &Arc<App>,
         _: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<Self, Failure> {
-        who.check(permission, None)?;
-        Ok(Self { app: Arc::clone(app), who: who.clone() })
+        principal.check(permission, None)?;
+        Ok(Self { app: Arc::clone(app), principal: principal.clone() })
     }
 }
 
@@ -242,7 +246,7 @@ impl Public {
 #[derive(Clone, Debug)]
 pub(crate) struct SpaceList {
     app: Arc<App>,
-    who: Who,
+    principal: Principal,
 }
 
 impl Deref for SpaceList {
@@ -256,20 +260,25 @@ impl Deref for SpaceList {
 impl Part for SpaceList {
     const IS_IN_SPACE: bool = false;
 
-    async fn enter(app: &Arc<App>, _: Option<&SpaceName>, who: &Who, _: Option<Permission>) -> Result<Self, Failure> {
+    async fn enter(
+        app: &Arc<App>,
+        _: Option<&SpaceName>,
+        principal: &Principal,
+        _: Option<Permission>,
+    ) -> Result<Self, Failure> {
         let has_some = |grants: &[Grant]| grants.iter().any(|grant| grant.permissions.contains(Permission::SpacesRead));
-        match who {
-            Who::Identity(identity) if has_some(&identity.grants) => {}
+        match principal {
+            Principal::Identity(identity) if has_some(&identity.grants) => {}
             // Without a grant for some space, it would have to be one for all of them.
-            _ => drop(who.check(Some(Permission::SpacesRead), None)?),
+            _ => drop(principal.check(Some(Permission::SpacesRead), None)?),
         }
-        Ok(Self { app: Arc::clone(app), who: who.clone() })
+        Ok(Self { app: Arc::clone(app), principal: principal.clone() })
     }
 }
 
 impl SpaceList {
     /// Whether the caller may see this space.
     pub(crate) fn shows(&self, space: &str) -> bool {
-        !self.who.scope(Permission::SpacesRead, Some(space)).is_nothing()
+        !self.principal.scope(Permission::SpacesRead, Some(space)).is_nothing()
     }
 }

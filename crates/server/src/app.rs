@@ -23,15 +23,15 @@ use willow_node::{Health, PendingOutcome, ProposeError, Proposed, Receipt, Space
 use crate::{
     Config,
     audit::Audit,
-    auth::{PageKey, Quotas, SignedTokens, Who},
+    auth::{PageKey, Principal, Quotas, SignedTokens},
     backend::{Backend, BoxFuture},
     caches::{Forecasts, Overviews},
     caller::{Caller, Overlap},
     convert::refusal,
     metrics::Metrics,
-    reply::{Answer, Failure, shutting_down},
+    reply::{Failure, HandlerResult, shutting_down},
     resources::{
-        capacity::{Room, Sharer, Taken},
+        capacity::{Capacity, Reservation, Tenant},
         memory::Memory,
         open_files::OpenFiles,
         threads::{SHORT_JSON_BYTES, Threads, ended_early},
@@ -45,7 +45,7 @@ const TRUSTED_WITHOUT_LEADER: Duration = Duration::from_secs(10);
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many callers count facets at the same time. Each needs up to 9 MB for this.
-const FACETS_AT_ONCE: usize = 4;
+const CONCURRENT_FACET_COUNTS: usize = 4;
 
 /// Concurrent requests to login providers. Each needs a thread, and anonymous clients can cause them.
 const CONCURRENT_PROVIDER_CALLS: usize = 16;
@@ -62,13 +62,13 @@ pub(crate) struct App {
     /// Cancelled when the server begins to shut down.
     pub(crate) stopping: CancellationToken,
     /// For connections.
-    pub(crate) connections: Arc<Room>,
+    pub(crate) connections: Arc<Capacity>,
     /// For requests being served.
-    pub(crate) requests: Arc<Room>,
+    pub(crate) requests: Arc<Capacity>,
     /// For the bytes of bodies being read.
-    bodies: Arc<Room>,
+    bodies: Arc<Capacity>,
     /// For the bytes of large replies that clients have not read yet.
-    pub(crate) replies: Arc<Room>,
+    pub(crate) replies: Arc<Capacity>,
     /// Connections opened so far.
     opened: AtomicU64,
     page_key: tokio::sync::OnceCell<PageKey>,
@@ -99,13 +99,13 @@ impl App {
             config.audit_log.as_deref().map(|path| Audit::open(path, metrics.audit_lost.clone())).transpose()?;
         let files = OpenFiles::now(config.peer_listen.is_some());
         let connections = files.connections(config.max_connections);
-        metrics.set_most_connections(connections);
+        metrics.set_max_connections(connections);
         Ok(Self {
             memory: Memory::new(config.max_memory_bytes),
-            connections: Room::new(connections),
-            requests: Room::new(config.max_requests),
-            bodies: Room::new(config.max_bodies_bytes),
-            replies: Room::new(config.max_replies_bytes),
+            connections: Capacity::new(connections),
+            requests: Capacity::new(config.max_requests),
+            bodies: Capacity::new(config.max_bodies_bytes),
+            replies: Capacity::new(config.max_replies_bytes),
             opened: AtomicU64::new(0),
             config: RwLock::new(Arc::new(config)),
             files,
@@ -117,7 +117,7 @@ impl App {
             provider_calls: Semaphore::new(CONCURRENT_PROVIDER_CALLS).into(),
             overviews: Overviews::default(),
             forecasts: Forecasts::default(),
-            facet_turns: Semaphore::new(FACETS_AT_ONCE),
+            facet_turns: Semaphore::new(CONCURRENT_FACET_COUNTS),
             without_leader_since: Mutex::default(),
             needs_administrator: OnceLock::new(),
             threads,
@@ -135,7 +135,7 @@ impl App {
     pub(crate) fn reload(&self, new: &Config) -> Vec<String> {
         let (config, need_restart) = self.config().reloaded(new);
         let connections = self.files.connections(config.max_connections);
-        self.metrics.set_most_connections(connections);
+        self.metrics.set_max_connections(connections);
         self.connections.resize(connections);
         self.requests.resize(config.max_requests);
         self.bodies.resize(config.max_bodies_bytes);
@@ -166,34 +166,34 @@ impl App {
         caller: Caller,
     ) -> impl Future<Output = Result<Outcome, Failure>> {
         // Commands and outcomes are large. This way, the future does not store them.
-        let proposing = self.begin_proposal(space, command, &caller);
+        let proposing = self.start_proposal(space, command, &caller);
         async move {
             let waiter = match proposing?.await.map_err(|error| self.failure(error, &caller))? {
                 Proposed::Done(outcome, receipt) => {
-                    caller.answers.add(receipt);
+                    caller.receipts.add(receipt);
                     return Ok(outcome);
                 }
                 Proposed::Waiting(waiter) => waiter,
             };
             let (outcome, receipt) = Box::pin(self.wait(waiter, &caller)).await?;
-            caller.answers.add(receipt);
+            caller.receipts.add(receipt);
             Ok(outcome)
         }
     }
 
-    fn begin_proposal(
+    fn start_proposal(
         &self,
         (name, space): (&str, SpaceNumber),
         command: Command,
         caller: &Caller,
     ) -> Result<BoxFuture<'_, Result<Proposed, ProposeError>>, Failure> {
-        caller.who.check_reserved_keys(&command, name)?;
+        caller.principal.check_reserved_keys(&command, name)?;
         self.memory.check(&command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
-        let command = if let Who::Identity(one) = &caller.who { command.sent_by(one) } else { command };
+        let command = if let Principal::Identity(one) = &caller.principal { command.sent_by(one) } else { command };
         let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);
         if overlap == Overlap::May && self.backend.keeps_order(space, &command) {
-            caller.answers.set_in_line();
+            caller.receipts.set_sequenced();
         } else if overlap != Overlap::Alone {
             let turn = caller.turn.clone();
             return Ok(Box::pin(async move {
@@ -207,8 +207,8 @@ impl App {
     async fn wait(&self, waiter: PendingOutcome, caller: &Caller) -> Result<(Outcome, Receipt), Failure> {
         let _waiting = self.metrics.long_poll();
         let answer = async {
-            match caller.patience {
-                Some(patience) => waiter.within(patience).await,
+            match caller.preferred_wait {
+                Some(preferred_wait) => waiter.within(preferred_wait).await,
                 None => Some(waiter.await),
             }
         };
@@ -222,7 +222,7 @@ impl App {
     fn failure(&self, error: ProposeError, caller: &Caller) -> Failure {
         match error {
             // The answer says why, and the next call is decided by the new rights.
-            ProposeError::Refused(Refusal::WaitCancelled) if self.has_lost_rights(&caller.who) => {
+            ProposeError::Refused(Refusal::WaitCancelled) if self.has_lost_rights(&caller.principal) => {
                 refusal::problem(Refusal::RightsChanged).into()
             }
             error => refusal::propose_error(error, caller.request_id.is_some()).into(),
@@ -233,13 +233,17 @@ impl App {
     /// Without a leader, only stale reads are possible. [`App::check_stale`] limits them.
     ///
     /// `permission` is the one that the call needs.
-    pub(crate) async fn confirm_rights(&self, who: &Who, permission: Option<Permission>) -> Result<(), Failure> {
+    pub(crate) async fn confirm_rights(
+        &self,
+        principal: &Principal,
+        permission: Option<Permission>,
+    ) -> Result<(), Failure> {
         // What a node says about itself is never sent on, and an operator may need it to mend the node.
         let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
         if let Some(outage) = self.backend.outage() {
             return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
         }
-        if !matches!(who, Who::Identity(_)) || self.backend.has_new_directory() {
+        if !matches!(principal, Principal::Identity(_)) || self.backend.has_new_directory() {
             return Ok(());
         }
         let newest = Box::pin(tokio::time::timeout(REFRESH_TIMEOUT, self.backend.refresh_directory())).await;
@@ -252,11 +256,11 @@ impl App {
         {
             return Err(refusal::unavailable(&why).into());
         }
-        if self.has_lost_rights(who) { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
+        if self.has_lost_rights(principal) { Err(refusal::problem(Refusal::RightsChanged).into()) } else { Ok(()) }
     }
 
-    pub(crate) fn has_lost_rights(&self, who: &Who) -> bool {
-        let Who::Identity(known) = who else { return false };
+    pub(crate) fn has_lost_rights(&self, principal: &Principal) -> bool {
+        let Principal::Identity(known) = principal else { return false };
         let directory = self.backend.directory();
         !directory.identities().any(|identity| identity.right == known.right)
     }
@@ -290,8 +294,11 @@ impl App {
     }
 
     /// A stale read needs no leader. But a node that is cut off would never learn that an identity has lost its rights.
-    pub(crate) fn check_stale(&self, who: &Who, consistency: Consistency) -> Result<(), Failure> {
-        if consistency == Consistency::Linearizable || !matches!(who, Who::Identity(_)) || !self.is_cut_off() {
+    pub(crate) fn check_stale(&self, principal: &Principal, consistency: Consistency) -> Result<(), Failure> {
+        if consistency == Consistency::Linearizable
+            || !matches!(principal, Principal::Identity(_))
+            || !self.is_cut_off()
+        {
             return Ok(());
         }
         let detail = "this node has no contact with the others, and cannot verify whether you may still read this; use \
@@ -322,7 +329,11 @@ impl App {
 
     /// Makes a reply that has about `bytes` bytes. For a large one, it uses the threads for long calls, because this
     /// takes milliseconds.
-    pub(crate) async fn make_reply(&self, bytes: usize, make: impl FnOnce() -> Response + Send + 'static) -> Answer {
+    pub(crate) async fn make_reply(
+        &self,
+        bytes: usize,
+        make: impl FnOnce() -> Response + Send + 'static,
+    ) -> HandlerResult {
         if bytes <= SHORT_JSON_BYTES {
             return Ok(make());
         }
@@ -330,7 +341,7 @@ impl App {
     }
 
     /// `make` is boxed, so that the task is compiled once.
-    async fn make_large_reply(&self, make: Box<dyn FnOnce() -> Response + Send>) -> Answer {
+    async fn make_large_reply(&self, make: Box<dyn FnOnce() -> Response + Send>) -> HandlerResult {
         let made = self.threads.long_calls().spawn(async { make() }).await;
         made.map_err(|error| ended_early(&error))
     }
@@ -341,8 +352,8 @@ impl App {
     }
 
     /// Counts the bytes of a body that is being read, until the guard is dropped.
-    pub(crate) fn body_room(&self, sharer: Sharer) -> BodyRoom {
-        BodyRoom(self.bodies.take_anyway(sharer, 0))
+    pub(crate) fn reserve_body(&self, tenant: Tenant) -> BodyReservation {
+        BodyReservation(self.bodies.take_anyway(tenant, 0))
     }
 }
 
@@ -353,9 +364,9 @@ pub(crate) fn reply_to<R: ReadOperation>(reply: ReadReply) -> Result<R::Reply, F
 
 /// Memory for a body.
 #[derive(Debug)]
-pub(crate) struct BodyRoom(Taken);
+pub(crate) struct BodyReservation(Reservation);
 
-impl BodyRoom {
+impl BodyReservation {
     /// Counts more bytes, or refuses them if there are too many.
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), Failure> {
         if self.0.grow(bytes) {

@@ -13,6 +13,6 @@ pub(crate) mod signed;
 pub(crate) use certificate::ClientCertificate;
 pub(crate) use issuer_keys::key_set;
 pub(crate) use page_key::PageKey;
-pub(crate) use principal::Who;
-pub(crate) use quotas::{Counted, HELD_BACK, Quotas};
+pub(crate) use principal::Principal;
+pub(crate) use quotas::{QuotaGuard, Quotas, REJECTION_DELAY};
 pub(crate) use signed::SignedTokens;

@@ -9,7 +9,7 @@ use willow_api::{Id, Problem, overview::Overview};
 use willow_core::{SpaceNumber, access::Right};
 use willow_forecast::when::Forecast;
 
-use keyed::SharedAnswers;
+use keyed::KeyedCache;
 
 /// Forecasts that are kept at the same time, each with up to 300 KB.
 const QUEUES: usize = 100;
@@ -19,7 +19,7 @@ const OVERVIEWS: usize = 200;
 /// The newest forecasts.
 #[derive(Debug)]
 pub(crate) struct Forecasts {
-    pub(crate) kept: SharedAnswers<(SpaceNumber, Id), CachedForecast, QUEUES>,
+    pub(crate) cached: KeyedCache<(SpaceNumber, Id), CachedForecast, QUEUES>,
     /// One estimate and one what-if run at a time. This bounds their memory, and leaves processors to others.
     pub(crate) estimate_turn: Arc<Semaphore>,
     pub(crate) what_if_turn: Arc<Semaphore>,
@@ -28,14 +28,14 @@ pub(crate) struct Forecasts {
 #[derive(Debug)]
 pub(crate) struct CachedForecast {
     pub(crate) forecast: Arc<Forecast>,
-    pub(crate) begun: Instant,
+    pub(crate) started: Instant,
     pub(crate) ready: Instant,
 }
 
 impl Default for Forecasts {
     fn default() -> Self {
         let turn = || Arc::new(Semaphore::new(1));
-        Self { kept: SharedAnswers::default(), estimate_turn: turn(), what_if_turn: turn() }
+        Self { cached: KeyedCache::default(), estimate_turn: turn(), what_if_turn: turn() }
     }
 }
 
@@ -44,7 +44,7 @@ impl Default for Forecasts {
 type Audience = (SpaceNumber, bool, Option<Right>);
 
 /// The newest overviews.
-pub(crate) type Overviews = SharedAnswers<Audience, CachedOverview, OVERVIEWS>;
+pub(crate) type Overviews = KeyedCache<Audience, CachedOverview, OVERVIEWS>;
 
 #[derive(Debug)]
 pub(crate) struct CachedOverview {

@@ -23,9 +23,9 @@ use willow_core::RequestId;
 use willow_node::Receipt;
 
 use crate::{
-    auth::Who,
+    auth::Principal,
     reply::{self, Failure},
-    resources::capacity::Sharer,
+    resources::capacity::Tenant,
 };
 
 /// The caller of one request.
@@ -34,14 +34,14 @@ pub(crate) struct Caller {
     /// Identifies a repeated request. `None` if the caller cannot repeat it.
     pub(crate) request_id: Option<RequestId>,
     /// After this time, a call that waits wants to hear that it still does, and then repeats the request.
-    pub(crate) patience: Option<Duration>,
-    pub(crate) answers: Answers,
+    pub(crate) preferred_wait: Option<Duration>,
+    pub(crate) receipts: Receipts,
     /// Its connection.
     pub(crate) from: willow_node::Caller,
     /// Shares room with others.
-    pub(crate) sharer: Sharer,
+    pub(crate) tenant: Tenant,
     /// Its identity.
-    pub(crate) who: Who,
+    pub(crate) principal: Principal,
     /// The state of access control when the identity was found.
     pub(crate) access: u64,
     /// The path of its endpoint, with the arguments in braces. Empty if it has no endpoint.
@@ -111,15 +111,15 @@ impl Caller {
 
 /// Receipts for everything that a request was given.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Answers(Arc<Given>);
+pub(crate) struct Receipts(Arc<Shared>);
 
 #[derive(Debug, Default)]
-struct Given {
+struct Shared {
     receipts: Mutex<Vec<Receipt>>,
-    is_in_line: AtomicBool,
+    is_sequenced: AtomicBool,
 }
 
-impl Answers {
+impl Receipts {
     /// Adds a receipt.
     pub(crate) fn add(&self, receipt: Receipt) {
         if !receipt.is_received() {
@@ -133,13 +133,13 @@ impl Answers {
     }
 
     /// The command of the request stands in line for the log, and cannot wait.
-    pub(crate) fn set_in_line(&self) {
-        self.0.is_in_line.store(true, Relaxed);
+    pub(crate) fn set_sequenced(&self) {
+        self.0.is_sequenced.store(true, Relaxed);
     }
 
-    /// See [`Answers::set_in_line`].
-    pub(crate) fn is_in_line(&self) -> bool {
-        self.0.is_in_line.load(Relaxed)
+    /// See [`Receipts::set_sequenced`].
+    pub(crate) fn is_sequenced(&self) -> bool {
+        self.0.is_sequenced.load(Relaxed)
     }
 }
 
@@ -153,7 +153,7 @@ pub(crate) struct Sending {
 
 impl Sending {
     /// An answer is about to be written.
-    pub(crate) fn begin(&self, receipts: Vec<Receipt>) {
+    pub(crate) fn start(&self, receipts: Vec<Receipt>) {
         if !receipts.is_empty() {
             self.receipts.lock().extend(receipts);
             self.has_some.store(true, Relaxed);

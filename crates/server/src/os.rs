@@ -10,7 +10,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use cgroup::memory_limit;
 
 /// macOS allows no more, although it says that there is no limit.
-const MOST_ON_MACOS: u64 = 10_240;
+const MAX_ON_MACOS: u64 = 10_240;
 
 /// The bytes that this process needs now.
 pub(crate) fn resident_memory() -> Option<u64> {
@@ -38,7 +38,7 @@ pub(crate) fn raise_open_files_limit() {
         return;
     }
     let raise = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
-    if let Err(error) = raise(maximum).or_else(|_| raise(Some(MOST_ON_MACOS))) {
+    if let Err(error) = raise(maximum).or_else(|_| raise(Some(MAX_ON_MACOS))) {
         tracing::warn!(%error, "the limit on open files cannot be raised, so there are fewer connections");
     }
 }

@@ -13,7 +13,7 @@ use willow_api::{ErrorCode, Problem, Revision, problem};
 pub(crate) struct Failure(pub(crate) Box<Problem>);
 
 /// What a handler answers.
-pub(crate) type Answer = Result<Response, Failure>;
+pub(crate) type HandlerResult = Result<Response, Failure>;
 
 impl From<Problem> for Failure {
     #[inline(never)]
@@ -129,4 +129,4 @@ pub(crate) fn shutting_down() -> Failure {
 
 /// Marks a reply that goes on for long.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct GoesOn;
+pub(crate) struct Streaming;

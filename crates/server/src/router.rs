@@ -16,9 +16,9 @@ use crate::{
     access::{Allowed, InCluster, MetricsRead},
     backend::BoxFuture,
     console,
-    extract::{Call, Handler as _},
+    extract::{Handler as _, RequestContext},
     openapi, pages,
-    reply::{Answer, Failure},
+    reply::{Failure, HandlerResult},
     routes::table::{self, Endpoint},
     views::scrape,
 };
@@ -27,19 +27,23 @@ use crate::{
 pub(crate) const METRICS: &str = "/metrics";
 
 /// Gives a call to its handler. `pages` comes from [`pages`].
-pub(crate) fn answer(endpoint: Option<&Endpoint>, call: Box<Call>, pages: &Router) -> BoxFuture<'static, Response> {
-    let is_head = call.head.method == Method::HEAD;
-    let answer = match endpoint {
-        Some(endpoint) => (endpoint.answer)(call),
-        None if call.head.uri.path() == METRICS && (is_head || call.head.method == Method::GET) => {
-            metrics_text.answer(call)
+pub(crate) fn respond(
+    endpoint: Option<&Endpoint>,
+    context: Box<RequestContext>,
+    pages: &Router,
+) -> BoxFuture<'static, Response> {
+    let is_head = context.head.method == Method::HEAD;
+    let response = match endpoint {
+        Some(endpoint) => (endpoint.respond)(context),
+        None if context.head.uri.path() == METRICS && (is_head || context.head.method == Method::GET) => {
+            metrics_text.respond(context)
         }
         None => {
-            let request = Request::from_parts(call.head, Body::empty());
+            let request = Request::from_parts(context.head, Body::empty());
             return Box::pin(pages.clone().call(request).map(|Ok(response)| response));
         }
     };
-    if is_head { Box::pin(answer.map(without_body)) } else { answer }
+    if is_head { Box::pin(response.map(without_body)) } else { response }
 }
 
 /// The answer to HEAD.
@@ -90,7 +94,7 @@ fn text(content_type: &'static str, body: impl Into<Body>) -> Response {
     response
 }
 
-async fn metrics_text(app: Allowed<MetricsRead, InCluster>) -> Answer {
+async fn metrics_text(app: Allowed<MetricsRead, InCluster>) -> HandlerResult {
     Ok(text(scrape::CONTENT_TYPE, scrape::scrape(&app).await?))
 }
 

@@ -30,12 +30,12 @@ use willow_query::Query;
 
 use crate::{
     app::{App, reply_to},
-    auth::Who,
+    auth::Principal,
     backend::BoxFuture,
     caller::Caller,
     convert::refusal::{self, no_such_space},
     reply::Failure,
-    visibility::{Limited, LimitedRead, Limits, NOWHERE, Target},
+    visibility::{NOWHERE, Restrict, RestrictRead, Target, Visibility},
 };
 use erased::{ErasedOperation, ErasedRead, Paging};
 
@@ -62,7 +62,7 @@ const ALL: &str = "-";
 #[derive(Clone, Debug)]
 pub(crate) enum InSpaces {
     One(InSpace),
-    All(Arc<App>, Who),
+    All(Arc<App>, Principal),
 }
 
 impl InSpaces {
@@ -70,18 +70,18 @@ impl InSpaces {
     pub(crate) async fn open(
         app: &Arc<App>,
         space: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<Self, Failure> {
         match space {
             Some(SpaceName(name)) if &**name == ALL => {
-                if who.check(permission, None)?.is_all() {
-                    return Ok(Self::All(Arc::clone(app), who.clone()));
+                if principal.check(permission, None)?.is_all() {
+                    return Ok(Self::All(Arc::clone(app), principal.clone()));
                 }
                 let detail = "you may not see everything in all spaces; name one space for this request";
                 Err(Problem::new(ErrorCode::Forbidden, detail).into())
             }
-            _ => InSpace::open(app, space, who, permission).await.map(Self::One),
+            _ => InSpace::open(app, space, principal, permission).await.map(Self::One),
         }
     }
 
@@ -97,13 +97,13 @@ impl InSpaces {
         consistency: Consistency,
     ) -> Result<Listing<(Option<String>, Q::View)>, Failure>
     where
-        Q: Collection + LimitedRead<Reply = Listing<Q::View>>,
+        Q: Collection + RestrictRead<Reply = Listing<Q::View>>,
         PartOf<Q>: ReadOperation<Reply = willow_core::all_spaces::Part<Q::View>>,
     {
         match self {
             Self::One(space) => Ok(space.read(Q::new(query), consistency).await?.map(|view| (None, view))),
-            Self::All(app, who) => {
-                app.check_stale(who, consistency)?;
+            Self::All(app, principal) => {
+                app.check_stale(principal, consistency)?;
                 let listing = all_spaces::query::<Q>(app, query, consistency).await?;
                 Ok(listing.map(|(space, view)| (Some(space), view)))
             }
@@ -121,7 +121,7 @@ pub(crate) struct InSpace {
     /// `None` for `default`, which needs no name.
     name: Option<SpaceName>,
     number: SpaceNumber,
-    who: Who,
+    principal: Principal,
     /// What the caller may see here.
     scope: Scope,
 }
@@ -144,13 +144,13 @@ impl InSpace {
     pub(crate) async fn open(
         app: &Arc<App>,
         space: Option<&SpaceName>,
-        who: &Who,
+        principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<Self, Failure> {
-        let (app, who) = (Arc::clone(app), who.clone());
+        let (app, principal) = (Arc::clone(app), principal.clone());
         let Some(name) = space else {
-            let scope = who.check(permission, Some(DEFAULT_NAME))?;
-            return Ok(Self { app, name: None, number: SpaceNumber::DEFAULT, who, scope });
+            let scope = principal.check(permission, Some(DEFAULT_NAME))?;
+            return Ok(Self { app, name: None, number: SpaceNumber::DEFAULT, principal, scope });
         };
         if &*name.0 == ALL {
             let detail = "`-` stands for all spaces; only queries of locks, rules, counters and queues accept it, so \
@@ -159,11 +159,11 @@ impl InSpace {
         }
         // This comes first, so that nobody learns whether a space exists that they may not see.
         if permission.is_none() {
-            who.check_space(&name.0)?;
+            principal.check_space(&name.0)?;
         }
-        let scope = who.check(permission, Some(&name.0))?;
+        let scope = principal.check(permission, Some(&name.0))?;
         let number = Box::pin(find(&app, name, None)).await?;
-        Ok(Self { app, name: Some(name.clone()), number, who, scope })
+        Ok(Self { app, name: Some(name.clone()), number, principal, scope })
     }
 
     /// Whether the caller may see only some of the resources.
@@ -178,12 +178,12 @@ impl InSpace {
 
     /// The rights of the caller, if access control is on.
     pub(crate) fn right(&self) -> Option<Right> {
-        self.who.right()
+        self.principal.right()
     }
 
     /// See [`App::check_stale`].
     pub(crate) fn check_stale(&self, consistency: Consistency) -> Result<(), Failure> {
-        self.app.check_stale(&self.who, consistency)
+        self.app.check_stale(&self.principal, consistency)
     }
 
     /// The number of the space.
@@ -195,7 +195,7 @@ impl InSpace {
     ///
     /// This is compiled for each operation, so it only converts types. The functions that it calls are not generic. They box
     /// their rare paths, because each request would otherwise copy their state around.
-    pub(crate) async fn propose<O: Operation + Limited>(
+    pub(crate) async fn propose<O: Operation + Restrict>(
         &self,
         operation: O,
         caller: Caller,
@@ -243,12 +243,12 @@ impl InSpace {
     }
 
     /// See [`App::read`].
-    pub(crate) async fn read<R: LimitedRead + Clone>(
+    pub(crate) async fn read<R: RestrictRead + Clone>(
         &self,
         read: R,
         consistency: Consistency,
     ) -> Result<R::Reply, Failure> {
-        self.app.check_stale(&self.who, consistency)?;
+        self.app.check_stale(&self.principal, consistency)?;
         if self.scope.is_all() {
             return reply_to::<R>(self.read_erased(read.into(), consistency).await?);
         }
@@ -273,15 +273,15 @@ impl InSpace {
                 next = read.accept(self.read_erased(lookahead, consistency).await?)?;
             }
             let key = self.app.page_key().await?;
-            read.clean(&Limits { scope: &self.scope, key, who: &self.who });
+            read.clean(&Visibility { scope: &self.scope, key, principal: &self.principal });
             Ok(())
         })
     }
 
     /// Restricts an operation to what the caller may see. Returns the id of a lock that is hidden.
-    async fn restrict(&self, operation: &mut dyn Limited) -> Result<Option<Id>, Failure> {
+    async fn restrict(&self, operation: &mut dyn Restrict) -> Result<Option<Id>, Failure> {
         let key = self.app.page_key().await?;
-        operation.limit(&Limits { scope: &self.scope, key, who: &self.who })?;
+        operation.restrict(&Visibility { scope: &self.scope, key, principal: &self.principal })?;
         let mut hidden = None;
         for (at, target) in operation.targets().into_iter().enumerate() {
             if !self.shows(&target).await? {
@@ -371,7 +371,7 @@ impl InSpace {
 
     /// What the caller may do here with this permission.
     pub(crate) fn scope_of(&self, permission: Permission) -> Scope {
-        self.who.scope(permission, Some(self.space_name()))
+        self.principal.scope(permission, Some(self.space_name()))
     }
 
     /// The name of the space.

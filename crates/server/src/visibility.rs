@@ -40,7 +40,7 @@ use willow_model::KeyValues;
 use willow_query::{Filter, Pick, Query};
 
 use crate::{
-    auth::{PageKey, Who},
+    auth::{PageKey, Principal},
     reply::Failure,
 };
 
@@ -52,10 +52,10 @@ pub(crate) const NOWHERE: Id = Id::from_u128(0);
 
 /// What a caller may see, for one call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits<'a> {
+pub(crate) struct Visibility<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) key: &'a PageKey,
-    pub(crate) who: &'a Who,
+    pub(crate) principal: &'a Principal,
 }
 
 /// A resource of which an operation has only the id.
@@ -73,9 +73,9 @@ pub(crate) enum Target {
 }
 
 /// An operation that can be kept to what its caller may see.
-pub(crate) trait Limited: Send {
+pub(crate) trait Restrict: Send {
     /// Joins the scope with the queries of the operation, or refuses the operation for what it names.
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure>;
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure>;
 
     /// The resources that must be looked up, because the operation has only their ids.
     fn targets(&self) -> Vec<Target> {
@@ -87,16 +87,16 @@ pub(crate) trait Limited: Send {
 }
 
 /// A read that can be kept to what its caller may see.
-pub(crate) trait LimitedRead: Limited + ReadOperation<Reply: Send> {
+pub(crate) trait RestrictRead: Restrict + ReadOperation<Reply: Send> {
     /// Removes what shows more than the caller may see.
-    fn clean(_reply: &mut Self::Reply, _limits: &Limits<'_>) {}
+    fn clean(_reply: &mut Self::Reply, _visibility: &Visibility<'_>) {}
 
     /// A read of the next resource after this page. `None` if there is none, or if the reply is no page.
     fn after(&self, _reply: &Self::Reply) -> Option<Self> {
         None
     }
 
-    /// Whether a reply of [`LimitedRead::after`] shows that the page before was the last one.
+    /// Whether a reply of [`RestrictRead::after`] shows that the page before was the last one.
     fn is_empty(_reply: &Self::Reply) -> bool {
         false
     }
@@ -105,7 +105,7 @@ pub(crate) trait LimitedRead: Limited + ReadOperation<Reply: Send> {
     fn end(_reply: &mut Self::Reply) {}
 }
 
-impl Limits<'_> {
+impl Visibility<'_> {
     /// Whether the caller may use a resource with these key values.
     fn check(&self, key_values: &KeyValues) -> Result<(), Failure> {
         if self.scope.contains(key_values) { Ok(()) } else { Err(outside(self.scope)) }
@@ -115,18 +115,21 @@ impl Limits<'_> {
     fn in_queue<T>(
         &self,
         queue: &Selector,
-        then: impl FnOnce(&Limits<'_>) -> Result<T, Failure>,
+        then: impl FnOnce(&Visibility<'_>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let scope = self.scope.of_queue(queue);
         if scope.is_nothing() {
             return Err(refused("your permission is for other queues; ask an administrator for a grant for this one"));
         }
-        then(&Limits { scope: &scope, ..*self })
+        then(&Visibility { scope: &scope, ..*self })
     }
 
     /// Whether the caller may see everything in the queue. Its settings and its counts are about everything.
     fn whole_queue(&self, queue: &Selector) -> Result<(), Failure> {
-        self.in_queue(queue, |limits| if limits.scope.is_all() { Ok(()) } else { Err(only_channels(limits.scope)) })
+        self.in_queue(
+            queue,
+            |visibility| if visibility.scope.is_all() { Ok(()) } else { Err(only_channels(visibility.scope)) },
+        )
     }
 
     fn query(&self, query: &mut Query) -> Result<(), Failure> {
@@ -144,7 +147,7 @@ impl Limits<'_> {
 
     /// Keeps a name that the caller has chosen apart from those of others.
     fn own(&self, name: &mut Box<str>) {
-        if let Some(own) = self.who.own(name) {
+        if let Some(own) = self.principal.own(name) {
             *name = own.into();
         }
     }
@@ -179,8 +182,8 @@ fn only_channels(scope: &Scope) -> Failure {
 /// Operations that name nothing that could be hidden. Ids of sessions and holds are secret.
 macro_rules! free {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
                 Ok(())
             }
         })+
@@ -194,9 +197,9 @@ free!(FindDeadlocks);
 /// Operations on key values.
 macro_rules! with_key_values {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-                limits.check(&self.key_values)
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.check(&self.key_values)
             }
         })+
     };
@@ -204,9 +207,9 @@ macro_rules! with_key_values {
 
 with_key_values!(Increment, Decrement, CreateRule);
 
-impl Limited for SetCounter {
+impl Restrict for SetCounter {
     /// This checks no limit. So a counter could use up limits that it shares with others.
-    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
         Err(refused("to set a counter, you need limits.manage for all key values; use increment and decrement"))
     }
 }
@@ -214,8 +217,8 @@ impl Limited for SetCounter {
 /// Operations on a lock or a counter, given by its id.
 macro_rules! with_id {
     ($($operation:ty: $target:ident($field:ident)),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
                 Ok(())
             }
 
@@ -234,8 +237,8 @@ macro_rules! with_id {
 const NO_SESSION: SessionId = SessionId(0);
 
 /// A heartbeat renews everything that the session holds. Somebody who has lost the right to some of it must not keep it.
-impl Limited for HeartbeatSession {
-    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for HeartbeatSession {
+    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
         Ok(())
     }
 
@@ -248,8 +251,8 @@ impl Limited for HeartbeatSession {
     }
 }
 
-impl Limited for HeartbeatLock {
-    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for HeartbeatLock {
+    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
         Ok(())
     }
 
@@ -273,9 +276,9 @@ with_id! {
 /// Operations on a rule, or on something that belongs to it. If they have key values, these must be in the scope, too.
 macro_rules! with_rule {
     ($($operation:ty $(: $field:ident)?),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, _limits: &Limits<'_>) -> Result<(), Failure> {
-                $(_limits.check(&self.$field)?;)?
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, _visibility: &Visibility<'_>) -> Result<(), Failure> {
+                $(_visibility.check(&self.$field)?;)?
                 Ok(())
             }
 
@@ -292,9 +295,9 @@ macro_rules! with_rule {
 
 with_rule!(GetRule, UpdateRule, DeleteRule, CreateOverride: key_values, GetOverride, UpdateOverride, DeleteOverride);
 
-impl Limited for QueryOverrides {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        limits.query(&mut self.query)
+impl Restrict for QueryOverrides {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.query(&mut self.query)
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -306,16 +309,16 @@ impl Limited for QueryOverrides {
     }
 }
 
-impl Limited for Acquire {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        self.locks.iter().try_for_each(|lock| limits.check(&lock.key_values))
+impl Restrict for Acquire {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.locks.iter().try_for_each(|lock| visibility.check(&lock.key_values))
     }
 }
 
-impl Limited for ExplainLimits {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        limits.check(&self.key_values)?;
-        self.rules.iter().try_for_each(|rule| limits.check(&rule.key_values))
+impl Restrict for ExplainLimits {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.check(&self.key_values)?;
+        self.rules.iter().try_for_each(|rule| visibility.check(&rule.key_values))
     }
 
     /// An unsaved rule replaces the stored one with its name.
@@ -333,9 +336,9 @@ impl Limited for ExplainLimits {
 /// Queries in a space.
 macro_rules! with_query {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-                limits.query(&mut self.query)
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.query(&mut self.query)
             }
         })+
     };
@@ -346,10 +349,10 @@ with_query!(QueryLocks, QueryLockHistory, QueryRules, QueryCounters, QueryHolds)
 /// Queries in a queue.
 macro_rules! with_query_in_queue {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
                 let Self { queue, query, .. } = self;
-                limits.in_queue(queue, |limits| limits.query(query))
+                visibility.in_queue(queue, |visibility| visibility.query(query))
             }
         })+
     };
@@ -365,30 +368,30 @@ with_query_in_queue!(
     CountHistory,
 );
 
-impl Limited for FindChanges {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for FindChanges {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { followed, query, .. } = self;
         match followed {
-            Followed::Locks => limits.query(query),
-            Followed::Items(queue) => limits.in_queue(queue, |limits| limits.query(query)),
+            Followed::Locks => visibility.query(query),
+            Followed::Items(queue) => visibility.in_queue(queue, |visibility| visibility.query(query)),
         }
     }
 }
 
-impl Limited for QueryJournal {
+impl Restrict for QueryJournal {
     /// An entry can be about anything. So its handler needs no permission, and leaves out what the caller may not see.
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        Err(outside(limits.scope))
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        Err(outside(visibility.scope))
     }
 }
 
 /// Operations on the channels of a queue that match a query, or on all of them.
 macro_rules! with_some_query {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
                 let Self { queue, query, .. } = self;
-                limits.in_queue(queue, |limits| limits.some_query(query))
+                visibility.in_queue(queue, |visibility| visibility.some_query(query))
             }
         })+
     };
@@ -397,33 +400,33 @@ macro_rules! with_some_query {
 with_some_query!(Cancel, CountItems, Pause, Resume, Purge, PurgeDeadLetters);
 
 /// The taints are only for channels that the caller may see.
-impl Limited for TaintChannels {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for TaintChannels {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, filter, .. } = self;
-        limits.in_queue(queue, |limits| {
-            *filter = limits.scope.join(std::mem::replace(filter, Filter::all()));
+        visibility.in_queue(queue, |visibility| {
+            *filter = visibility.scope.join(std::mem::replace(filter, Filter::all()));
             Ok(())
         })
     }
 }
 
 /// Shows the taints that the caller could have set.
-impl Limited for GetQueryTaints {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for GetQueryTaints {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, within } = self;
-        limits.in_queue(queue, |limits| {
-            *within = limits.scope.condition();
+        visibility.in_queue(queue, |visibility| {
+            *within = visibility.scope.condition();
             Ok(())
         })
     }
 }
 
 /// The item may be gone, so the caller must be allowed to see the key values that it had.
-impl Limited for GetItemResult {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for GetItemResult {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, within, .. } = self;
-        limits.in_queue(queue, |limits| {
-            *within = limits.scope.condition();
+        visibility.in_queue(queue, |visibility| {
+            *within = visibility.scope.condition();
             Ok(())
         })
     }
@@ -432,9 +435,9 @@ impl Limited for GetItemResult {
 /// Operations on a whole queue.
 macro_rules! with_whole_queue {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-                limits.whole_queue(&self.queue)
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.whole_queue(&self.queue)
             }
         })+
     };
@@ -442,68 +445,68 @@ macro_rules! with_whole_queue {
 
 with_whole_queue!(GetQueue, GetActivity, QueryConsumers, UpdateQueue, PatchQueue, DeleteQueue);
 
-impl Limited for CreateQueue {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        limits.whole_queue(&Selector::Name(self.name.clone()))
+impl Restrict for CreateQueue {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.whole_queue(&Selector::Name(self.name.clone()))
     }
 }
 
-impl Limited for ConfigureQueue {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for ConfigureQueue {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         match &mut self.change {
-            QueueChange::Create(create) => create.limit(limits),
-            QueueChange::Update(update) => update.limit(limits),
-            QueueChange::Patch(patch) => patch.limit(limits),
+            QueueChange::Create(create) => create.restrict(visibility),
+            QueueChange::Update(update) => update.restrict(visibility),
+            QueueChange::Patch(patch) => patch.restrict(visibility),
         }
     }
 }
 
-impl Limited for Enqueue {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for Enqueue {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, items } = self;
         // Otherwise, somebody could use a key before others do, and their items would count as repeats.
         // An item that is added once in a period is the same for all callers, and they cannot choose its key.
         for key in items.iter_mut().filter_map(|item| item.idempotency_key.as_mut()).filter(|key| can_choose(key)) {
-            limits.own(key);
+            visibility.own(key);
         }
         // Otherwise, somebody could say that the queue has the items of others already.
-        items.iter_mut().filter_map(|item| item.source.as_mut()).for_each(|source| limits.own(&mut source.name));
-        limits.in_queue(queue, |limits| {
+        items.iter_mut().filter_map(|item| item.source.as_mut()).for_each(|source| visibility.own(&mut source.name));
+        visibility.in_queue(queue, |visibility| {
             let place = |at: usize| move |Failure(problem)| problem.at(format!("items[{at}].key_values")).into();
             let mut items = items.iter().enumerate();
-            items.try_for_each(|(at, item)| limits.check(&item.key_values).map_err(place(at)))
+            items.try_for_each(|(at, item)| visibility.check(&item.key_values).map_err(place(at)))
         })
     }
 }
 
 /// The same queues and the same names of sources as for an enqueue.
-impl Limited for ResolveSources {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for ResolveSources {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         for source in &mut self.items {
-            if let Some(own) = limits.who.own(&source.name) {
+            if let Some(own) = visibility.principal.own(&source.name) {
                 source.name = own.into();
             }
         }
-        Enqueue { queue: self.queue.clone(), items: Vec::new() }.limit(limits)
+        Enqueue { queue: self.queue.clone(), items: Vec::new() }.restrict(visibility)
     }
 }
 
-impl Limited for Dequeue {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for Dequeue {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, query, order, .. } = self;
         if let Order::RoundRobin { cursor, .. } = order {
-            limits.own(cursor);
+            visibility.own(cursor);
         }
-        limits.in_queue(queue, |limits| limits.query(query))
+        visibility.in_queue(queue, |visibility| visibility.query(query))
     }
 }
 
 /// Operations in a queue that name key values.
 macro_rules! with_key_values_in_queue {
     ($($operation:ty: $($field:ident).+),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-                limits.in_queue(&self.queue, |limits| limits.check(&self.$($field).+))
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.in_queue(&self.queue, |visibility| visibility.check(&self.$($field).+))
             }
         })+
     };
@@ -516,9 +519,9 @@ with_key_values_in_queue! {
 /// Operations on a channel.
 macro_rules! with_channel {
     ($($operation:ty),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-                limits.in_queue(&self.queue, |_| Ok(()))
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.in_queue(&self.queue, |_| Ok(()))
             }
 
             fn targets(&self) -> Vec<Target> {
@@ -532,10 +535,10 @@ macro_rules! with_channel {
     };
 }
 
-impl Limited for CountItemsAhead {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for CountItemsAhead {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, query, .. } = self;
-        limits.in_queue(queue, |limits| limits.some_query(query))
+        visibility.in_queue(queue, |visibility| visibility.some_query(query))
     }
 
     fn targets(&self) -> Vec<Target> {

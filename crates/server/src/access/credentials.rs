@@ -7,7 +7,7 @@ use willow_core::Refusal;
 use super::identify::{Unidentified, identify};
 use crate::{
     app::App,
-    auth::{ClientCertificate, Who},
+    auth::{ClientCertificate, Principal},
     convert::refusal,
     reply::Failure,
 };
@@ -15,7 +15,7 @@ use crate::{
 /// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
-    who: Who,
+    principal: Principal,
     /// Only the header `Authorization`.
     headers: HeaderMap,
     certificate: Option<ClientCertificate>,
@@ -25,19 +25,19 @@ pub(crate) struct Credentials {
 
 impl Credentials {
     pub(crate) fn new(
-        who: &Who,
+        principal: &Principal,
         headers: &HeaderMap,
         certificate: Option<&ClientCertificate>,
         end: &CancellationToken,
     ) -> Self {
         let authorizations = headers.get_all(header::AUTHORIZATION).iter();
         let headers = authorizations.map(|value| (header::AUTHORIZATION, value.clone())).collect();
-        Self { who: who.clone(), headers, certificate: certificate.cloned(), end: end.clone() }
+        Self { principal: principal.clone(), headers, certificate: certificate.cloned(), end: end.clone() }
     }
 
     /// Refuses the caller if they could not begin the same stream now.
     pub(crate) async fn confirm(&self, app: &App) -> Result<(), Failure> {
-        app.confirm_rights(&self.who, None).await?;
+        app.confirm_rights(&self.principal, None).await?;
         let now = || identify(app, &self.headers, self.certificate.as_ref());
         let now = match now() {
             Err(Unidentified { keys_url: Some(url), .. }) => {
@@ -47,7 +47,7 @@ impl Credentials {
             now => now,
         };
         let now = now.map_err(|Unidentified { failure, .. }| failure)?;
-        if self.end.is_cancelled() || now.right() != self.who.right() {
+        if self.end.is_cancelled() || now.right() != self.principal.right() {
             return Err(refusal::problem(Refusal::RightsChanged).into());
         }
         Ok(())

@@ -10,8 +10,8 @@ use super::login;
 use crate::{
     app::App,
     auth::{
-        ClientCertificate, Who,
-        signed::{self, NotProved},
+        ClientCertificate, Principal,
+        signed::{self, Unverified},
     },
     convert::refusal,
     reply::Failure,
@@ -36,20 +36,22 @@ pub(crate) fn identify(
     app: &App,
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
-) -> Result<Who, Unidentified> {
+) -> Result<Principal, Unidentified> {
     let Some(outage) = app.backend.outage() else { return look_up(app, headers, certificate) };
     // A node that has lost data may not know a valid token, or even that access control is on.
     match look_up(app, headers, certificate) {
-        Ok(who)
-            if matches!(who, Who::Identity(_)) || !app.config().is_reachable() || outage != Unavailable::Repairing =>
+        Ok(principal)
+            if matches!(principal, Principal::Identity(_))
+                || !app.config().is_reachable()
+                || outage != Unavailable::Repairing =>
         {
-            Ok(who)
+            Ok(principal)
         }
         _ => Err(Failure::from(refusal::unavailable(&outage)).into()),
     }
 }
 
-fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificate>) -> Result<Who, Unidentified> {
+fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificate>) -> Result<Principal, Unidentified> {
     let directory = app.backend.directory();
     if !directory.is_on {
         if app.waits_for_administrator() {
@@ -59,7 +61,7 @@ fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificat
             )
             .into());
         }
-        return Ok(Who::Anybody);
+        return Ok(Principal::Unrestricted);
     }
     let mut authorizations = headers.get_all(header::AUTHORIZATION).iter();
     let Some(authorization) = authorizations.next() else {
@@ -67,7 +69,7 @@ fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificat
         let by_certificate = certificate.and_then(|shown| directory.by_certificate(&shown.names));
         return by_certificate
             .cloned()
-            .map(Who::Identity)
+            .map(Principal::Identity)
             .ok_or_else(|| needs_token("this server requires authentication").into());
     };
     if authorizations.next().is_some() {
@@ -81,11 +83,11 @@ fn look_up(app: &App, headers: &HeaderMap, certificate: Option<&ClientCertificat
     if signed::is_signed(token) {
         let identity = app.signed_tokens.identify(&directory, token, app.backend.wall_clock_ms());
         return identity
-            .map(Who::Identity)
-            .map_err(|NotProved { reason, keys_url }| Unidentified { failure: not_authenticated(&reason), keys_url });
+            .map(Principal::Identity)
+            .map_err(|Unverified { reason, keys_url }| Unidentified { failure: not_authenticated(&reason), keys_url });
     }
     match directory.by_token(token, app.backend.now_ms()) {
-        Some(identity) => Ok(Who::Identity(Arc::clone(identity))),
+        Some(identity) => Ok(Principal::Identity(Arc::clone(identity))),
         None if token.starts_with(login::TOKEN_START) => {
             Err(not_authenticated("your login has ended; log in again, with `willow login` or in the console").into())
         }

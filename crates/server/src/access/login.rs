@@ -25,7 +25,7 @@ use willow_core::access::{Directory, Issuer, Provider};
 
 use crate::{
     app::App,
-    auth::fetch::{self, Call},
+    auth::fetch::{self, FetchRequest},
     reply::{self, Failure},
 };
 
@@ -76,7 +76,7 @@ pub(crate) async fn account(
     if let (true, Some(url), Some(token)) =
         (claims.lack_some(), &provider.userinfo_url, tokens["access_token"].as_str())
     {
-        let ask = Call { url: url.to_string(), authorization: Some(format!("Bearer {token}")), form: None };
+        let ask = FetchRequest { url: url.to_string(), authorization: Some(format!("Bearer {token}")), form: None };
         // Some providers never answer this. The ID token may be enough.
         let added = call(app, ask).await?.and_then(|more| claims.add(more));
         if let Err(reason) = added {
@@ -88,7 +88,7 @@ pub(crate) async fn account(
 }
 
 /// RFC 6749, 4.1.3 and 2.3.1.
-fn token_call(issuer: &Issuer, provider: &Provider, attempt: &Attempt, code: &str) -> Call {
+fn token_call(issuer: &Issuer, provider: &Provider, attempt: &Attempt, code: &str) -> FetchRequest {
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("grant_type", "authorization_code").append_pair("code", code).extend_pairs(attempt.proof());
     let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
@@ -103,11 +103,11 @@ fn token_call(issuer: &Issuer, provider: &Provider, attempt: &Attempt, code: &st
             None
         }
     };
-    Call { url: provider.token_url.to_string(), authorization, form: Some(form.finish()) }
+    FetchRequest { url: provider.token_url.to_string(), authorization, form: Some(form.finish()) }
 }
 
 /// The JSON object that a provider answers, or why there is none. Fails if the node has no room for the call.
-async fn call(app: &App, call: Call) -> Result<Result<Value, String>, Failure> {
+async fn call(app: &App, call: FetchRequest) -> Result<Result<Value, String>, Failure> {
     let turn = tokio::time::timeout(TURN_TIMEOUT, app.provider_calls.clone().acquire_owned()).await;
     let Ok(Ok(turn)) = turn else {
         return Err(reply::overloaded("too many logins wait for their provider; retry later"));

@@ -8,7 +8,7 @@ use super::{Allowed, Needs, Part, Public};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Callers {
     /// Everybody, even strangers.
-    Everybody,
+    Public,
     /// Every identity.
     Identities,
     /// Identities with this permission.
@@ -20,7 +20,7 @@ impl Callers {
     #[cfg(test)]
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Everybody => "public",
+            Self::Public => "public",
             Self::Identities => "any",
             Self::With(permission) => permission.as_str(),
         }
@@ -74,12 +74,12 @@ impl<F, R, A> Handler<Public, (Public, A)> for F
 where
     F: Fn(Public, A) -> R,
 {
-    const SIGNATURE: Signature = Signature { callers: Callers::Everybody, is_in_space: false };
+    const SIGNATURE: Signature = Signature { callers: Callers::Public, is_in_space: false };
 }
 
 impl<F, R> Handler<Public, (Public,)> for F
 where
     F: Fn(Public) -> R,
 {
-    const SIGNATURE: Signature = Signature { callers: Callers::Everybody, is_in_space: false };
+    const SIGNATURE: Signature = Signature { callers: Callers::Public, is_in_space: false };
 }

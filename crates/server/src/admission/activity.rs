@@ -18,7 +18,7 @@ pub(crate) struct Activity {
     /// Requests being served.
     requests: AtomicUsize,
     /// Bytes of large replies that the client has not read yet.
-    pub(crate) untaken: AtomicUsize,
+    pub(crate) unread_bytes: AtomicUsize,
     /// When the last request ended.
     idle_since: AtomicU64,
     /// When the headers of a request began to arrive.
@@ -46,7 +46,7 @@ impl Activity {
         Self {
             opened: Instant::now(),
             requests: AtomicUsize::new(0),
-            untaken: AtomicUsize::new(0),
+            unread_bytes: AtomicUsize::new(0),
             idle_since: AtomicU64::new(1),
             head_since: AtomicU64::new(1),
             stuck_since: AtomicU64::new(0),
@@ -60,7 +60,7 @@ impl Activity {
     }
 
     /// The headers of a request are complete.
-    pub(crate) fn request_begins(&self) {
+    pub(crate) fn request_started(&self) {
         self.requests.fetch_add(1, Relaxed);
         self.head_since.store(0, Relaxed);
     }
@@ -87,7 +87,7 @@ impl Activity {
     }
 
     /// The socket has taken bytes.
-    pub(crate) fn write_goes_on(&self) {
+    pub(crate) fn write_resumed(&self) {
         // Every reply passes here, so write only if something changes.
         if self.stuck_since.load(Relaxed) != 0 {
             self.stuck_since.store(0, Relaxed);
@@ -95,9 +95,9 @@ impl Activity {
     }
 
     /// What to do now, or how long to wait until the next check.
-    fn look(&self, limits: &Limits) -> Result<Duration, Verdict> {
+    fn look(&self, timeouts: &Timeouts) -> Result<Duration, Verdict> {
         let now = self.now();
-        let mut next = limits.shortest_ms;
+        let mut next = timeouts.shortest_ms;
         let mut check = |since: u64, limit_ms: u64, verdict| {
             let left_ms = since.saturating_add(limit_ms).saturating_sub(now);
             next = next.min(left_ms);
@@ -105,21 +105,21 @@ impl Activity {
         };
         let stuck_since = self.stuck_since.load(Relaxed);
         if stuck_since != 0 {
-            check(stuck_since, limits.write_ms, Verdict::TooSlow)?;
+            check(stuck_since, timeouts.write_ms, Verdict::TooSlow)?;
         }
         if self.requests.load(Relaxed) == 0 {
             match self.head_since.load(Relaxed) {
-                0 => check(self.idle_since.load(Relaxed), limits.idle_ms, Verdict::Idle)?,
-                head_since => check(head_since, limits.head_ms, Verdict::TooSlow)?,
+                0 => check(self.idle_since.load(Relaxed), timeouts.idle_ms, Verdict::Idle)?,
+                head_since => check(head_since, timeouts.head_ms, Verdict::TooSlow)?,
             }
         }
         Ok(Duration::from_millis(next.max(1)))
     }
 
     /// Completes when the connection should end.
-    pub(crate) async fn watch(&self, limits: Limits) -> Verdict {
+    pub(crate) async fn watch(&self, timeouts: Timeouts) -> Verdict {
         loop {
-            match self.look(&limits) {
+            match self.look(&timeouts) {
                 Ok(next) => tokio::time::sleep(next).await,
                 Err(verdict) => return verdict,
             }
@@ -129,14 +129,14 @@ impl Activity {
 
 /// The longest time for each activity, in ms.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct Timeouts {
     head_ms: u64,
     idle_ms: u64,
     write_ms: u64,
     shortest_ms: u64,
 }
 
-impl From<&Config> for Limits {
+impl From<&Config> for Timeouts {
     fn from(config: &Config) -> Self {
         let (head_ms, idle_ms, write_ms) = (config.header_timeout_ms, config.idle_timeout_ms, config.write_timeout_ms);
         Self { head_ms, idle_ms, write_ms, shortest_ms: head_ms.min(idle_ms).min(write_ms) }
@@ -147,8 +147,8 @@ impl From<&Config> for Limits {
 mod tests {
     use super::*;
 
-    fn limits(head_ms: u64, idle_ms: u64, write_ms: u64) -> Limits {
-        Limits { head_ms, idle_ms, write_ms, shortest_ms: head_ms.min(idle_ms).min(write_ms) }
+    fn timeouts(head_ms: u64, idle_ms: u64, write_ms: u64) -> Timeouts {
+        Timeouts { head_ms, idle_ms, write_ms, shortest_ms: head_ms.min(idle_ms).min(write_ms) }
     }
 
     /// A connection opened so long ago.
@@ -159,41 +159,41 @@ mod tests {
 
     #[test]
     fn a_first_head_that_does_not_come_is_too_slow() {
-        assert_eq!(aged(100).look(&limits(100, 1000, 1000)), Err(Verdict::TooSlow));
-        assert!(aged(50).look(&limits(10_000, 20_000, 20_000)).is_ok());
+        assert_eq!(aged(100).look(&timeouts(100, 1000, 1000)), Err(Verdict::TooSlow));
+        assert!(aged(50).look(&timeouts(10_000, 20_000, 20_000)).is_ok());
     }
 
     #[test]
     fn between_requests_a_connection_idles() {
         let activity = aged(1000);
-        activity.request_begins();
-        assert!(activity.look(&limits(10, 10, 10_000)).is_ok(), "a running request may take its time");
+        activity.request_started();
+        assert!(activity.look(&timeouts(10, 10, 10_000)).is_ok(), "a running request may take its time");
         activity.request_ended();
-        assert!(activity.look(&limits(10, 10_000, 10_000)).is_ok());
+        assert!(activity.look(&timeouts(10, 10_000, 10_000)).is_ok());
         activity.idle_since.store(1, Relaxed);
-        assert_eq!(activity.look(&limits(10_000, 1000, 10_000)), Err(Verdict::Idle));
+        assert_eq!(activity.look(&timeouts(10_000, 1000, 10_000)), Err(Verdict::Idle));
         activity.bytes_came();
-        assert!(activity.look(&limits(10_000, 1000, 10_000)).is_ok(), "a head has begun");
+        assert!(activity.look(&timeouts(10_000, 1000, 10_000)).is_ok(), "a head has begun");
     }
 
     #[test]
     fn bytes_between_requests_of_http_2_are_no_head() {
         let activity = aged(1000);
         activity.is_h2.store(true, Relaxed);
-        activity.request_begins();
+        activity.request_started();
         activity.request_ended();
         activity.bytes_came();
         assert_eq!(activity.head_since.load(Relaxed), 0);
     }
 
     #[test]
-    fn a_reply_not_taken_is_too_slow_until_it_goes_on() {
+    fn an_unread_response_is_too_slow_until_the_write_resumes() {
         let activity = aged(1000);
-        activity.request_begins();
+        activity.request_started();
         activity.stuck_since.store(1, Relaxed);
         activity.write_is_stuck();
-        assert_eq!(activity.look(&limits(10_000, 10_000, 500)), Err(Verdict::TooSlow));
-        activity.write_goes_on();
-        assert!(activity.look(&limits(10_000, 10_000, 500)).is_ok());
+        assert_eq!(activity.look(&timeouts(10_000, 10_000, 500)), Err(Verdict::TooSlow));
+        activity.write_resumed();
+        assert!(activity.look(&timeouts(10_000, 10_000, 500)).is_ok());
     }
 }

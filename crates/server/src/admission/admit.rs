@@ -24,11 +24,11 @@ use crate::{
     access::{self, Callers, Credentials, Gate, Unidentified},
     app::App,
     audit,
-    auth::{HELD_BACK, Who},
-    caller::{Answers, Caller, Overlap, Turn},
-    extract::{BatchRequest, Call, RawBody},
+    auth::{Principal, REJECTION_DELAY},
+    caller::{Caller, Overlap, Receipts, Turn},
+    extract::{BatchRequest, RawBody, RequestContext},
     reply::{Failure, shutting_down},
-    resources::{capacity::Sharer, threads::SHORT_JSON_BYTES},
+    resources::{capacity::Tenant, threads::SHORT_JSON_BYTES},
     router::{self, METRICS},
     routes::table::{Effect, Endpoint, Reply, Time},
 };
@@ -52,23 +52,23 @@ impl hyper::service::Service<Request<Incoming>> for Admit {
     type Future = Map<Admitted, fn(Response) -> Result<Response, Infallible>>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
-        if self.is_spare {
+        if self.is_overflow {
             // The connection ends after this answer.
             self.end.cancel();
             if !overflow::is_served(&request) {
                 let app = Arc::clone(&self.app);
-                self.activity.request_begins();
+                self.activity.request_started();
                 return Admitted::later(async move { overflow::refuse(&app, request).await }).map(Ok);
             }
         }
         let via = if request.version() == Version::HTTP_2 { Via::Http2 } else { Via::Http1 };
-        self.begin(Routed::new(request.map(RawBody::Coming)), via).map(Ok)
+        self.start(Routed::new(request.map(RawBody::Coming)), via).map(Ok)
     }
 }
 
 impl Admit {
     /// Begins to serve a request of this connection.
-    pub(crate) fn begin(&self, routed: Routed, via: Via) -> Admitted {
+    pub(crate) fn start(&self, routed: Routed, via: Via) -> Admitted {
         if !cross_origin::is_for_allowed_pages(&routed.request, &self.config) {
             return self.admit(routed, Running::new(self, via), false);
         }
@@ -80,8 +80,8 @@ impl Admit {
     }
 
     /// Begins to serve a call inside of the request that has these answers.
-    fn inside(&self, request: Request<RawBody>, outer: Answers) -> Admitted {
-        self.admit(Routed::new(request), Running::new(self, Via::Carrier(outer)), false)
+    fn inside(&self, request: Request<RawBody>, outer: Receipts) -> Admitted {
+        self.admit(Routed::new(request), Running::new(self, Via::Batch(outer)), false)
     }
 
     /// `has_new_keys` says that the keys of the caller's issuer were just read again.
@@ -96,13 +96,13 @@ impl Admit {
             return Admitted::refused(shutting_down(), running);
         }
         let access = self.app.backend.directory().state;
-        let is_public = endpoint.is_some_and(|endpoint| endpoint.signature.callers == Callers::Everybody);
+        let is_public = endpoint.is_some_and(|endpoint| endpoint.signature.callers == Callers::Public);
         let identified = match is_public && routed.in_space.is_none() || access::is_public_page(request.uri().path()) {
-            true => Ok(Who::Stranger),
+            true => Ok(Principal::Anonymous),
             false => access::identify(&self.app, request.headers(), self.certificate.as_ref()),
         };
-        let who = match identified {
-            Ok(who) => who,
+        let principal = match identified {
+            Ok(principal) => principal,
             Err(Unidentified { keys_url: Some(url), .. }) if !has_new_keys => {
                 return self.admit_with_new_keys(routed, running, url);
             }
@@ -111,43 +111,49 @@ impl Admit {
                 return Admitted::refused(failure, running);
             }
         };
-        if let Who::Identity(identity) = &who {
-            running.sharer = Sharer::Identity(identity.right.identity);
+        if let Principal::Identity(identity) = &principal {
+            running.tenant = Tenant::Identity(identity.right.identity);
         }
-        if is_counted && let Err(failure) = running.take_room() {
+        if is_counted && let Err(failure) = running.reserve_slot() {
             return Admitted::refused(failure, running);
         }
-        let caller = self.caller(who, access, &running, endpoint);
+        let caller = self.caller(principal, access, &running, endpoint);
         if endpoint.is_some_and(|endpoint| endpoint.reply == Reply::Large)
             && let Err(failure) = caller.check_unread_replies()
         {
             return Admitted::refused(failure, running);
         }
-        if let Who::Identity(identity) = &caller.who
+        if let Principal::Identity(identity) = &caller.principal
             && endpoint.is_none_or(|endpoint| endpoint.effect.counts_under_quota())
         {
             let is_watch = endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Watches);
             match self.app.quotas.count(identity, is_watch, Instant::now()) {
                 Ok(counted) => running.quota = counted,
-                Err(failure) => return held_back(failure, running),
+                Err(failure) => return reject_after_delay(failure, running),
             }
         }
         self.serve(routed, running, caller)
     }
 
-    fn caller(&self, who: Who, access: u64, running: &Running, endpoint: Option<&'static Endpoint>) -> Caller {
-        let sharer = running.sharer;
+    fn caller(
+        &self,
+        principal: Principal,
+        access: u64,
+        running: &Running,
+        endpoint: Option<&'static Endpoint>,
+    ) -> Caller {
+        let tenant = running.tenant;
         let may_be_large = endpoint.is_some_and(|one| matches!(one.reply, Reply::Large | Reply::LargeWithNext));
-        let has_unread_replies = may_be_large && !unread_replies::has_room(&self.app, &self.activity, sharer);
-        let from = willow_node::Caller::connection(sharer.number(), self.number);
+        let has_unread_replies = may_be_large && !unread_replies::has_capacity(&self.app, &self.activity, tenant);
+        let from = willow_node::Caller::connection(tenant.number(), self.number);
         let (overlap, turn) = match &running.via {
             // Under a quota, the next call could be refused only because it has begun early.
-            Via::Pipelined(turn) if who.quotas().calls_at_once.is_some() => (Overlap::MayNot, turn.clone()),
+            Via::Pipelined(turn) if principal.quotas().calls_at_once.is_some() => (Overlap::MayNot, turn.clone()),
             Via::Pipelined(turn) => (Overlap::May, turn.clone()),
-            Via::Http1 | Via::Http2 | Via::Carrier(_) => (Overlap::Alone, Turn::default()),
+            Via::Http1 | Via::Http2 | Via::Batch(_) => (Overlap::Alone, Turn::default()),
         };
         let route = endpoint.map_or("", |endpoint| endpoint.path);
-        Caller { from, sharer, who, access, route, has_unread_replies, overlap, turn, ..Caller::default() }
+        Caller { from, tenant, principal, access, route, has_unread_replies, overlap, turn, ..Caller::default() }
     }
 
     /// Sends the request to its handler, on the threads where it belongs.
@@ -158,16 +164,16 @@ impl Admit {
             space
         });
         if endpoint.is_some_and(|endpoint| endpoint.reply == Reply::Events) {
-            let credentials = Credentials::new(&caller.who, &head.headers, self.certificate.as_ref(), &self.end);
+            let credentials = Credentials::new(&caller.principal, &head.headers, self.certificate.as_ref(), &self.end);
             head.extensions.insert(credentials);
         }
-        if endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Carries) {
-            let batch = Batch::new(self.clone(), space.clone(), &head.headers, caller.answers.clone());
+        if endpoint.is_some_and(|endpoint| endpoint.effect == Effect::Batches) {
+            let batch = Batch::new(self.clone(), space.clone(), &head.headers, caller.receipts.clone());
             head.extensions.insert(BatchRequest::new(batch));
         }
-        let (answers, gate) = (caller.answers.clone(), Gate::new(&self.app));
+        let (receipts, gate) = (caller.receipts.clone(), Gate::new(&self.app));
         let has_optional_body = endpoint.is_some_and(|endpoint| endpoint.has_optional_body);
-        let mut call = Box::new(Call {
+        let mut context = Box::new(RequestContext {
             gate,
             head,
             body,
@@ -177,15 +183,15 @@ impl Admit {
             has_optional_body,
             has_read_parameters: false,
         });
-        let is_long = may_take_long(call.head.uri.path(), call.body.len(), endpoint);
-        let record = Record::begin(&self.app, endpoint, &mut call);
-        let admitted = Admitted::here(router::answer(endpoint, call, &self.pages), running, record, answers);
+        let is_long = may_take_long(context.head.uri.path(), context.body.len(), endpoint);
+        let record = Record::start(&self.app, endpoint, &mut context);
+        let admitted = Admitted::here(router::respond(endpoint, context, &self.pages), running, record, receipts);
         if is_long { admitted.on_long_calls(&self.app) } else { admitted }
     }
 
     /// Reads the keys at this URL before it decides. Meanwhile, the request counts as one of its address.
     fn admit_with_new_keys(&self, routed: Routed, mut running: Running, url: Box<str>) -> Admitted {
-        if let Err(failure) = running.take_room() {
+        if let Err(failure) = running.reserve_slot() {
             return Admitted::refused(failure, running);
         }
         let admit = self.clone();
@@ -194,19 +200,19 @@ impl Admit {
                 () = admit.app.read_issuer_keys(&url) => {}
                 () = admit.app.stopping.cancelled() => {}
             }
-            running.room = None;
+            running.slot = None;
             admit.admit(routed, running, true).await
         })
     }
 }
 
-/// Refuses a caller who has used up the quota, but not at once. See [`HELD_BACK`].
-fn held_back(failure: Failure, running: Running) -> Admitted {
-    if matches!(running.via, Via::Carrier(_)) {
+/// Refuses a caller who has used up the quota, but not at once. See [`REJECTION_DELAY`].
+fn reject_after_delay(failure: Failure, running: Running) -> Admitted {
+    if matches!(running.via, Via::Batch(_)) {
         // The calls beside it must not wait for this.
         return Admitted::refused(failure, running);
     }
-    let later = tokio::time::sleep(HELD_BACK.mul_f64(rand::random_range(1.0..2.0)));
+    let later = tokio::time::sleep(REJECTION_DELAY.mul_f64(rand::random_range(1.0..2.0)));
     Admitted::later(async move {
         let _running = running;
         later.await;

@@ -12,12 +12,12 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{connection::Connection, record::Record, streaming, unread_replies};
 use crate::{
     app::App,
-    auth::Counted,
+    auth::QuotaGuard,
     backend::BoxFuture,
-    caller::{Answers, Turn},
-    reply::{self, Failure, GoesOn},
+    caller::{Receipts, Turn},
+    reply::{self, Failure, Streaming},
     resources::{
-        capacity::{Sharer, Taken},
+        capacity::{Reservation, Tenant},
         threads::ended_early,
     },
 };
@@ -31,7 +31,7 @@ pub(crate) enum Via {
     /// A caller can cancel one request and keep the connection.
     Http2,
     /// Inside of the request that has these answers.
-    Carrier(Answers),
+    Batch(Receipts),
 }
 
 /// What a request takes up while it is served.
@@ -39,25 +39,25 @@ pub(crate) enum Via {
 pub(crate) struct Running {
     connection: Arc<Connection>,
     /// Who sends it.
-    pub(crate) sharer: Sharer,
+    pub(crate) tenant: Tenant,
     /// Its part of the maximum number of requests.
-    pub(crate) room: Option<Taken>,
+    pub(crate) slot: Option<Reservation>,
     pub(crate) via: Via,
     /// Counts under the quota of the caller, if there is one.
-    pub(crate) quota: Option<Counted>,
+    pub(crate) quota: Option<QuotaGuard>,
 }
 
 impl Running {
     pub(crate) fn new(connection: &Arc<Connection>, via: Via) -> Self {
-        connection.activity.request_begins();
-        Self { connection: Arc::clone(connection), sharer: connection.at, room: None, via, quota: None }
+        connection.activity.request_started();
+        Self { connection: Arc::clone(connection), tenant: connection.at, slot: None, via, quota: None }
     }
 
     /// Takes its part of the maximum number of requests.
-    pub(crate) fn take_room(&mut self) -> Result<(), Failure> {
+    pub(crate) fn reserve_slot(&mut self) -> Result<(), Failure> {
         let app = &self.connection.app;
-        self.room = app.requests.take(self.sharer, 1);
-        if self.room.is_some() {
+        self.slot = app.requests.take(self.tenant, 1);
+        if self.slot.is_some() {
             return Ok(());
         }
         app.metrics.requests_refused.inc();
@@ -65,18 +65,18 @@ impl Running {
     }
 
     /// Sends the reply, with receipts for everything that it gives to the caller.
-    fn send(&mut self, response: Response, answers: &Answers) -> Response {
-        if let Via::Carrier(outer) = &self.via {
-            answers.take().into_iter().for_each(|receipt| outer.add(receipt));
+    fn send(&mut self, response: Response, receipts: &Receipts) -> Response {
+        if let Via::Batch(outer) = &self.via {
+            receipts.take().into_iter().for_each(|receipt| outer.add(receipt));
             return response;
         }
-        if response.extensions().get::<GoesOn>().is_some() {
-            let mut going_on = Self::new(&self.connection, self.via.clone());
-            (going_on.sharer, going_on.room, going_on.quota) = (self.sharer, self.room.take(), self.quota.take());
-            return streaming::keep(response, going_on);
+        if response.extensions().get::<Streaming>().is_some() {
+            let mut streaming = Self::new(&self.connection, self.via.clone());
+            (streaming.tenant, streaming.slot, streaming.quota) = (self.tenant, self.slot.take(), self.quota.take());
+            return streaming::keep(response, streaming);
         }
-        let to = (self.sharer, matches!(self.via, Via::Http2));
-        unread_replies::send(response, &self.connection.app, &self.connection.activity, answers.take(), to)
+        let to = (self.tenant, matches!(self.via, Via::Http2));
+        unread_replies::send(response, &self.connection.app, &self.connection.activity, receipts.take(), to)
     }
 }
 
@@ -88,7 +88,7 @@ impl Drop for Running {
 
 /// The answer to a request, when it is ready.
 pub(crate) struct Admitted {
-    answer: BoxFuture<'static, Response>,
+    response_future: BoxFuture<'static, Response>,
     /// `None` if `answer` is more than a handler.
     handled: Option<Handled>,
 }
@@ -96,30 +96,30 @@ pub(crate) struct Admitted {
 struct Handled {
     record: Record,
     running: Running,
-    answers: Answers,
+    receipts: Receipts,
 }
 
 impl Admitted {
     /// A handler makes the answer, on this thread.
     pub(crate) fn here(
-        answer: BoxFuture<'static, Response>,
+        response_future: BoxFuture<'static, Response>,
         running: Running,
         record: Record,
-        answers: Answers,
+        receipts: Receipts,
     ) -> Self {
-        Self { answer, handled: Some(Handled { record, running, answers }) }
+        Self { response_future, handled: Some(Handled { record, running, receipts }) }
     }
 
     /// The same request, on the threads for long calls.
     pub(crate) fn on_long_calls(self, app: &App) -> Self {
-        let task = AbortOnDropHandle::new(app.threads.long_calls().spawn(self.answer));
-        let answer = async { task.await.unwrap_or_else(|error| ended_early(&error).into_response()) };
-        Self { answer: Box::pin(answer), ..self }
+        let task = AbortOnDropHandle::new(app.threads.long_calls().spawn(self.response_future));
+        let response_future = async { task.await.unwrap_or_else(|error| ended_early(&error).into_response()) };
+        Self { response_future: Box::pin(response_future), ..self }
     }
 
     /// More happens before or after it is served.
-    pub(crate) fn later(answer: impl Future<Output = Response> + Send + 'static) -> Self {
-        Self { answer: Box::pin(answer), handled: None }
+    pub(crate) fn later(response_future: impl Future<Output = Response> + Send + 'static) -> Self {
+        Self { response_future: Box::pin(response_future), handled: None }
     }
 
     pub(crate) fn refused(failure: Failure, running: Running) -> Self {
@@ -131,8 +131,8 @@ impl Admitted {
 
     /// Whether its command stands in line for the log, and its answer follows from that alone. Commands that come after this
     /// are applied after it.
-    pub(crate) fn is_in_line(&self) -> bool {
-        self.handled.as_ref().is_some_and(|handled| handled.answers.is_in_line())
+    pub(crate) fn is_sequenced(&self) -> bool {
+        self.handled.as_ref().is_some_and(|handled| handled.receipts.is_sequenced())
     }
 }
 
@@ -140,10 +140,10 @@ impl Future for Admitted {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
-        let mut response = ready!(self.answer.as_mut().poll(cx));
-        let Some(Handled { record, running, answers }) = &mut self.handled else { return Poll::Ready(response) };
-        record.answered(&mut response);
-        let response = running.send(response, answers);
+        let mut response = ready!(self.response_future.as_mut().poll(cx));
+        let Some(Handled { record, running, receipts }) = &mut self.handled else { return Poll::Ready(response) };
+        record.responded(&mut response);
+        let response = running.send(response, receipts);
         self.handled = None;
         Poll::Ready(response)
     }

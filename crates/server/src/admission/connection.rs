@@ -6,7 +6,7 @@ use axum::Router;
 use tokio_util::sync::CancellationToken;
 
 use super::activity::Activity;
-use crate::{Config, app::App, auth::ClientCertificate, resources::capacity::Sharer};
+use crate::{Config, app::App, auth::ClientCertificate, resources::capacity::Tenant};
 
 /// What the requests of a connection have in common.
 #[derive(Debug)]
@@ -20,11 +20,11 @@ pub(crate) struct Connection {
     /// The number of the connection.
     pub(crate) number: u64,
     /// Where the connection comes from.
-    pub(crate) at: Sharer,
+    pub(crate) at: Tenant,
     /// The certificate that the client has shown.
     pub(crate) certificate: Option<ClientCertificate>,
     /// Cancelled when this certificate is not valid any more, or the server stops.
     pub(crate) end: CancellationToken,
     /// Whether there is no room for the connection. See [`super::overflow`].
-    pub(crate) is_spare: bool,
+    pub(crate) is_overflow: bool,
 }

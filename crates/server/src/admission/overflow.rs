@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// How many there are at the same time. Further ones are closed at once.
-pub(crate) const AT_ONCE: usize = 32;
+pub(crate) const MAX_CONCURRENT: usize = 32;
 /// How long each may last. Kubernetes does not wait longer for `/livez`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How much of a request is read, so that its client can read the answer.

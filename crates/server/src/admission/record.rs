@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Instant};
 use http::{HeaderName, HeaderValue, Method, Response};
 
 use crate::metrics::Route;
-use crate::{access, app::App, audit, extract::Call, router::METRICS, routes::table::Endpoint};
+use crate::{access, app::App, audit, extract::RequestContext, router::METRICS, routes::table::Endpoint};
 
 /// The status in metrics and logs if a client has left before its answer. nginx uses the same.
 const CLIENT_GONE: u16 = 499;
@@ -16,7 +16,7 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 pub(crate) struct Record {
     app: Arc<App>,
     route: Route,
-    began: Instant,
+    started: Instant,
     status: u16,
     /// The id that the client or a proxy has given to the request. If there is none, we create one when we need it.
     request_id: Option<HeaderValue>,
@@ -34,35 +34,35 @@ struct Audited {
 }
 
 impl Record {
-    pub(crate) fn begin(app: &Arc<App>, endpoint: Option<&'static Endpoint>, call: &mut Call) -> Self {
-        let path = call.head.uri.path();
+    pub(crate) fn start(app: &Arc<App>, endpoint: Option<&'static Endpoint>, context: &mut RequestContext) -> Self {
+        let path = context.head.uri.path();
         let route = Route {
             path: match endpoint {
                 Some(endpoint) => endpoint.path,
                 None if path == METRICS || access::is_public_page(path) => "docs",
                 None => "unmatched",
             },
-            method: method(&call.head.method),
-            row: endpoint.filter(|endpoint| endpoint.method == call.head.method).map(Endpoint::number),
+            method: method(&context.head.method),
+            row: endpoint.filter(|endpoint| endpoint.method == context.head.method).map(Endpoint::number),
         };
         let audited = app.audit.as_ref().map(|_| {
-            call.subject = endpoint.is_some_and(Endpoint::is_audited).then(audit::Subject::default);
+            context.subject = endpoint.is_some_and(Endpoint::is_audited).then(audit::Subject::default);
             Box::new(Audited {
                 detail: None,
-                subject: call.subject.clone(),
-                by: call.caller.who.name().to_owned(),
+                subject: context.subject.clone(),
+                by: context.caller.principal.name().to_owned(),
                 path: audit::shortened(path),
-                space: call.space.as_ref().map(ToString::to_string),
+                space: context.space.as_ref().map(ToString::to_string),
             })
         });
-        let request_id = call.head.headers.get(&REQUEST_ID).cloned();
+        let request_id = context.head.headers.get(&REQUEST_ID).cloned();
         app.metrics.in_flight.inc();
-        Self { app: Arc::clone(app), route, began: Instant::now(), status: CLIENT_GONE, request_id, audited }
+        Self { app: Arc::clone(app), route, started: Instant::now(), status: CLIENT_GONE, request_id, audited }
     }
 
     /// Notes the status. If the request has an id, the reply gets the same. If we have failed, the reply always gets
     /// one, so that people can find the error in the log.
-    pub(crate) fn answered<B>(&mut self, response: &mut Response<B>) {
+    pub(crate) fn responded<B>(&mut self, response: &mut Response<B>) {
         self.status = response.status().as_u16();
         if let Some(audited) = &mut self.audited {
             audited.detail = response.extensions().get::<audit::Detail>().map(|detail| detail.0.clone());
@@ -78,7 +78,7 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let took = self.began.elapsed();
+        let took = self.started.elapsed();
         let Self { app, route, status, request_id, audited, .. } = self;
         let method = route.method;
         if let (Some(log), Some(audited)) = (&app.audit, audited.take())

@@ -20,7 +20,7 @@ use willow_node::Receipt;
 use super::activity::Activity;
 use crate::{
     app::App,
-    resources::capacity::{Sharer, Taken},
+    resources::capacity::{Reservation, Tenant},
 };
 
 /// Bytes of one piece.
@@ -30,8 +30,8 @@ const PIECE_BYTES: usize = 64 * 1024;
 const CONNECTION_BYTES: usize = 1024 * 1024;
 
 /// Whether another large reply may be made for this caller, on this connection.
-pub(crate) fn has_room(app: &App, activity: &Activity, sharer: Sharer) -> bool {
-    activity.untaken.load(Relaxed) < CONNECTION_BYTES && app.replies.has_some_for(sharer)
+pub(crate) fn has_capacity(app: &App, activity: &Activity, tenant: Tenant) -> bool {
+    activity.unread_bytes.load(Relaxed) < CONNECTION_BYTES && app.replies.has_some_for(tenant)
 }
 
 /// Sends a reply. If it is large, it counts until the client has read it. `receipts` stand for everything that it gives
@@ -42,32 +42,32 @@ pub(crate) fn send(
     app: &Arc<App>,
     activity: &Arc<Activity>,
     receipts: Vec<Receipt>,
-    (sharer, is_http2): (Sharer, bool),
+    (tenant, is_http2): (Tenant, bool),
 ) -> Response {
     let bytes = usize::try_from(response.body().size_hint().exact().unwrap_or(0)).unwrap_or(usize::MAX);
     if bytes <= PIECE_BYTES && (receipts.is_empty() || !is_http2) {
-        activity.sending.begin(receipts);
+        activity.sending.start(receipts);
         return response;
     }
-    let memory = Memory { _of_server: app.replies.take_anyway(sharer, bytes), activity: Arc::clone(activity), bytes };
-    memory.activity.untaken.fetch_add(bytes, Relaxed);
-    response.map(|inner| Body::new(Untaken { inner, rest: Bytes::new(), receipts, memory, is_http2 }))
+    let memory = Memory { _of_server: app.replies.take_anyway(tenant, bytes), activity: Arc::clone(activity), bytes };
+    memory.activity.unread_bytes.fetch_add(bytes, Relaxed);
+    response.map(|inner| Body::new(UnreadBody { inner, rest: Bytes::new(), receipts, memory, is_http2 }))
 }
 
 /// The memory of one reply.
 struct Memory {
-    _of_server: Taken,
+    _of_server: Reservation,
     activity: Arc<Activity>,
     bytes: usize,
 }
 
 impl Drop for Memory {
     fn drop(&mut self) {
-        self.activity.untaken.fetch_sub(self.bytes, Relaxed);
+        self.activity.unread_bytes.fetch_sub(self.bytes, Relaxed);
     }
 }
 
-struct Untaken {
+struct UnreadBody {
     inner: Body,
     /// What is left of the last frame of `inner`.
     rest: Bytes,
@@ -79,14 +79,14 @@ struct Untaken {
     is_http2: bool,
 }
 
-impl Untaken {
+impl UnreadBody {
     fn has_gone_out(&mut self) {
         let receipts = std::mem::take(&mut self.receipts);
-        self.memory.activity.sending.begin(receipts);
+        self.memory.activity.sending.start(receipts);
     }
 }
 
-impl HttpBody for Untaken {
+impl HttpBody for UnreadBody {
     type Data = Bytes;
     type Error = axum::Error;
 

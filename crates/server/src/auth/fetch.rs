@@ -23,12 +23,12 @@ use proxy::{Proxy, ProxySettings};
 /// For a call with all its redirects.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A set of keys has some KiB.
-const MOST_BYTES: u64 = 256 * 1024;
+const MAX_BYTES: u64 = 256 * 1024;
 /// How many redirects to follow.
-const MOST_REDIRECTS: u32 = 5;
+const MAX_REDIRECTS: u32 = 5;
 
 /// A call to an issuer. It can have secrets.
-pub(crate) struct Call {
+pub(crate) struct FetchRequest {
     pub(crate) url: String,
     pub(crate) authorization: Option<String>,
     /// With a form, the method is POST.
@@ -50,22 +50,26 @@ fn is_plain_loopback(url: &str) -> bool {
 
 /// Reads the file at a URL.
 pub(crate) fn fetch(url: &str, ca: Option<&Path>) -> Result<Vec<u8>, String> {
-    let (status, body) = send(&Call { url: url.to_owned(), authorization: None, form: None }, ca)?;
+    let (status, body) = send(&FetchRequest { url: url.to_owned(), authorization: None, form: None }, ca)?;
     if status.is_success() { Ok(body) } else { Err(format!("it answers with status {status}")) }
 }
 
 /// Makes a call, and returns the status and the body of its answer.
-pub(crate) fn send(call: &Call, ca: Option<&Path>) -> Result<(StatusCode, Vec<u8>), String> {
+pub(crate) fn send(call: &FetchRequest, ca: Option<&Path>) -> Result<(StatusCode, Vec<u8>), String> {
     send_through(call, ca, &ProxySettings::from_env())
 }
 
 /// Follows redirects itself, because each host may need another route.
-fn send_through(call: &Call, ca: Option<&Path>, proxies: &ProxySettings) -> Result<(StatusCode, Vec<u8>), String> {
+fn send_through(
+    call: &FetchRequest,
+    ca: Option<&Path>,
+    proxies: &ProxySettings,
+) -> Result<(StatusCode, Vec<u8>), String> {
     // Without TLS, nothing must leave this machine: no proxy, and no redirect.
     let tls = if is_plain_loopback(&call.url) { None } else { Some(tls(ca)?) };
     let follows_redirects = tls.is_some() && call.authorization.is_none() && call.form.is_none();
     let (mut url, deadline) = (call.url.clone(), Instant::now() + TIMEOUT);
-    for _ in 0..=MOST_REDIRECTS {
+    for _ in 0..=MAX_REDIRECTS {
         let uri: Uri = url.parse().map_err(|error| format!("{url:.300} is not a valid URL: {error}"))?;
         let host = uri.host().unwrap_or_default();
         let proxy = if tls.is_some() { proxies.proxy_for(host)? } else { None };
@@ -84,10 +88,10 @@ fn send_through(call: &Call, ca: Option<&Path>, proxies: &ProxySettings) -> Resu
             None => return Ok((answer.status(), answer.into_body())),
         }
     }
-    Err(format!("it redirects more than {MOST_REDIRECTS} times"))
+    Err(format!("it redirects more than {MAX_REDIRECTS} times"))
 }
 
-fn request(agent: &Agent, call: &Call, uri: &Uri) -> Result<Response<Vec<u8>>, ureq::Error> {
+fn request(agent: &Agent, call: &FetchRequest, uri: &Uri) -> Result<Response<Vec<u8>>, ureq::Error> {
     let mut request = Request::builder().uri(uri).header(header::ACCEPT, "application/json");
     if let Some(authorization) = &call.authorization {
         request = request.header(header::AUTHORIZATION, authorization);
@@ -100,7 +104,7 @@ fn request(agent: &Agent, call: &Call, uri: &Uri) -> Result<Response<Vec<u8>>, u
         None => agent.run(request.body(())?),
     };
     let (head, body) = answer?.into_parts();
-    Ok(Response::from_parts(head, body.into_with_config().limit(MOST_BYTES).read_to_vec()?))
+    Ok(Response::from_parts(head, body.into_with_config().limit(MAX_BYTES).read_to_vec()?))
 }
 
 /// Why a call to this host has failed, and what an operator can do.

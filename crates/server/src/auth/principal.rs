@@ -12,22 +12,22 @@ use crate::reply::Failure;
 
 /// Who sends a request.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Who {
+pub(crate) enum Principal {
     /// Somebody who has not proved anything. They may read documentation.
     #[default]
-    Stranger,
+    Anonymous,
     /// Anybody, because access control is off. They may do everything.
-    Anybody,
+    Unrestricted,
     /// An identity.
     Identity(Arc<Identity>),
 }
 
-impl Who {
+impl Principal {
     /// What the caller may do with a permission. `space` is `None` for the cluster.
     pub(crate) fn scope(&self, permission: Permission, space: Option<&str>) -> Scope {
         match self {
-            Self::Stranger => Scope::of(&Arc::default(), permission, space),
-            Self::Anybody => Scope::All,
+            Self::Anonymous => Scope::of(&Arc::default(), permission, space),
+            Self::Unrestricted => Scope::All,
             Self::Identity(identity) => Scope::of(&identity.grants, permission, space),
         }
     }

@@ -32,7 +32,7 @@ struct Usage {
 
 /// A call that counts under a quota until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Counted {
+pub(crate) struct QuotaGuard {
     quotas: Quotas,
     account: Account,
 }
@@ -41,11 +41,16 @@ pub(crate) struct Counted {
 const BURST: Duration = Duration::from_secs(1);
 /// A refusal is held back for at least this long, and for less than twice as long. So callers who repeat refused calls at once do
 /// not keep the server busy, and do not come back all at the same moment.
-pub(crate) const HELD_BACK: Duration = Duration::from_millis(100);
+pub(crate) const REJECTION_DELAY: Duration = Duration::from_millis(100);
 
 impl Quotas {
     /// Counts a call. `None` if the identity has no quotas.
-    pub(crate) fn count(&self, identity: &Identity, is_watch: bool, now: Instant) -> Result<Option<Counted>, Failure> {
+    pub(crate) fn count(
+        &self,
+        identity: &Identity,
+        is_watch: bool,
+        now: Instant,
+    ) -> Result<Option<QuotaGuard>, Failure> {
         let quotas = identity.quotas;
         if quotas == willow_core::access::Quotas::default() {
             return Ok(None);
@@ -65,11 +70,11 @@ impl Quotas {
             usage.paced_until = paced_until;
         }
         usage.calls += 1;
-        Ok(Some(Counted { quotas: self.clone(), account }))
+        Ok(Some(QuotaGuard { quotas: self.clone(), account }))
     }
 }
 
-impl Drop for Counted {
+impl Drop for QuotaGuard {
     fn drop(&mut self) {
         let mut usages = self.quotas.0.lock();
         if let Some(usage) = usages.get_mut(&self.account) {
@@ -83,7 +88,7 @@ impl Drop for Counted {
 
 fn reached(what: &str, after: Duration) -> Failure {
     let detail = format!("{what}; send fewer requests, or ask an administrator for a higher quota");
-    let after = after.saturating_sub(HELD_BACK);
+    let after = after.saturating_sub(REJECTION_DELAY);
     let retry_after_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX).max(1);
     Problem::new(ErrorCode::QuotaReached, detail).with(|facts| facts.retry_after_ms = Some(retry_after_ms)).into()
 }

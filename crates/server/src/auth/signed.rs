@@ -53,13 +53,13 @@ struct Checked {
 
 /// Why a token proves nothing.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NotProved {
+pub(crate) struct Unverified {
     pub(crate) reason: String,
     /// The keys at this URL may have changed. If they are read again, the token may be valid.
     pub(crate) keys_url: Option<Box<str>>,
 }
 
-impl From<String> for NotProved {
+impl From<String> for Unverified {
     fn from(reason: String) -> Self {
         Self { reason, keys_url: None }
     }
@@ -72,7 +72,12 @@ pub(crate) fn is_signed(token: &str) -> bool {
 
 impl SignedTokens {
     /// The identity that a signed token proves.
-    pub(crate) fn identify(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<Arc<Identity>, NotProved> {
+    pub(crate) fn identify(
+        &self,
+        directory: &Directory,
+        token: &str,
+        now_ms: u64,
+    ) -> Result<Arc<Identity>, Unverified> {
         let hash = TokenHash::of(token);
         let found_in = (directory.state, self.published.state());
         let known = self.checked.lock().get(&hash).cloned();
@@ -88,7 +93,7 @@ impl SignedTokens {
         Ok(identity)
     }
 
-    fn check(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<(u64, Arc<Identity>), NotProved> {
+    fn check(&self, directory: &Directory, token: &str, now_ms: u64) -> Result<(u64, Arc<Identity>), Unverified> {
         let (header, claims) = read(token)?;
         let url = claims["iss"].as_str().ok_or_else(|| "the token has no issuer (`iss`)".to_owned())?;
         let mut refused = match directory.issuers.iter().any(|issuer| *issuer.url == *url) {
@@ -130,7 +135,7 @@ impl SignedTokens {
         }
         valid_until(&claims, issuer, now_ms)?;
         let check = || self.check_signature(issuer, token, header.kid.as_deref(), header.alg);
-        if let Err(NotProved { keys_url: Some(url), .. }) = check() {
+        if let Err(Unverified { keys_url: Some(url), .. }) = check() {
             self.read_keys(&url, ca).await;
         }
         check().map(|()| claims).map_err(|not_signed| not_signed.reason)
@@ -143,7 +148,7 @@ impl SignedTokens {
         token: &str,
         kid: Option<&str>,
         algorithm: Algorithm,
-    ) -> Result<(), NotProved> {
+    ) -> Result<(), Unverified> {
         let name = &issuer.name;
         let is_signed_with_one = |keys: &[Jwk]| {
             let mut candidates = keys.iter().filter(|key| kid.is_none() || key.common.key_id.as_deref() == kid);
@@ -159,14 +164,14 @@ impl SignedTokens {
                 None => {
                     let reason =
                         format!("this server could not read the keys of the issuer {name} yet; its log says why");
-                    return Err(NotProved { reason, keys_url: Some(url.clone()) });
+                    return Err(Unverified { reason, keys_url: Some(url.clone()) });
                 }
             },
         };
         if is_signed_with_one(&keys) {
             return Ok(());
         }
-        Err(NotProved { reason: format!("the token is not signed with a key of the issuer {name}"), keys_url })
+        Err(Unverified { reason: format!("the token is not signed with a key of the issuer {name}"), keys_url })
     }
 
     /// Reads the keys at this URL again.

@@ -5,26 +5,26 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-/// The newest answer to each of at most `MOST` questions. If there would be more, all are made anew.
+/// The newest answer to each of at most `MAX` questions. If there would be more, all are made anew.
 #[derive(Debug)]
-pub(crate) struct SharedAnswers<Q, A, const MOST: usize>(Mutex<BTreeMap<Q, Arc<tokio::sync::Mutex<Option<A>>>>>);
+pub(crate) struct KeyedCache<K, V, const MAX: usize>(Mutex<BTreeMap<K, Arc<tokio::sync::Mutex<Option<V>>>>>);
 
-impl<Q, A, const MOST: usize> Default for SharedAnswers<Q, A, MOST> {
+impl<K, V, const MAX: usize> Default for KeyedCache<K, V, MAX> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<Q: Ord, A, const MOST: usize> SharedAnswers<Q, A, MOST> {
+impl<K: Ord, V, const MAX: usize> KeyedCache<K, V, MAX> {
     /// The place of the answer to a question. Others with the same question wait until it is dropped.
-    pub(crate) async fn place(&self, question: Q) -> OwnedMutexGuard<Option<A>> {
-        let place = {
-            let mut answers = self.0.lock();
-            if answers.len() >= MOST && !answers.contains_key(&question) {
-                answers.clear();
+    pub(crate) async fn entry(&self, key: K) -> OwnedMutexGuard<Option<V>> {
+        let entry = {
+            let mut entries = self.0.lock();
+            if entries.len() >= MAX && !entries.contains_key(&key) {
+                entries.clear();
             }
-            Arc::clone(answers.entry(question).or_default())
+            Arc::clone(entries.entry(key).or_default())
         };
-        place.lock_owned().await
+        entry.lock_owned().await
     }
 }

@@ -8,7 +8,7 @@ use super::invalid::out_of_bounds;
 use crate::{convert, reply::Failure};
 
 /// Why a proposal has no outcome. If it has a request id, it is `repeatable`: a repeat cannot make the change twice.
-pub(crate) fn propose_error(error: ProposeError, repeatable: bool) -> Problem {
+pub(crate) fn propose_error(error: ProposeError, is_retryable: bool) -> Problem {
     let detail = error.to_string();
     match error {
         ProposeError::Refused(refusal) => problem(refusal),
@@ -18,12 +18,12 @@ pub(crate) fn propose_error(error: ProposeError, repeatable: bool) -> Problem {
         }
         ProposeError::Unavailable(unavailable) => Problem { detail, ..self::unavailable(&unavailable) },
         ProposeError::OutcomeUnknown { reason } => {
-            outcome_unknown(format!("the outcome is unknown ({reason})"), repeatable)
+            outcome_unknown(format!("the outcome is unknown ({reason})"), is_retryable)
         }
         ProposeError::NoQuorum { limit_ms } => {
             let what =
                 format!("no majority of the nodes has confirmed this within {limit_ms} ms, so its outcome is unknown");
-            outcome_unknown(what, repeatable)
+            outcome_unknown(what, is_retryable)
         }
         ProposeError::ShuttingDown => {
             Problem::new(ErrorCode::ShuttingDown, detail).with(|facts| facts.retry_after_ms = Some(1000))
@@ -39,9 +39,9 @@ pub(crate) fn propose_error(error: ProposeError, repeatable: bool) -> Problem {
     }
 }
 
-fn outcome_unknown(what: String, repeatable: bool) -> Problem {
+fn outcome_unknown(what: String, is_retryable: bool) -> Problem {
     let problem = Problem::new(ErrorCode::OutcomeUnknown, what);
-    Problem { retryable: repeatable, ..problem.advise("retry with the same `request_id`") }
+    Problem { retryable: is_retryable, ..problem.advise("retry with the same `request_id`") }
 }
 
 /// Why a node does nothing for this caller.
@@ -132,7 +132,7 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
         }
         Refusal::Lock(error) => lock(error, detail),
         Refusal::Limit(error) => limit(error, detail),
-        Refusal::Circle(refused) => circle(*refused, detail),
+        Refusal::Circle(refused) => deadlock(*refused, detail),
         Refusal::Queue(error) => queue(error, detail),
         Refusal::Catalogue(error) => catalogue(&error, detail),
         Refusal::Group(error) => Problem::new(group(&error), detail),
@@ -155,7 +155,7 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
 }
 
 /// The error is the one at the end of a wait, so that programs which give up then, and try again later, do so now.
-fn circle(chain::Circle { denial, chain }: chain::Circle, detail: String) -> Problem {
+fn deadlock(chain::Circle { denial, chain }: chain::Circle, detail: String) -> Problem {
     let denied = match denial {
         chain::Denial::Lock(error) => problem(error.into()),
         chain::Denial::Limit(error) => problem(error.into()),

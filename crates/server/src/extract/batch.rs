@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::response::Response;
 use willow_api::calls::InnerCall;
 
-use super::{Call, FromCall};
+use super::{Extract, RequestContext};
 use crate::{backend::BoxFuture, reply::Failure};
 
 /// Passes the calls of a batch back to `admission`, which is above the handlers.
@@ -29,8 +29,8 @@ impl BatchRequest {
     }
 }
 
-impl FromCall for BatchRequest {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        call.head.extensions.remove().ok_or_else(|| Failure::unexpected(&"a request that is not a batch"))
+impl Extract for BatchRequest {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        context.head.extensions.remove().ok_or_else(|| Failure::unexpected(&"a request that is not a batch"))
     }
 }

@@ -10,9 +10,9 @@ use willow_api::{
     query_text, queue, request, schedule, space,
 };
 
-use super::{Call, FromCall, RawBody, params, subject};
+use super::{Extract, RawBody, RequestContext, params, subject};
 use crate::json;
-use crate::{access::Gate, audit, caller::Caller, config, reply::Failure, resources::capacity::Sharer, trace_context};
+use crate::{access::Gate, audit, caller::Caller, config, reply::Failure, resources::capacity::Tenant, trace_context};
 
 /// The body of a request, and its caller. The request id comes from the body or from the header `Idempotency-Key`.
 #[derive(Debug)]
@@ -236,74 +236,74 @@ impl Wire for willow_api::forecast::WhatIfRequest {}
 impl Wire for page::QueryInput {}
 
 // This is compiled for each type of request. So everything that does not depend on the type is in the functions below.
-impl<T: Wire + Send> FromCall for Body<T> {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        let bytes = receive(call, T::MAX_BYTES).await?;
-        Self::read(call, &bytes)
+impl<T: Wire + Send> Extract for Body<T> {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        let bytes = receive(context, T::MAX_BYTES).await?;
+        Self::read(context, &bytes)
     }
 }
 
 impl<T: Wire> Body<T> {
-    fn read(call: &Call, bytes: &[u8]) -> Result<Self, Failure> {
-        let bytes = checked_json(call, bytes, T::MAX_DEPTH)?;
+    fn read(context: &RequestContext, bytes: &[u8]) -> Result<Self, Failure> {
+        let bytes = checked_json(context, bytes, T::MAX_DEPTH)?;
         let mut value = json::read::<T>(bytes)?;
         T::check(bytes)?;
-        if let Some(audit::Subject(subject)) = &call.subject
+        if let Some(audit::Subject(subject)) = &context.subject
             && let Some(text) = value.subject()
         {
             let _first = subject.set(text);
         }
-        if let Some(traceparent) = trace_context::of_call(&call.head.headers) {
+        if let Some(traceparent) = trace_context::of_call(&context.head.headers) {
             value.continue_trace(traceparent);
         }
-        let caller = confirmed_caller(call, value.take_request_id())?;
+        let caller = confirmed_caller(context, value.take_request_id())?;
         Ok(Self { value, caller })
     }
 }
 
 /// The bytes of the body. `max` replaces the setting `max_body_bytes`.
-async fn receive(call: &mut Call, max: Option<usize>) -> Result<Bytes, Failure> {
-    params::refuse_unread(call)?;
-    let max = max.unwrap_or_else(|| call.gate.config().max_body_bytes);
-    if call.body.len().is_some_and(|bytes| bytes > max as u64) {
+async fn receive(context: &mut RequestContext, max: Option<usize>) -> Result<Bytes, Failure> {
+    params::refuse_unread(context)?;
+    let max = max.unwrap_or_else(|| context.gate.config().max_body_bytes);
+    if context.body.len().is_some_and(|bytes| bytes > max as u64) {
         return Err(too_large(max));
     }
-    match &mut call.body {
+    match &mut context.body {
         RawBody::Whole(bytes) => Ok(std::mem::take(bytes)),
-        RawBody::Coming(body) => Box::pin(collect_in_time(&call.gate, call.caller.sharer, body, max)).await,
+        RawBody::Coming(body) => Box::pin(collect_in_time(&context.gate, context.caller.tenant, body, max)).await,
     }
 }
 
 /// The JSON to parse, after the checks of its media type and its depth.
 #[inline(never)]
-fn checked_json<'a>(call: &Call, bytes: &'a [u8], max_depth: usize) -> Result<&'a [u8], Failure> {
-    if bytes.is_empty() && call.has_optional_body {
+fn checked_json<'a>(context: &RequestContext, bytes: &'a [u8], max_depth: usize) -> Result<&'a [u8], Failure> {
+    if bytes.is_empty() && context.has_optional_body {
         return Ok(b"{}");
     }
-    check_content_type(&call.head.headers)?;
+    check_content_type(&context.head.headers)?;
     json::check_depth(bytes, max_depth)?;
     Ok(bytes)
 }
 
 /// The caller, who may have lost rights while the body arrived.
 #[inline(never)]
-fn confirmed_caller(call: &Call, request_id: Option<String>) -> Result<Caller, Failure> {
-    let caller = params::caller(call, request_id)?;
-    call.gate.confirm(&caller)?;
+fn confirmed_caller(context: &RequestContext, request_id: Option<String>) -> Result<Caller, Failure> {
+    let caller = params::caller(context, request_id)?;
+    context.gate.confirm(&caller)?;
     Ok(caller)
 }
 
-async fn collect_in_time(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
+async fn collect_in_time(gate: &Gate, tenant: Tenant, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
     let config = gate.config();
-    let in_time = tokio::time::timeout(config.body_timeout(), collect(gate, sharer, body, max)).await;
+    let in_time = tokio::time::timeout(config.body_timeout(), collect(gate, tenant, body, max)).await;
     in_time.unwrap_or_else(|_| Err(too_slow(config.body_timeout_ms)))
 }
 
 /// Reads the whole body. Most bodies arrive in one piece, and are not copied.
-async fn collect(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
+async fn collect(gate: &Gate, tenant: Tenant, body: &mut Incoming, max: usize) -> Result<Bytes, Failure> {
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
-    let mut room = gate.body_room(sharer);
+    let mut reservation = gate.reserve_body(tenant);
     while let Some(frame) = body.frame().await {
         let frame = frame
             .map_err(|error| Problem::new(ErrorCode::InvalidJson, format!("the body could not be read: {error}")))?;
@@ -311,7 +311,7 @@ async fn collect(gate: &Gate, sharer: Sharer, body: &mut Incoming, max: usize) -
         if first.len() + rest.len() + data.len() > max {
             return Err(too_large(max));
         }
-        room.grow(data.len())?;
+        reservation.grow(data.len())?;
         if first.is_empty() && rest.is_empty() {
             first = data;
             continue;

@@ -4,7 +4,7 @@
 mod access;
 mod batch;
 mod body;
-mod call;
+mod context;
 mod params;
 mod path;
 mod subject;
@@ -12,7 +12,7 @@ mod within;
 
 pub(crate) use batch::{BatchRequest, StartCall};
 pub(crate) use body::Body;
-pub(crate) use call::{Call, FromCall, Handler, RawBody};
+pub(crate) use context::{Extract, Handler, RawBody, RequestContext};
 pub(crate) use params::{Commas, IDEMPOTENCY_KEY, IfMatch, Parameters, WILLOW_CLIENT};
 pub(crate) use path::{Args, Named};
 pub(crate) use within::Within;

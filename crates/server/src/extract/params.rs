@@ -8,17 +8,17 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use willow_api::{ErrorCode, Problem, Revision};
 use willow_core::RequestId;
 
-use super::{Call, FromCall};
-use crate::{auth::Who, caller::Caller, convert::invalid, reply::Failure};
+use super::{Extract, RequestContext};
+use crate::{auth::Principal, caller::Caller, convert::invalid, reply::Failure};
 
 /// Query parameters of the URL.
 #[derive(Debug)]
 pub(crate) struct Parameters<T>(pub(crate) T);
 
-impl<T: DeserializeOwned + Send> FromCall for Parameters<T> {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        call.has_read_parameters = true;
-        match Query::<T>::try_from_uri(&call.head.uri) {
+impl<T: DeserializeOwned + Send> Extract for Parameters<T> {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        context.has_read_parameters = true;
+        match Query::<T>::try_from_uri(&context.head.uri) {
             Ok(Query(value)) => Ok(Self(value)),
             Err(rejection) => Err(bad_query_string(&rejection.body_text()).into()),
         }
@@ -27,9 +27,9 @@ impl<T: DeserializeOwned + Send> FromCall for Parameters<T> {
 
 /// Refuses query parameters if a call has none. If we ignored them, nobody would notice a `request_id` or `wait_ms`
 /// that belongs into the body. The last extractor of a call does this.
-pub(super) fn refuse_unread(call: &Call) -> Result<(), Failure> {
-    let query = call.head.uri.query().unwrap_or_default();
-    if query.is_empty() || call.has_read_parameters {
+pub(super) fn refuse_unread(context: &RequestContext) -> Result<(), Failure> {
+    let query = context.head.uri.query().unwrap_or_default();
+    if query.is_empty() || context.has_read_parameters {
         return Ok(());
     }
     let name = query.split(['=', '&']).next().unwrap_or_default();
@@ -52,9 +52,9 @@ fn bad_query_string(text: &str) -> Problem {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IfMatch(pub(crate) Option<Revision>);
 
-impl FromCall for IfMatch {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        let Some(value) = single(&call.head.headers, &header::IF_MATCH)? else { return Ok(Self(None)) };
+impl Extract for IfMatch {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        let Some(value) = single(&context.head.headers, &header::IF_MATCH)? else { return Ok(Self(None)) };
         let text = value.to_str().unwrap_or_default().trim();
         // `*` only means that the resource must exist. This is true for every edit.
         if text == "*" {
@@ -72,25 +72,25 @@ impl FromCall for IfMatch {
 }
 
 /// The caller of a request without a body. The request id comes from the header `Idempotency-Key`.
-impl FromCall for Caller {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        refuse_unread(call)?;
-        caller(call, None)
+impl Extract for Caller {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        refuse_unread(context)?;
+        caller(context, None)
     }
 }
 
 /// The caller of a request. `in_body` is the request id in its body.
-pub(super) fn caller(call: &Call, in_body: Option<String>) -> Result<Caller, Failure> {
-    let caller = call.caller.clone();
-    let request_id = request_id(&call.head.headers, &caller.who, in_body)?;
+pub(super) fn caller(context: &RequestContext, in_body: Option<String>) -> Result<Caller, Failure> {
+    let caller = context.caller.clone();
+    let request_id = request_id(&context.head.headers, &caller.principal, in_body)?;
     // Without a request id, the caller could not come back to its place.
-    let patience = request_id.and_then(|_| preferred_wait(&call.head.headers));
-    Ok(Caller { request_id, patience, ..caller })
+    let preferred_wait = request_id.and_then(|_| wait_preference(&context.head.headers));
+    Ok(Caller { request_id, preferred_wait, ..caller })
 }
 
 /// The preference `wait` of RFC 7240: after how many seconds the caller wants an answer. What we do not understand is ignored,
 /// as the RFC says.
-fn preferred_wait(headers: &HeaderMap) -> Option<Duration> {
+fn wait_preference(headers: &HeaderMap) -> Option<Duration> {
     let lists = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
     let mut preferences = lists.flat_map(|list| list.split([',', ';'])).filter_map(|one| one.split_once('='));
     let (_, seconds) = preferences.find(|(name, _)| name.trim().eq_ignore_ascii_case("wait"))?;
@@ -118,7 +118,11 @@ pub(super) fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Op
 }
 
 /// The request id from the body or the header. If both have one, it must be the same.
-fn request_id(headers: &HeaderMap, who: &Who, in_body: Option<String>) -> Result<Option<RequestId>, Failure> {
+fn request_id(
+    headers: &HeaderMap,
+    principal: &Principal,
+    in_body: Option<String>,
+) -> Result<Option<RequestId>, Failure> {
     let in_header = match single(headers, &IDEMPOTENCY_KEY)? {
         None => None,
         Some(value) => match value.to_str() {
@@ -139,7 +143,7 @@ fn request_id(headers: &HeaderMap, who: &Who, in_body: Option<String>) -> Result
     let client = client(headers)?;
     let id = RequestId::of(client, text).ok_or_else(|| bad_request_id(field))?;
     // An identity has its own ids, so nobody else can get an answer that belongs to it.
-    let id = if let Who::Identity(one) = who { id.of_identity(one.right.identity) } else { id };
+    let id = if let Principal::Identity(one) = principal { id.of_identity(one.right.identity) } else { id };
     if client.is_none() && text.len() < NAMELESS_ID_BYTES {
         let detail = format!(
             "the request id has fewer than {NAMELESS_ID_BYTES} bytes, so another client could use the same: use a UUID, or \

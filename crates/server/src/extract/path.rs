@@ -10,7 +10,7 @@ use serde::{
 use willow_api::{ErrorCode, Id, Problem};
 use willow_core::limiter::Selector;
 
-use super::{Call, FromCall};
+use super::{Extract, RequestContext};
 use crate::{convert, reply::Failure};
 
 /// The arguments in the path: one, or a pair.
@@ -57,23 +57,23 @@ impl Argument for u64 {
     }
 }
 
-impl<A: Argument> FromCall for Args<A> {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        next(&mut arguments(call)).map(Self)
+impl<A: Argument> Extract for Args<A> {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        next(&mut arguments(context)).map(Self)
     }
 }
 
-impl<A: Argument, B: Argument> FromCall for Args<(A, B)> {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        let mut arguments = arguments(call);
+impl<A: Argument, B: Argument> Extract for Args<(A, B)> {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        let mut arguments = arguments(context);
         Ok(Self((next(&mut arguments)?, next(&mut arguments)?)))
     }
 }
 
 /// The name of each argument in the table, and its text in the path.
-fn arguments(call: &Call) -> impl Iterator<Item = (&str, &str)> {
-    let names = call.caller.route.split('/');
-    let parts = names.zip(call.head.uri.path().split('/'));
+fn arguments(context: &RequestContext) -> impl Iterator<Item = (&str, &str)> {
+    let names = context.caller.route.split('/');
+    let parts = names.zip(context.head.uri.path().split('/'));
     parts.filter_map(|(name, text)| Some((name.strip_prefix('{')?.strip_suffix('}')?, text)))
 }
 

@@ -3,7 +3,7 @@
 use willow_api::{ErrorCode, Problem, chain::WITHIN_HEADER};
 use willow_model::{Holding, HoldingError};
 
-use super::{Call, FromCall};
+use super::{Extract, RequestContext};
 use crate::reply::Failure;
 
 /// What the caller does not give back before its call has ended.
@@ -17,14 +17,14 @@ impl Within {
     }
 }
 
-impl FromCall for Within {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
+impl Extract for Within {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
         const NAME: http::HeaderName = http::HeaderName::from_static(WITHIN_HEADER);
-        if !call.head.headers.contains_key(NAME) {
+        if !context.head.headers.contains_key(NAME) {
             return Ok(Self(Vec::new()));
         }
         // Several headers are one list (RFC 9110, 5.3).
-        let values = call.head.headers.get_all(NAME).iter().map(|value| value.to_str().map_err(|_| HoldingError));
+        let values = context.head.headers.get_all(NAME).iter().map(|value| value.to_str().map_err(|_| HoldingError));
         let list = values.collect::<Result<Vec<_>, _>>().and_then(|values| Holding::read_list(&values.join(",")));
         list.map(Self).map_err(|error| {
             let detail =

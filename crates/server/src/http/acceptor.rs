@@ -17,7 +17,7 @@ use super::{connection, poll_on_wake, refuse, tls::Tls};
 use crate::{
     admission::overflow,
     app::App,
-    resources::capacity::{Room, Sharer},
+    resources::capacity::{Capacity, Tenant},
     router,
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct Acceptor {
     tls: Option<Arc<Tls>>,
     connections: TaskTracker,
     /// For connections beyond the limit. See [`overflow`].
-    spare: Arc<Room>,
+    overflow_slots: Arc<Capacity>,
     /// Ends the connections that are left after the shutdown time.
     abort: CancellationToken,
 }
@@ -45,7 +45,7 @@ impl Acceptor {
             pages: router::pages(),
             tls,
             connections: TaskTracker::new(),
-            spare: Room::new(overflow::AT_ONCE),
+            overflow_slots: Capacity::new(overflow::MAX_CONCURRENT),
             abort: CancellationToken::new(),
         }
     }
@@ -55,7 +55,7 @@ impl Acceptor {
         loop {
             match listener.accept().await {
                 Ok((stream, from)) => {
-                    if let Err(error) = self.serve(stream, Sharer::at(from.ip())) {
+                    if let Err(error) = self.serve(stream, Tenant::at(from.ip())) {
                         tracing::warn!(%error, "a connection could not be passed to its thread");
                     }
                 }
@@ -71,11 +71,11 @@ impl Acceptor {
         }
     }
 
-    fn serve(&self, stream: TcpStream, at: Sharer) -> io::Result<()> {
-        let (room, is_spare) = match self.app.connections.take(at, 1) {
-            Some(room) => (room, false),
-            None => match self.spare.take(at, 1) {
-                Some(room) => (room, true),
+    fn serve(&self, stream: TcpStream, at: Tenant) -> io::Result<()> {
+        let (slot, is_overflow) = match self.app.connections.take(at, 1) {
+            Some(slot) => (slot, false),
+            None => match self.overflow_slots.take(at, 1) {
+                Some(slot) => (slot, true),
                 None => {
                     self.close(&stream);
                     return Ok(());
@@ -87,18 +87,18 @@ impl Acceptor {
         let thread = self.app.threads.for_connection();
         let stream = moved(stream, &thread.handle)?;
         let (app, pages, tls) = (Arc::clone(&self.app), self.pages.clone(), self.tls.clone());
-        let serving = connection::serve(stream, (at, is_spare), app, pages, tls);
+        let serving = connection::serve(stream, (at, is_overflow), app, pages, tls);
         let abort = self.abort.clone();
         let open = self.app.metrics.connection();
         let handle = thread.handle.clone();
         let served = async move {
-            let _open = (open, thread, room);
+            let _open = (open, thread, slot);
             tokio::select! {
                 () = serving => {}
-                () = poll_on_wake::Rarely::new(abort.cancelled()) => {}
+                () = poll_on_wake::PollOnWake::new(abort.cancelled()) => {}
             }
         };
-        if is_spare {
+        if is_overflow {
             self.connections.spawn_on(async { drop(timeout(overflow::TIMEOUT, served).await) }, &handle);
         } else {
             self.connections.spawn_on(served, &handle);
@@ -111,7 +111,7 @@ impl Acceptor {
         self.app.metrics.connections_refused.inc();
         if self.tls.is_none() {
             // The buffer of the socket is empty, so there is room. But if a request has arrived, its client sees only a reset.
-            let _sent = stream.try_write(refuse::answer(&self.app.too_many_connections()).as_bytes());
+            let _sent = stream.try_write(refuse::response_text(&self.app.too_many_connections()).as_bytes());
         }
     }
 

@@ -11,20 +11,20 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    fast_path::{self, Left},
-    poll_on_wake::Rarely,
+    fast_path::{self, Exit},
+    poll_on_wake::PollOnWake,
     stream::{Socket, Stream, TimedIo},
     tls::{Secured, Tls},
 };
 use crate::{
     Config,
     admission::{
-        activity::{Activity, Limits, Verdict},
+        activity::{Activity, Timeouts, Verdict},
         admit::Admit,
         connection::Connection,
     },
     app::App,
-    resources::capacity::Sharer,
+    resources::capacity::Tenant,
 };
 
 /// With HTTP/2, how often a silent client is asked whether it still exists, and how long it may take to answer.
@@ -33,11 +33,11 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a client may take to close the connection after we have asked for it.
 const GOODBYE: Duration = Duration::from_secs(5);
 
-/// Serves a connection until it ends. `at` is where it comes from. If it `is_spare`, it gets only one answer: see
+/// Serves a connection until it ends. `at` is where it comes from. If it `is_overflow`, it gets only one answer: see
 /// [`crate::admission::overflow`].
 pub(crate) async fn serve(
     stream: TcpStream,
-    (at, is_spare): (Sharer, bool),
+    (at, is_overflow): (Tenant, bool),
     app: Arc<App>,
     pages: Router,
     tls: Option<Arc<Tls>>,
@@ -54,8 +54,8 @@ pub(crate) async fn serve(
             None => return,
         },
     };
-    let end = if is_spare { end.child_token() } else { end };
-    let (io, limits) = (TimedIo::new(stream, Arc::clone(&activity)), Limits::from(&*config));
+    let end = if is_overflow { end.child_token() } else { end };
+    let (io, timeouts) = (TimedIo::new(stream, Arc::clone(&activity)), Timeouts::from(&*config));
     let closing = end.child_token();
     let admit = Admit(Arc::new(Connection {
         app: Arc::clone(&app),
@@ -66,13 +66,13 @@ pub(crate) async fn serve(
         at,
         certificate,
         end,
-        is_spare,
+        is_overflow,
     }));
     let mut serving = pin!(serve_requests(io, admit, &closing));
     tokio::select! {
         biased;
         () = serving.as_mut() => {}
-        verdict = Rarely::new(activity.watch(limits)) => {
+        verdict = PollOnWake::new(activity.watch(timeouts)) => {
             if verdict == Verdict::TooSlow {
                 app.metrics.connections_timed_out.inc();
                 return;
@@ -86,10 +86,10 @@ pub(crate) async fn serve(
 
 /// Serves requests on the fast path, and then with hyper. If `closing` is cancelled, the running ones are the last.
 async fn serve_requests(mut io: TimedIo, admit: Admit, closing: &CancellationToken) {
-    if !admit.is_spare {
+    if !admit.is_overflow {
         match fast_path::serve(&mut io, &admit, closing).await {
-            Ok(Left::ForHyper(unread)) => io.put_back(unread),
-            Ok(Left::Closed) => return,
+            Ok(Exit::ForHyper(unread)) => io.put_back(unread),
+            Ok(Exit::Closed) => return,
             Err(error) => return tracing::debug!(%error, "a connection ended early"),
         }
     }
@@ -103,7 +103,7 @@ async fn serve_with_hyper(io: TimedIo, admit: Admit, closing: &CancellationToken
     let ended = tokio::select! {
         biased;
         ended = connection.as_mut() => ended,
-        () = Rarely::new(closing.cancelled()) => {
+        () = PollOnWake::new(closing.cancelled()) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
@@ -124,7 +124,7 @@ async fn secure(socket: Socket, tls: &Tls, activity: &Activity, (app, config): (
                 None
             }
         },
-        _slow = activity.watch(Limits::from(config)) => {
+        _slow = activity.watch(Timeouts::from(config)) => {
             app.metrics.connections_timed_out.inc();
             None
         }

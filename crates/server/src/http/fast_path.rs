@@ -29,7 +29,7 @@ use http_body_util::BodyExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::sync::CancellationToken;
 
-use super::{poll_on_wake::Rarely, stream::TimedIo};
+use super::{poll_on_wake::PollOnWake, stream::TimedIo};
 use crate::{
     admission::{
         admit::Admit,
@@ -55,7 +55,7 @@ const REST_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Why a connection leaves the fast path.
 #[derive(Debug)]
-pub(crate) enum Left {
+pub(crate) enum Exit {
     Closed,
     /// Hyper has to go on, with these bytes.
     ForHyper(Bytes),
@@ -66,7 +66,7 @@ pub(crate) enum Left {
 enum Next {
     Nothing,
     /// A request of so many bytes.
-    Call(Routed, usize),
+    Request(Routed, usize),
     Part {
         has_head: bool,
     },
@@ -87,19 +87,19 @@ struct FastPath<'a> {
 }
 
 /// Serves requests for as long as they are plain. If `closing` is cancelled, the connection ends after the running ones.
-pub(crate) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &CancellationToken) -> io::Result<Left> {
+pub(crate) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &CancellationToken) -> io::Result<Exit> {
     let (unread, input, calls, output) = Default::default();
     let mut path = FastPath { io, admit, unread, input, calls, output };
-    let mut closed = pin!(Rarely::new(closing.cancelled()));
+    let mut closed = pin!(PollOnWake::new(closing.cancelled()));
     loop {
         let goes_on = match path.next() {
-            Next::Call(routed, bytes) => {
+            Next::Request(routed, bytes) => {
                 let mut first = Some((routed, bytes));
-                let begin = |cx: &mut Context<'_>| {
-                    path.begin(first.take(), cx);
+                let start = |cx: &mut Context<'_>| {
+                    path.start(first.take(), cx);
                     Poll::Ready(())
                 };
-                poll_fn(begin).await;
+                poll_fn(start).await;
                 path.answer(closing).await?
             }
             Next::Nothing => {
@@ -110,12 +110,12 @@ pub(crate) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &Cancellatio
                 poll_fn(read).await?
             }
             Next::Part { has_head } if path.read_rest(has_head).await? => true,
-            Next::Part { .. } | Next::Other => return Ok(Left::ForHyper(path.unread)),
+            Next::Part { .. } | Next::Other => return Ok(Exit::ForHyper(path.unread)),
         };
         if !goes_on {
             path.calls.clear();
             path.io.shutdown().await?;
-            return Ok(Left::Closed);
+            return Ok(Exit::Closed);
         }
     }
 }
@@ -124,8 +124,8 @@ fn may_overlap(routed: &Routed, bytes: usize) -> bool {
     bytes <= OVERLAP_BYTES && routed.endpoint.is_some_and(Endpoint::may_overlap)
 }
 
-fn is_in_line(call: &MaybeDone<Admitted>) -> bool {
-    matches!(call, MaybeDone::Future(call) if call.is_in_line())
+fn is_sequenced(call: &MaybeDone<Admitted>) -> bool {
+    matches!(call, MaybeDone::Future(call) if call.is_sequenced())
 }
 
 impl FastPath<'_> {
@@ -135,7 +135,7 @@ impl FastPath<'_> {
         }
         match plain::read(&self.unread) {
             Reading::Plain(request, bytes) => match Routed::new(request.map(RawBody::Whole)) {
-                routed if routed.endpoint.is_some_and(Endpoint::may_go_the_short_way) => Next::Call(routed, bytes),
+                routed if routed.endpoint.is_some_and(Endpoint::may_use_fast_path) => Next::Request(routed, bytes),
                 _ => Next::Other,
             },
             Reading::PartOfHead => Next::Part { has_head: false },
@@ -160,7 +160,7 @@ impl FastPath<'_> {
         let activity = &self.admit.activity;
         if has_head {
             // The time for the head has ended.
-            activity.request_begins();
+            activity.request_started();
         } else {
             // These bytes may have come with the request before.
             activity.bytes_came();
@@ -181,21 +181,21 @@ impl FastPath<'_> {
     }
 
     /// Begins a request, and those behind it that need not wait for its answer.
-    fn begin(&mut self, mut next: Option<(Routed, usize)>, cx: &mut Context<'_>) {
+    fn start(&mut self, mut next: Option<(Routed, usize)>, cx: &mut Context<'_>) {
         while let Some((routed, bytes)) = next.take() {
             self.unread.advance(bytes);
-            self.admit.app.metrics.short_way_requests.inc();
+            self.admit.app.metrics.fast_path_requests.inc();
             if self.calls.is_empty() && (self.unread.is_empty() || !may_overlap(&routed, bytes)) {
-                self.calls.push((MaybeDone::Future(self.admit.begin(routed, Via::Http1)), Turn::default()));
+                self.calls.push((MaybeDone::Future(self.admit.start(routed, Via::Http1)), Turn::default()));
                 return;
             }
             let turn = if self.calls.is_empty() { Turn::default() } else { Turn::pending() };
-            let mut call = MaybeDone::Future(self.admit.begin(routed, Via::Pipelined(turn.clone())));
+            let mut call = MaybeDone::Future(self.admit.start(routed, Via::Pipelined(turn.clone())));
             let _begun = Pin::new(&mut call).poll(cx);
-            let may_go_on = is_in_line(&call) && self.calls.len() + 1 < AT_ONCE;
+            let may_go_on = is_sequenced(&call) && self.calls.len() + 1 < AT_ONCE;
             self.calls.push((call, turn));
             if may_go_on
-                && let Next::Call(routed, bytes) = self.next()
+                && let Next::Request(routed, bytes) = self.next()
                 && may_overlap(&routed, bytes)
             {
                 next = Some((routed, bytes));
@@ -226,7 +226,7 @@ impl FastPath<'_> {
                 turn.give();
             }
             // The others wait for their turn.
-            if is_first || is_in_line(call) {
+            if is_first || is_sequenced(call) {
                 is_first &= Pin::new(call).poll(cx).is_ready();
             }
             ready += usize::from(is_first);

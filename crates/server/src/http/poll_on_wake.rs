@@ -14,7 +14,7 @@ use pin_project_lite::pin_project;
 pin_project! {
     /// Polls a future only after it was woken itself. Otherwise, each request would look at all timers and signals of its
     /// connection, and take their locks.
-    pub(crate) struct Rarely<F> {
+    pub(crate) struct PollOnWake<F> {
         #[pin]
         future: F,
         alarm: Option<Arc<Alarm>>,
@@ -33,13 +33,13 @@ impl Wake for Alarm {
     }
 }
 
-impl<F> Rarely<F> {
+impl<F> PollOnWake<F> {
     pub(crate) fn new(future: F) -> Self {
         Self { future, alarm: None }
     }
 }
 
-impl<F: Future> Future for Rarely<F> {
+impl<F: Future> Future for PollOnWake<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
@@ -62,7 +62,7 @@ mod tests {
     #[tokio::test]
     async fn only_its_own_wake_counts() {
         let (polls, (sender, mut receiver)) = (Cell::new(0), tokio::sync::oneshot::channel());
-        let rare = Rarely::new(poll_fn(|cx| {
+        let rare = PollOnWake::new(poll_fn(|cx| {
             polls.set(polls.get() + 1);
             Pin::new(&mut receiver).poll(cx)
         }));

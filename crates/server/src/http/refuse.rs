@@ -12,7 +12,7 @@ const REQUEST_BYTES: u64 = 1024 * 1024;
 /// Answers with a problem, and closes the connection.
 pub(crate) async fn refuse(stream: impl AsyncRead + AsyncWrite, problem: &Problem) -> io::Result<()> {
     let mut stream = std::pin::pin!(stream);
-    stream.write_all(answer(problem).as_bytes()).await?;
+    stream.write_all(response_text(problem).as_bytes()).await?;
     close_after_read(stream).await
 }
 
@@ -26,7 +26,7 @@ pub(crate) async fn close_after_read(stream: impl AsyncRead + AsyncWrite) -> io:
 }
 
 /// The same as text, for HTTP/1.1.
-pub(crate) fn answer(problem: &Problem) -> String {
+pub(crate) fn response_text(problem: &Problem) -> String {
     let body = serde_json::to_string(problem).unwrap_or_default();
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
     let retry_after = problem.facts.retry_after_ms.map(|ms| format!("retry-after: {}\r\n", ms.div_ceil(1000)));

@@ -45,7 +45,7 @@ impl Socket {
     fn note<T>(&self, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         match &written {
             Poll::Pending => self.activity.write_is_stuck(),
-            Poll::Ready(_) => self.activity.write_goes_on(),
+            Poll::Ready(_) => self.activity.write_resumed(),
         }
         written
     }

@@ -55,10 +55,10 @@ pub(crate) struct Metrics {
     /// The series for the status 200 of each row. To look them up by their labels would take longer than to apply a command.
     of_rows: Box<[OnceLock<(Counter, Histogram)>]>,
     pub(crate) in_flight: Gauge,
-    pub(crate) short_way_requests: Counter,
+    pub(crate) fast_path_requests: Counter,
     long_polls: Gauge,
     pub(crate) connections: Gauge,
-    most_connections: Gauge,
+    max_connections: Gauge,
     pub(crate) connections_refused: Counter,
     pub(crate) connections_timed_out: Counter,
     pub(crate) requests_refused: Counter,
@@ -93,11 +93,11 @@ impl Metrics {
             long_polls.clone(),
         );
         registry.register("http_connections", "Open connections", connections.clone());
-        let most_connections = Gauge::default();
+        let max_connections = Gauge::default();
         registry.register(
             "http_connections_limit",
             "Connections that can be open, by max_connections and the limit on open files",
-            most_connections.clone(),
+            max_connections.clone(),
         );
         registry.register(
             "http_connections_refused",
@@ -121,7 +121,7 @@ impl Metrics {
             counter(&mut registry, "http_requests_refused", "Requests answered 503 because too many were in progress");
         Self {
             of_rows: (0..endpoints).map(|_| OnceLock::new()).collect(),
-            short_way_requests: counter(
+            fast_path_requests: counter(
                 &mut registry,
                 "http_short_way_requests",
                 "Plain requests served without hyper",
@@ -132,7 +132,7 @@ impl Metrics {
             in_flight,
             long_polls,
             connections,
-            most_connections,
+            max_connections,
             connections_refused: refused,
             connections_timed_out: timed_out,
             requests_refused: shed,
@@ -165,8 +165,8 @@ impl Metrics {
     }
 
     /// Says how many connections can be open.
-    pub(crate) fn set_most_connections(&self, connections: usize) {
-        self.most_connections.set(i64::try_from(connections).unwrap_or(i64::MAX));
+    pub(crate) fn set_max_connections(&self, connections: usize) {
+        self.max_connections.set(i64::try_from(connections).unwrap_or(i64::MAX));
     }
 
     /// Counts a waiting call until the guard is dropped.

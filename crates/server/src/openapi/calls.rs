@@ -97,7 +97,7 @@ const HOLDING: &str = "((item|hold):[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|lo
 
 fn add_headers(operation: &mut Value, endpoint: &Endpoint, may_wait: bool) {
     let mut added = Vec::new();
-    if !endpoint.effect.is_read() && endpoint.effect != Effect::Carries {
+    if !endpoint.effect.is_read() && endpoint.effect != Effect::Batches {
         added.push(json!({
             "name": "Idempotency-Key", "in": "header", "required": false,
             "description": "The same as `request_id`: a repeat with the same id gets the recorded answer.",

@@ -13,7 +13,7 @@ const SCRIPT: &str = include_str!("reference.js");
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 
 /// One call of the document.
-struct Call<'a> {
+struct Operation<'a> {
     path: &'a str,
     method: &'static str,
     operation: &'a Value,
@@ -44,18 +44,18 @@ pub(super) fn body(document: &Value) -> String {
     out
 }
 
-fn calls(document: &Value) -> Vec<Call<'_>> {
+fn calls(document: &Value) -> Vec<Operation<'_>> {
     let paths = document["paths"].as_object().into_iter().flatten();
     let calls = paths.flat_map(|(path, item)| {
         METHODS.into_iter().filter_map(move |method| {
             let operation = item.get(method)?;
-            Some(Call { path, method, operation })
+            Some(Operation { path, method, operation })
         })
     });
     calls.collect()
 }
 
-fn navigation(out: &mut String, tag: &str, calls: &[Call<'_>]) {
+fn navigation(out: &mut String, tag: &str, calls: &[Operation<'_>]) {
     let _written = write!(out, "<a href=\"#tag-{tag}\"><b>{tag}</b></a><ul>");
     for call in calls.iter().filter(|call| call.has_tag(tag)) {
         let (id, summary) = (field(call.operation, "operationId"), escape(field(call.operation, "summary")));
@@ -64,7 +64,7 @@ fn navigation(out: &mut String, tag: &str, calls: &[Call<'_>]) {
     out.push_str("</ul>");
 }
 
-impl Call<'_> {
+impl Operation<'_> {
     fn has_tag(&self, tag: &str) -> bool {
         self.operation["tags"].as_array().is_some_and(|tags| tags.iter().any(|one| one == tag))
     }

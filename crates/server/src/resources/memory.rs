@@ -20,32 +20,32 @@ const PART: u64 = 80;
 #[derive(Debug)]
 pub(crate) struct Memory {
     /// `u64::MAX` if the system does not tell how much there is.
-    most: AtomicU64,
+    max: AtomicU64,
     is_full: AtomicBool,
 }
 
 impl Memory {
     /// `most` is in bytes. With 0, it is a part of the memory that this process can have.
-    pub(crate) fn new(most: u64) -> Self {
-        let memory = Self { most: AtomicU64::default(), is_full: AtomicBool::new(false) };
-        memory.limit_to(most);
+    pub(crate) fn new(max: u64) -> Self {
+        let memory = Self { max: AtomicU64::default(), is_full: AtomicBool::new(false) };
+        memory.limit_to(max);
         memory
     }
 
     /// Changes the limit. It means the same as for [`Self::new`].
-    pub(crate) fn limit_to(&self, most: u64) {
+    pub(crate) fn limit_to(&self, max: u64) {
         let by_default = || os::available_memory().map_or(u64::MAX, |bytes| bytes / 100 * PART);
-        self.most.store(if most > 0 { most } else { by_default() }, Ordering::Relaxed);
+        self.max.store(if max > 0 { max } else { by_default() }, Ordering::Relaxed);
     }
 
     /// Never completes.
     pub(crate) async fn watch(&self) {
         loop {
-            let most = self.most.load(Ordering::Relaxed);
-            let is_full = os::resident_memory().is_some_and(|bytes| bytes > most);
+            let max = self.max.load(Ordering::Relaxed);
+            let is_full = os::resident_memory().is_some_and(|bytes| bytes > max);
             if is_full != self.is_full.swap(is_full, Ordering::Relaxed) {
                 match is_full {
-                    true => tracing::error!(bytes = most, "the memory limit is reached, so nothing more can be stored"),
+                    true => tracing::error!(bytes = max, "the memory limit is reached, so nothing more can be stored"),
                     false => tracing::info!("memory is available again"),
                 }
             }

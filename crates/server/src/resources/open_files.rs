@@ -9,30 +9,30 @@
 use crate::os;
 
 /// For new files of the log, snapshots, backups, the keys of issuers, and answers to connections that are refused.
-const KEPT_FREE: usize = 128;
+const RESERVED: usize = 128;
 /// For the connections to and from other nodes. Each node needs up to eight.
-const KEPT_FREE_FOR_NODES: usize = 256;
+const RESERVED_FOR_NODES: usize = 256;
 
 /// How many connections the limit of the system allows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenFiles {
     /// The limit.
-    most: usize,
+    max: usize,
     for_connections: usize,
 }
 
 impl OpenFiles {
     /// To be called when the server has opened its other files.
     pub(crate) fn now(has_other_nodes: bool) -> Self {
-        let most = os::open_files_limit().map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-        Self::new(most, os::open_files().unwrap_or(0), has_other_nodes)
+        let max = os::open_files_limit().map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        Self::new(max, os::open_files().unwrap_or(0), has_other_nodes)
     }
 
-    fn new(most: usize, open: usize, has_other_nodes: bool) -> Self {
-        let kept_free = KEPT_FREE + if has_other_nodes { KEPT_FREE_FOR_NODES } else { 0 };
+    fn new(max: usize, open: usize, has_other_nodes: bool) -> Self {
+        let reserved = RESERVED + if has_other_nodes { RESERVED_FOR_NODES } else { 0 };
         // Even with a tiny limit, there are some connections.
-        let for_connections = most.saturating_sub(open + kept_free).max(most / 4);
-        Self { most, for_connections }
+        let for_connections = max.saturating_sub(open + reserved).max(max / 4);
+        Self { max, for_connections }
     }
 
     /// How many connections there can be if the settings allow so many.
@@ -44,7 +44,7 @@ impl OpenFiles {
     pub(crate) fn name_of_limit(&self, max_connections: usize) -> String {
         match max_connections <= self.for_connections {
             true => format!("max_connections = {max_connections}"),
-            false => format!("{} open files, by `ulimit -n` or LimitNOFILE", self.most),
+            false => format!("{} open files, by `ulimit -n` or LimitNOFILE", self.max),
         }
     }
 }
@@ -62,10 +62,10 @@ mod tests {
     }
 
     #[test]
-    fn the_other_files_of_the_server_have_room() {
+    fn files_are_reserved_for_the_server() {
         assert_eq!(OpenFiles::new(1024, 24, true).for_connections, 616);
         assert_eq!(OpenFiles::new(100, 24, true).for_connections, 25, "there are always some connections");
         let files = OpenFiles::now(false);
-        assert!(files.for_connections < files.most && os::open_files().is_some_and(|open| open > 2), "{files:?}");
+        assert!(files.for_connections < files.max && os::open_files().is_some_and(|open| open > 2), "{files:?}");
     }
 }

@@ -18,11 +18,11 @@ use willow_node::{AccessChanged, GroupId};
 
 use crate::{
     access::{AccessManage, Allowed, InCluster, Nothing},
-    auth::Who,
+    auth::Principal,
     caller::Caller,
     convert::{self, access as to, refusal},
     extract::{Args, Body},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
 };
 
 /// How long a token is valid, unless its identity is an administrator.
@@ -30,7 +30,7 @@ const TOKEN_MS: u64 = 90 * 24 * 3600 * 1000;
 /// How long an old token stays valid after there is a new one.
 const OLD_TOKEN_MS: u64 = 3600 * 1000;
 
-pub(crate) async fn list_access(app: Allowed<AccessManage, InCluster>, _: Caller) -> Answer {
+pub(crate) async fn list_access(app: Allowed<AccessManage, InCluster>, _: Caller) -> HandlerResult {
     let identities = app.backend.identities_with_uses();
     Ok(reply::json(&to::list(&app.backend.directory(), &identities, app.backend.now_ms())))
 }
@@ -38,23 +38,24 @@ pub(crate) async fn list_access(app: Allowed<AccessManage, InCluster>, _: Caller
 pub(crate) async fn create_identity(
     app: Allowed<AccessManage, InCluster>,
     body: Body<CreateIdentityRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request = body.value;
     let grants = to::grants(request.grants)?;
-    check_grants(&app.who, &grants)?;
+    check_grants(&app.principal, &grants)?;
     let proofs = to::proofs(request.certificates, request.claims)?;
     if !proofs.is_empty() {
-        check_administrator(&app.who)?;
+        check_administrator(&app.principal)?;
     }
     let has_token = proofs.is_empty() || request.token_expires_in_ms.is_some();
     let token = if has_token { Some(app.new_token(&body.caller).await?) } else { None };
     let stored = token.as_deref().map(|token| stored(token, request.token_expires_in_ms, &grants));
     let quotas = request.quotas.map(to::quotas).transpose()?.unwrap_or_default();
-    check_quotas(&app.who, quotas)?;
+    check_quotas(&app.principal, quotas)?;
     let name = request.name.as_str().into();
     let granted = texts(&grants);
-    let is_first = app.who.right().is_none();
-    let create = CreateIdentity { name, grants, proofs, token: stored, quotas, by: app.who.name().into(), is_first };
+    let is_first = app.principal.right().is_none();
+    let create =
+        CreateIdentity { name, grants, proofs, token: stored, quotas, by: app.principal.name().into(), is_first };
     changed(&app, Command::Create(create), &body.caller).await?;
     let about = format!("{}: {granted}", request.name);
     Ok(reply::noted(reply::json_with(StatusCode::CREATED, &IdentityWithToken { name: request.name, token }), about))
@@ -64,25 +65,25 @@ pub(crate) async fn update_identity(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     body: Body<UpdateIdentityRequest>,
-) -> Answer {
+) -> HandlerResult {
     let known = find(&app, &name)?;
-    check_grants(&app.who, &known.grants)?;
+    check_grants(&app.principal, &known.grants)?;
     let UpdateIdentityRequest { grants, certificates, claims, revoke_tokens, quotas } = body.value;
     let grants = grants.map(to::grants).transpose()?;
-    check_grants(&app.who, grants.as_deref().unwrap_or_default())?;
+    check_grants(&app.principal, grants.as_deref().unwrap_or_default())?;
     let other_proofs = if certificates.is_some() || claims.is_some() {
-        check_administrator(&app.who)?;
+        check_administrator(&app.principal)?;
         let now = to::identity(&known, app.backend.now_ms());
         Some(to::proofs(certificates.unwrap_or(now.certificates), claims.unwrap_or(now.claims))?)
     } else {
         None
     };
-    if quotas.is_some() && known.name.as_ref() == app.who.name() {
-        check_administrator(&app.who)?;
+    if quotas.is_some() && known.name.as_ref() == app.principal.name() {
+        check_administrator(&app.principal)?;
     }
     let quotas: Option<Quotas> = quotas.map(to::quotas).transpose()?;
-    quotas.map_or(Ok(()), |quotas| check_quotas(&app.who, quotas))?;
-    let (name, by) = (name.into(), app.who.name().into());
+    quotas.map_or(Ok(()), |quotas| check_quotas(&app.principal, quotas))?;
+    let (name, by) = (name.into(), app.principal.name().into());
     let update = UpdateIdentity { name, grants, other_proofs, revoke_tokens, quotas, by };
     let AccessChanged { identity, pending } = changed(&app, Command::Update(update), &body.caller).await?;
     let identity = identity.ok_or_else(|| Failure::unexpected(&"no identity after a change"))?;
@@ -94,8 +95,8 @@ pub(crate) async fn delete_identity(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     caller: Caller,
-) -> Answer {
-    check_grants(&app.who, &find(&app, &name)?.grants)?;
+) -> HandlerResult {
+    check_grants(&app.principal, &find(&app, &name)?.grants)?;
     let deleted = changed(&app, Command::Delete { name: name.into() }, &caller).await?;
     Ok(reply::json(&DeletedIdentity { pending_groups: groups(deleted.pending) }))
 }
@@ -104,16 +105,16 @@ pub(crate) async fn create_token(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     body: Body<CreateTokenRequest>,
-) -> Answer {
+) -> HandlerResult {
     let known = find(&app, &name)?;
-    check_grants(&app.who, &known.grants)?;
+    check_grants(&app.principal, &known.grants)?;
     let CreateTokenRequest { expires_in_ms, old_expires_in_ms } = body.value;
     let token = app.new_token(&body.caller).await?;
     let add = Command::AddToken {
         name: known.name.clone(),
         token: stored(&token, expires_in_ms, &known.grants),
         others_end_in_ms: old_expires_in_ms.unwrap_or(OLD_TOKEN_MS),
-        by: app.who.name().into(),
+        by: app.principal.name().into(),
     };
     changed(&app, add, &body.caller).await?;
     Ok(reply::json_with(StatusCode::CREATED, &IdentityWithToken { name, token: Some(token) }))
@@ -123,8 +124,8 @@ pub(crate) async fn put_issuer(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     body: Body<PutIssuerRequest>,
-) -> Answer {
-    check_administrator(&app.who)?;
+) -> HandlerResult {
+    check_administrator(&app.principal)?;
     changed(&app, Command::PutIssuer(to::issuer(name, body.value)?), &body.caller).await?;
     Ok(reply::json(&DoneReply {}))
 }
@@ -133,26 +134,26 @@ pub(crate) async fn delete_issuer(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     caller: Caller,
-) -> Answer {
-    check_administrator(&app.who)?;
+) -> HandlerResult {
+    check_administrator(&app.principal)?;
     changed(&app, Command::DeleteIssuer { name: name.into() }, &caller).await?;
     Ok(reply::json(&DoneReply {}))
 }
 
-pub(crate) async fn can(app: Allowed<Nothing, InCluster>, body: Body<CanRequest>) -> Answer {
+pub(crate) async fn can(app: Allowed<Nothing, InCluster>, body: Body<CanRequest>) -> HandlerResult {
     let CanRequest { identity, permission, space, queue, key_values } = body.value;
     let permission = to::permission(&permission, "permission")?;
     let key_values = convert::some_key_values(key_values.as_ref(), Origin::Pattern, "key_values")?;
-    let who = match identity {
-        Some(name) if name != app.who.name() => {
-            app.who.check(Some(Permission::AccessManage), None)?;
-            Who::Identity(find(&app, &name)?)
+    let principal = match identity {
+        Some(name) if name != app.principal.name() => {
+            app.principal.check(Some(Permission::AccessManage), None)?;
+            Principal::Identity(find(&app, &name)?)
         }
-        _ => app.who.clone(),
+        _ => app.principal.clone(),
     };
     let space = space.as_deref().unwrap_or(willow_core::space_list::DEFAULT_NAME);
     let space = (!permission.is_for_cluster()).then_some(space);
-    let mut scope = who.scope(permission, space);
+    let mut scope = principal.scope(permission, space);
     if let Some(queue) = queue {
         scope = scope.of_queue(&Selector::Name(queue.into()));
     }
@@ -160,22 +161,24 @@ pub(crate) async fn can(app: Allowed<Nothing, InCluster>, body: Body<CanRequest>
         Some(key_values) => scope.contains(key_values),
         None => !scope.is_nothing(),
     };
-    let grants: Vec<&Grant> = match &who {
-        Who::Identity(identity) => identity.grants.iter().filter(|grant| grant.is_about(permission, space)).collect(),
-        Who::Anybody | Who::Stranger => Vec::new(),
+    let grants: Vec<&Grant> = match &principal {
+        Principal::Identity(identity) => {
+            identity.grants.iter().filter(|grant| grant.is_about(permission, space)).collect()
+        }
+        Principal::Unrestricted | Principal::Anonymous => Vec::new(),
     };
-    let reason = match (&who, allowed, &scope) {
-        (Who::Identity(_), true, Scope::Limited(_)) if key_values.is_none() && !scope.condition().is_all() => {
+    let reason = match (&principal, allowed, &scope) {
+        (Principal::Identity(_), true, Scope::Limited(_)) if key_values.is_none() && !scope.condition().is_all() => {
             format!("allowed where {}", scope.condition())
         }
-        (Who::Identity(_), true, _) => format!("a grant allows it: {}", texts(grants.iter().copied())),
-        (Who::Identity(_), false, _) if grants.is_empty() => format!("no grant has {}", permission.as_str()),
-        (Who::Identity(_), false, _) => {
+        (Principal::Identity(_), true, _) => format!("a grant allows it: {}", texts(grants.iter().copied())),
+        (Principal::Identity(_), false, _) if grants.is_empty() => format!("no grant has {}", permission.as_str()),
+        (Principal::Identity(_), false, _) => {
             format!("the grants with this permission are about other resources: {}", texts(grants.iter().copied()))
         }
         _ => "access control is off, so every request is allowed".to_owned(),
     };
-    let identity = who.name().to_owned();
+    let identity = principal.name().to_owned();
     Ok(reply::json(&CanReply { identity, allowed, reason, grants: grants.into_iter().map(to::shown).collect() }))
 }
 
@@ -185,8 +188,8 @@ fn find(app: &InCluster, name: &str) -> Result<std::sync::Arc<access::Identity>,
 }
 
 /// Nobody can give, or take away, more than they have.
-fn check_grants(who: &Who, grants: &[Grant]) -> Result<(), Failure> {
-    let Who::Identity(own) = who else { return Ok(()) };
+fn check_grants(principal: &Principal, grants: &[Grant]) -> Result<(), Failure> {
+    let Principal::Identity(own) = principal else { return Ok(()) };
     match grants.iter().find_map(|grant| Grant::exceeds(grant, &own.grants)) {
         None => Ok(()),
         Some(permission) => {
@@ -197,8 +200,8 @@ fn check_grants(who: &Who, grants: &[Grant]) -> Result<(), Failure> {
 }
 
 /// Otherwise, somebody could get around a quota with a second identity.
-fn check_quotas(who: &Who, given: Quotas) -> Result<(), Failure> {
-    let Who::Identity(own) = who else { return Ok(()) };
+fn check_quotas(principal: &Principal, given: Quotas) -> Result<(), Failure> {
+    let Principal::Identity(own) = principal else { return Ok(()) };
     let is_within =
         |given: Option<u32>, own: Option<u32>| own.is_none_or(|own| given.is_some_and(|given| given <= own));
     if is_within(given.calls_per_second, own.quotas.calls_per_second)
@@ -219,8 +222,8 @@ fn groups(pending: Vec<GroupId>) -> Vec<u32> {
 }
 
 /// Whoever decides how others prove who they are could become each of them.
-pub(super) fn check_administrator(who: &Who) -> Result<(), Failure> {
-    check_grants(who, &[Grant::everything()])
+pub(super) fn check_administrator(principal: &Principal) -> Result<(), Failure> {
+    check_grants(principal, &[Grant::everything()])
 }
 
 /// What is stored of the token of an identity with these grants.
@@ -230,6 +233,6 @@ fn stored(token: &str, expires_in_ms: Option<u64>, grants: &[Grant]) -> NewToken
 }
 
 pub(super) async fn changed(app: &InCluster, command: Command, caller: &Caller) -> Result<AccessChanged, Failure> {
-    let changed = app.backend.change_access(command, app.who.right(), caller.request_id).await;
+    let changed = app.backend.change_access(command, app.principal.right(), caller.request_id).await;
     Ok(changed.map_err(|error| refusal::propose_error(error, caller.request_id.is_some()))?)
 }

@@ -13,16 +13,16 @@ use willow_api::{
 
 use crate::{
     access::{Allowed, Nothing},
-    auth::HELD_BACK,
+    auth::REJECTION_DELAY,
     convert,
     extract::{BatchRequest, Body},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
 };
 
 /// How many calls of one request are served at the same time.
-const AT_ONCE: usize = 128;
+const MAX_CONCURRENT: usize = 128;
 
-pub(crate) async fn send_calls(_: Allowed<Nothing>, batch: BatchRequest, body: Body<CallsRequest>) -> Answer {
+pub(crate) async fn send_calls(_: Allowed<Nothing>, batch: BatchRequest, body: Body<CallsRequest>) -> HandlerResult {
     let Body { value: CallsRequest { calls }, caller } = body;
     if !(1..=MAX_CALLS).contains(&calls.len()) {
         return Err(convert::out_of_bounds("calls", &format!("1 to {MAX_CALLS} calls")));
@@ -32,12 +32,12 @@ pub(crate) async fn send_calls(_: Allowed<Nothing>, batch: BatchRequest, body: B
         return Err(Problem::new(ErrorCode::InvalidParameter, detail).at("Idempotency-Key").into());
     }
     // They must not use up a quota only because they came together.
-    let quota = caller.who.quotas().calls_at_once.and_then(|most| usize::try_from(most).ok());
-    let at_once = quota.unwrap_or(AT_ONCE).clamp(1, AT_ONCE);
-    let answers = futures_util::stream::iter(calls).map(|call| answer(&batch, call)).buffered(at_once);
+    let quota = caller.principal.quotas().calls_at_once.and_then(|most| usize::try_from(most).ok());
+    let concurrency = quota.unwrap_or(MAX_CONCURRENT).clamp(1, MAX_CONCURRENT);
+    let answers = futures_util::stream::iter(calls).map(|call| answer(&batch, call)).buffered(concurrency);
     let answers: Vec<InnerAnswer> = answers.collect::<Vec<_>>().await.into_iter().collect::<Result<_, _>>()?;
     if answers.iter().all(|answer| answer.status == ErrorCode::QuotaReached.status()) {
-        tokio::time::sleep(HELD_BACK).await;
+        tokio::time::sleep(REJECTION_DELAY).await;
     }
     Ok(reply::json(&CallsReply { answers }))
 }

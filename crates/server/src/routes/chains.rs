@@ -8,7 +8,7 @@ use crate::{
     access::{self, Allowed},
     convert,
     extract::{Args, Named, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     views::chains::{deadlocks, seen},
 };
 
@@ -16,7 +16,7 @@ pub(crate) async fn get_item_chain(
     app: Allowed<access::QueuesRead>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let chain = app.read(GetItemChain { queue, item }, params.consistency).await?;
     Ok(reply::json(&seen(&app, convert::chain::chain(chain)).await?))
 }
@@ -25,7 +25,7 @@ pub(crate) async fn get_lock_chain(
     app: Allowed<access::LocksRead>,
     Args(lock): Args<Id>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let chain = app.read(GetLockChain { lock }, params.consistency).await?;
     Ok(reply::json(&seen(&app, convert::chain::chain(chain)).await?))
 }
@@ -33,6 +33,6 @@ pub(crate) async fn get_lock_chain(
 pub(crate) async fn list_deadlocks(
     app: Allowed<access::Nothing>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     Ok(reply::json(&deadlocks(&app, params.consistency).await?))
 }

@@ -18,7 +18,7 @@ use crate::{
     caller::Caller,
     convert::changes as to,
     extract::{Body, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     space::InSpace,
 };
 
@@ -29,7 +29,7 @@ pub(crate) async fn query_changes(
     app: Allowed<Nothing>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryChangesRequest>,
-) -> Answer {
+) -> HandlerResult {
     let mut query = to::query(body.value)?;
     let limit = query.limit as usize;
     let sight = Sight::of(&app);

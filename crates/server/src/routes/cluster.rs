@@ -18,7 +18,7 @@ use crate::{
     caller::Caller,
     convert::{self, refusal},
     extract::{self, Args, Commas, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
 /// A call without query parameters.
@@ -26,7 +26,7 @@ use crate::{
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoParams {}
 
-pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Parameters<NoParams>) -> Answer {
+pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Parameters<NoParams>) -> HandlerResult {
     let mut status = app.backend.status().await.map_err(refusal::read_error)?;
     // A node that is out of service has no data to speak of, but must say what is wrong.
     let SpaceView { revision, waiting } = match app.backend.outage() {
@@ -47,7 +47,11 @@ pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Paramet
     }))
 }
 
-pub(crate) async fn remove_node(app: Allowed<ClusterManage, InCluster>, Args(node): Args<u64>, _: Caller) -> Answer {
+pub(crate) async fn remove_node(
+    app: Allowed<ClusterManage, InCluster>,
+    Args(node): Args<u64>,
+    _: Caller,
+) -> HandlerResult {
     // Removing it twice is removing it once: the id of the request is not needed.
     let state = app.backend.remove_node(NodeId(node)).await.map_err(refusal::cluster_error)?;
     Ok(reply::json_with(StatusCode::ACCEPTED, &LeavingReply { node, state }))
@@ -57,7 +61,7 @@ pub(crate) async fn transfer_leader(
     app: Allowed<ClusterManage, InCluster>,
     Args(group): Args<u32>,
     body: extract::Body<TransferLeaderRequest>,
-) -> Answer {
+) -> HandlerResult {
     let (id, group) = (group, GroupId(group));
     let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
     // Group 1 has the space `default`.
@@ -91,7 +95,7 @@ pub(crate) async fn backup_cluster(
     app: Allowed<ClusterBackup, InCluster>,
     Parameters(params): Parameters<BackupParams>,
     _: Caller,
-) -> Answer {
+) -> HandlerResult {
     let backup = app.backend.backup(params.spaces.0).await.map_err(refusal::backup_error)?;
     let parts = futures_util::stream::try_unfold(backup, |mut backup| async move {
         // An error ends the connection, so that the client sees that the file is not whole.

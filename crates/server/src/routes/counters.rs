@@ -24,12 +24,16 @@ use crate::{
     access::{Allowed, LimitsManage, LimitsRead, LimitsUse},
     convert::{self, limiter as to},
     extract::{Args, Body, Parameters, Within},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     space::InSpaces,
-    views::chains::with_circle,
+    views::chains::with_deadlock,
 };
 
-pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, within: Within, body: Body<IncrementRequest>) -> Answer {
+pub(crate) async fn increment_counter(
+    app: Allowed<LimitsUse>,
+    within: Within,
+    body: Body<IncrementRequest>,
+) -> HandlerResult {
     let request = body.value;
     let increment = Increment {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
@@ -41,13 +45,13 @@ pub(crate) async fn increment_counter(app: Allowed<LimitsUse>, within: Within, b
     };
     let mut incremented = match app.propose(increment, body.caller).await {
         Ok(incremented) => incremented,
-        Err(failure) => return Err(Box::pin(with_circle(&app, failure)).await),
+        Err(failure) => return Err(Box::pin(with_deadlock(&app, failure)).await),
     };
     app.hide_rules(&mut incremented.shadow_denied_by, |limit| Some(limit.rule)).await?;
     Ok(reply::json(&to::incremented(incremented)))
 }
 
-pub(crate) async fn decrement_counter(app: Allowed<LimitsUse>, body: Body<DecrementRequest>) -> Answer {
+pub(crate) async fn decrement_counter(app: Allowed<LimitsUse>, body: Body<DecrementRequest>) -> HandlerResult {
     let request = body.value;
     let decrement = Decrement {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
@@ -57,7 +61,7 @@ pub(crate) async fn decrement_counter(app: Allowed<LimitsUse>, body: Body<Decrem
     Ok(reply::json(&to::counter(view)))
 }
 
-pub(crate) async fn set_counter(app: Allowed<LimitsManage>, body: Body<SetCounterRequest>) -> Answer {
+pub(crate) async fn set_counter(app: Allowed<LimitsManage>, body: Body<SetCounterRequest>) -> HandlerResult {
     let request = body.value;
     let set = SetCounter {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
@@ -72,7 +76,7 @@ pub(crate) async fn query_counters(
     app: Allowed<LimitsRead, InSpaces>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let counters =
         app.query::<QueryCounters>(convert::query(&body.value, &fields::COUNTERS)?, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), counters, |(space, view)| Counter { space, ..to::counter(view) }))
@@ -82,7 +86,7 @@ pub(crate) async fn get_counter(
     app: Allowed<LimitsRead>,
     Args(counter): Args<Id>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let view = app.read(GetCounter { counter }, params.consistency).await?;
     Ok(reply::json(&to::counter(view)))
 }
@@ -91,7 +95,7 @@ pub(crate) async fn query_buckets(
     app: Allowed<LimitsRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query_without_cursor(&body.value, &fields::BUCKETS)?;
     let buckets = app.read(QueryBuckets { query, of_rules: Filter::all() }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), buckets, to::bucket))
@@ -101,19 +105,19 @@ pub(crate) async fn query_holds(
     app: Allowed<LimitsRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query_without_cursor(&body.value, &fields::HOLDS)?;
     let holds = app.read(QueryHolds { query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), holds, to::listed_hold))
 }
 
-pub(crate) async fn heartbeat_hold(app: Allowed<LimitsUse>, body: Body<HeartbeatHoldRequest>) -> Answer {
+pub(crate) async fn heartbeat_hold(app: Allowed<LimitsUse>, body: Body<HeartbeatHoldRequest>) -> HandlerResult {
     let heartbeat = HeartbeatHold { hold: body.value.hold, ttl_ms: body.value.ttl_ms };
     let renewal = app.propose(heartbeat, body.caller).await?;
     Ok(reply::json(&convert::limiter::renewed(renewal)))
 }
 
-pub(crate) async fn release_hold(app: Allowed<LimitsUse>, body: Body<ReleaseHoldRequest>) -> Answer {
+pub(crate) async fn release_hold(app: Allowed<LimitsUse>, body: Body<ReleaseHoldRequest>) -> HandlerResult {
     let amount = app.propose(ReleaseHold { hold: body.value.hold }, body.caller).await?;
     Ok(reply::json(&ReleaseHoldReply { amount }))
 }
@@ -122,7 +126,7 @@ pub(crate) async fn explain_limits(
     app: Allowed<LimitsRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<ExplainRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request = body.value;
     let key_values = convert::key_values(&request.key_values, Origin::Probe, "key_values")?;
     let amount = request.amount.unwrap_or(1);

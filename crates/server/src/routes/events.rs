@@ -6,7 +6,7 @@ use serde::Deserialize;
 use crate::{
     access::{Allowed, Credentials, LocksRead, QueuesRead},
     extract::{Args, Named, Parameters},
-    reply::Answer,
+    reply::HandlerResult,
     views::follow::{self, Items, Locks},
 };
 
@@ -30,7 +30,7 @@ pub(crate) async fn follow_locks(
     Parameters(params): Parameters<StreamParams>,
     headers: HeaderMap,
     credentials: Credentials,
-) -> Answer {
+) -> HandlerResult {
     let query = follow::query(&params.query)?;
     follow::stream(Locks, (*app).clone(), (query, params.timeout_ms), (&headers, credentials)).await
 }
@@ -41,7 +41,7 @@ pub(crate) async fn follow_items(
     Parameters(params): Parameters<StreamParams>,
     headers: HeaderMap,
     credentials: Credentials,
-) -> Answer {
+) -> HandlerResult {
     let query = follow::query(&params.query)?;
     follow::stream(Items(queue), (*app).clone(), (query, params.timeout_ms), (&headers, credentials)).await
 }

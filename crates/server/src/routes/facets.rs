@@ -9,11 +9,17 @@ use crate::{
     access::{Allowed, LimitsRead, LocksRead, QueuesRead},
     convert::{self, facets as to},
     extract::{Args, Body, Named, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     space::InSpace,
 };
 
-async fn answer(app: &InSpace, of: FacetsOf, body: Body<FacetsRequest>, fields: &Fields, params: ReadParams) -> Answer {
+async fn answer(
+    app: &InSpace,
+    of: FacetsOf,
+    body: Body<FacetsRequest>,
+    fields: &Fields,
+    params: ReadParams,
+) -> HandlerResult {
     let find = to::find(of, body.value, fields)?;
     // If the server ends, the read fails anyway.
     let _turn = app.facet_turns.acquire().await;
@@ -25,7 +31,7 @@ pub(crate) async fn find_lock_facets(
     app: Allowed<LocksRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::Locks, body, &fields::LOCKS, params).await
 }
 
@@ -33,7 +39,7 @@ pub(crate) async fn find_rule_facets(
     app: Allowed<LimitsRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::Rules, body, &convert::RULES, params).await
 }
 
@@ -41,7 +47,7 @@ pub(crate) async fn find_counter_facets(
     app: Allowed<LimitsRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::Counters, body, &fields::COUNTERS, params).await
 }
 
@@ -49,7 +55,7 @@ pub(crate) async fn find_queue_facets(
     app: Allowed<QueuesRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::Queues, body, &fields::QUEUES, params).await
 }
 
@@ -58,7 +64,7 @@ pub(crate) async fn find_channel_facets(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::Channels(queue), body, &fields::CHANNELS, params).await
 }
 
@@ -67,7 +73,7 @@ pub(crate) async fn find_item_facets(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::Items(queue), body, &fields::ITEMS, params).await
 }
 
@@ -76,6 +82,6 @@ pub(crate) async fn find_dead_letter_facets(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
-) -> Answer {
+) -> HandlerResult {
     answer(&app, FacetsOf::DeadLetters(queue), body, &fields::DEAD_LETTERS, params).await
 }

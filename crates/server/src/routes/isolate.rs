@@ -23,7 +23,7 @@ use crate::{
     app::App,
     convert::{invalid, refusal, space as to},
     extract::{Args, Body, Named},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     space::InSpace,
 };
 
@@ -37,7 +37,7 @@ fn check_nodes(nodes: &[u64]) -> Result<Vec<NodeId>, Failure> {
     Ok(nodes.iter().copied().map(NodeId).collect())
 }
 
-async fn moves(app: &App, isolated: Result<SpaceRecord, ProposeError>, request_id: Option<RequestId>) -> Answer {
+async fn moves(app: &App, isolated: Result<SpaceRecord, ProposeError>, request_id: Option<RequestId>) -> HandlerResult {
     let isolated = isolated.map_err(|error| refusal::propose_error(error, request_id.is_some()))?;
     let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
     Ok(reply::json_with(StatusCode::ACCEPTED, &to::space(isolated, &spaces)))
@@ -47,7 +47,7 @@ pub(crate) async fn isolate_space(
     app: Allowed<SpacesManage, InCluster>,
     Args(name): Args<String>,
     body: Body<IsolateSpaceRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request_id = body.caller.request_id;
     let nodes = check_nodes(&body.value.nodes)?;
     let isolated = app.backend.isolate_space(&name, &nodes, request_id).await;
@@ -61,7 +61,7 @@ pub(crate) async fn isolate_queue(
     app: Allowed<SpacesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<IsolateQueueRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request_id = body.caller.request_id;
     let IsolateQueueRequest { space, nodes, copy_rules, .. } = body.value;
     let nodes = check_nodes(&nodes)?;

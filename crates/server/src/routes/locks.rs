@@ -19,17 +19,17 @@ use crate::{
     caller::Caller,
     convert,
     extract::{Args, Body, Parameters, Within},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     space::{InSpace, InSpaces},
-    views::{chains::with_circle, other_values},
+    views::{chains::with_deadlock, other_values},
 };
 
-pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: Body<AcquireRequest>) -> Answer {
+pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: Body<AcquireRequest>) -> HandlerResult {
     let has_waited = body.value.wait_ms.is_some_and(|ms| ms > 0);
     let within = within.of_wait(body.value.wait_ms.unwrap_or(0));
     match app.propose(convert::lock::acquire(body.value, within)?, body.caller).await {
         Ok(acquired) => Ok(reply::json(&convert::lock::acquired(acquired))),
-        Err(failure) if failure.0.facts.circle.is_some() => Err(Box::pin(with_circle(&app, failure)).await),
+        Err(failure) if failure.0.facts.circle.is_some() => Err(Box::pin(with_deadlock(&app, failure)).await),
         Err(Failure(problem)) if has_waited && problem.code == ErrorCode::LockHeld => {
             Err(problem.advise_instead("retry later").into())
         }
@@ -67,7 +67,7 @@ pub(crate) async fn query_locks(
     app: Allowed<LocksRead, InSpaces>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query(&body.value, &fields::LOCKS)?;
     let locks = app.query::<QueryLocks>(query.clone(), params.consistency).await?;
     let first = async |query| {
@@ -83,7 +83,7 @@ pub(crate) async fn query_lock_history(
     app: Allowed<LocksRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query_without_cursor(&body.value, &fields::PAST_HOLDERS)?;
     let holders = app.read(QueryLockHistory { query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), holders, convert::lock::past_holder))
@@ -93,7 +93,7 @@ pub(crate) async fn get_lock(
     app: Allowed<LocksRead>,
     Args(lock): Args<Id>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let view = app.read(GetLock { lock }, params.consistency).await?;
     Ok(reply::json(&convert::lock::lock(view)))
 }
@@ -117,9 +117,9 @@ pub(crate) async fn force_release_lock(
     Args(lock): Args<Id>,
     Parameters(params): Parameters<ForceParams>,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     let (by, reason) = (convert::label(params.by, "by")?, convert::label(params.reason, "reason")?);
-    let by = if caller.who.name().is_empty() { by } else { Some(caller.who.name().into()) };
+    let by = if caller.principal.name().is_empty() { by } else { Some(caller.principal.name().into()) };
     let holders = app.propose(ForceRelease { lock, by, reason: reason.clone() }, caller).await?;
     let response = reply::json(&ForceReleaseReply { holders });
     Ok(match reason {
@@ -132,14 +132,18 @@ pub(crate) async fn heartbeat_lock(
     app: Allowed<LocksUse>,
     Args(lock): Args<Id>,
     body: Body<HeldLockRequest>,
-) -> Answer {
+) -> HandlerResult {
     let HeldLockRequest { session, token, .. } = body.value;
     let heartbeat = HeartbeatLock { lock, session: convert::lock::session(session), token };
     let expires_in_ms = app.propose(heartbeat, body.caller).await?;
     Ok(reply::json(&RenewedReply { expires_in_ms, wanted_back: false }))
 }
 
-pub(crate) async fn release_lock(app: Allowed<LocksUse>, Args(lock): Args<Id>, body: Body<HeldLockRequest>) -> Answer {
+pub(crate) async fn release_lock(
+    app: Allowed<LocksUse>,
+    Args(lock): Args<Id>,
+    body: Body<HeldLockRequest>,
+) -> HandlerResult {
     let HeldLockRequest { session, token, .. } = body.value;
     let release = Release { lock, session: convert::lock::session(session), token };
     let depth = app.propose(release, body.caller).await?;
@@ -150,7 +154,7 @@ pub(crate) async fn downgrade_lock(
     app: Allowed<LocksUse>,
     Args(lock): Args<Id>,
     body: Body<HeldLockRequest>,
-) -> Answer {
+) -> HandlerResult {
     let HeldLockRequest { session, token, .. } = body.value;
     let downgrade = Downgrade { lock, session: convert::lock::session(session), token };
     let grant = app.propose(downgrade, body.caller).await?;
@@ -161,7 +165,7 @@ pub(crate) async fn validate_lock(
     app: Allowed<LocksRead>,
     Args(lock): Args<Id>,
     body: Body<ValidateRequest>,
-) -> Answer {
+) -> HandlerResult {
     let validate = ValidateLock { lock, token: body.value.token };
     let validity = app.read(validate, Consistency::Linearizable).await?;
     Ok(reply::json(&convert::lock::validity(&validity)))

@@ -18,19 +18,19 @@ use crate::{
     },
     app::App,
     audit,
-    auth::Who,
+    auth::Principal,
     caller::Caller,
     convert::{self, refusal},
     extract::{Args, Body},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
 };
 
 pub(crate) async fn put_provider(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     body: Body<PutProviderRequest>,
-) -> Answer {
-    check_administrator(&app.who)?;
+) -> HandlerResult {
+    check_administrator(&app.principal)?;
     let issuer = login::discover(&app, name, body.value).await?;
     let shown = convert::access::provider(&issuer);
     changed(&app, Command::PutIssuer(issuer), &body.caller).await?;
@@ -41,8 +41,8 @@ pub(crate) async fn delete_provider(
     app: Allowed<AccessManage, InCluster>,
     Args(name): Args<String>,
     caller: Caller,
-) -> Answer {
-    check_administrator(&app.who)?;
+) -> HandlerResult {
+    check_administrator(&app.principal)?;
     let directory = app.backend.directory();
     // If nothing has this name, the request may be a repeat. Then the log has its answer.
     if directory.issuers.iter().any(|issuer| *issuer.name == *name) {
@@ -52,14 +52,14 @@ pub(crate) async fn delete_provider(
     Ok(reply::json(&DoneReply {}))
 }
 
-pub(crate) async fn list_providers(Public(app): Public) -> Answer {
+pub(crate) async fn list_providers(Public(app): Public) -> HandlerResult {
     let named = |issuer: &Issuer| {
         Some(ProviderName { name: issuer.name.to_string(), label: issuer.provider.as_ref()?.label.to_string() })
     };
     Ok(reply::json(&ProviderList { providers: app.backend.directory().issuers.iter().filter_map(named).collect() }))
 }
 
-pub(crate) async fn begin_login(Public(app): Public, body: Body<BeginLoginRequest>) -> Answer {
+pub(crate) async fn begin_login(Public(app): Public, body: Body<BeginLoginRequest>) -> HandlerResult {
     let BeginLoginRequest { provider, redirect_uri, ask_again } = body.value;
     let directory = app.backend.directory();
     let (issuer, provider) = login::provider(&directory, &provider)?;
@@ -67,7 +67,7 @@ pub(crate) async fn begin_login(Public(app): Public, body: Body<BeginLoginReques
     Ok(reply::json(&Attempt::begin((issuer, provider), redirect_uri, prompt)?))
 }
 
-pub(crate) async fn finish_login(Public(app): Public, body: Body<FinishLoginRequest>) -> Answer {
+pub(crate) async fn finish_login(Public(app): Public, body: Body<FinishLoginRequest>) -> HandlerResult {
     let attempt = Attempt::read(&body.value.attempt)?;
     let directory = app.backend.directory();
     let account = login::account(&app, &directory, &attempt, &body.value.answer).await?;
@@ -100,8 +100,8 @@ async fn admit(app: &App, directory: &Directory, account: &Account, token: &str)
     Err(refused)
 }
 
-pub(crate) async fn log_out(app: Allowed<Nothing, InCluster>, headers: HeaderMap, caller: Caller) -> Answer {
-    let (Who::Identity(identity), Some(token)) = (&app.who, access::token(&headers)) else {
+pub(crate) async fn log_out(app: Allowed<Nothing, InCluster>, headers: HeaderMap, caller: Caller) -> HandlerResult {
+    let (Principal::Identity(identity), Some(token)) = (&app.principal, access::token(&headers)) else {
         return Ok(reply::json(&LogOutReply { ended: false }));
     };
     let ended = identity.person.is_some();

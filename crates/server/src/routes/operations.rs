@@ -7,15 +7,15 @@ use willow_node::Health;
 use crate::{
     access::Public,
     convert::cluster::health,
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
-pub(crate) async fn livez(Public(app): Public) -> Answer {
+pub(crate) async fn livez(Public(app): Public) -> HandlerResult {
     let (status, reason) = health(&app.backend.health());
     Ok(reply::json(&HealthReply { status, reason }))
 }
 
-pub(crate) async fn readyz(Public(app): Public) -> Answer {
+pub(crate) async fn readyz(Public(app): Public) -> HandlerResult {
     let stopping = app.stopping.is_cancelled();
     let (mut status, mut reason) = health(&if stopping { Health::Stopping } else { app.backend.health() });
     if status == HealthState::Ready && app.waits_for_administrator() {

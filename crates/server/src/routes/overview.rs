@@ -4,10 +4,10 @@ use super::ReadParams;
 use crate::{
     access::{Allowed, Nothing},
     extract::Parameters,
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     views::overviews,
 };
 
-pub(crate) async fn get_overview(app: Allowed<Nothing>, Parameters(params): Parameters<ReadParams>) -> Answer {
+pub(crate) async fn get_overview(app: Allowed<Nothing>, Parameters(params): Parameters<ReadParams>) -> HandlerResult {
     Ok(reply::json(&overviews::get(&app, params.consistency).await?))
 }

@@ -6,10 +6,10 @@ use willow_query::Query;
 use crate::{
     access::{Allowed, InCluster, Nothing},
     extract::Body,
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
-pub(crate) async fn parse_query(_app: Allowed<Nothing, InCluster>, body: Body<ParseQueryRequest>) -> Answer {
+pub(crate) async fn parse_query(_app: Allowed<Nothing, InCluster>, body: Body<ParseQueryRequest>) -> HandlerResult {
     let parsed = match body.value.text.parse::<Query>() {
         Ok(query) => ParseQueryReply { query: Some(query.into()), mistake: None },
         Err(error) => {

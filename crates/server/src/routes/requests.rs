@@ -10,10 +10,10 @@ use crate::{
     access::{Allowed, Nothing},
     caller::Caller,
     extract::Body,
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
-pub(crate) async fn cancel_request(app: Allowed<Nothing>, body: Body<CancelRequest>) -> Answer {
+pub(crate) async fn cancel_request(app: Allowed<Nothing>, body: Body<CancelRequest>) -> HandlerResult {
     let caller = body.caller;
     let Some(request) = caller.request_id else {
         let detail = "name the request to cancel by the request_id that it was sent with";

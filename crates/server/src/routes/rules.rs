@@ -22,7 +22,7 @@ use crate::{
     caller::Caller,
     convert::{self, limiter as to, refusal},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     space::{InSpace, InSpaces},
 };
 
@@ -34,7 +34,7 @@ fn override_reply(status: StatusCode, view: OverrideView) -> Response {
     reply::json_at(status, view.revision, &to::override_(view))
 }
 
-pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRuleRequest>) -> Answer {
+pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRuleRequest>) -> HandlerResult {
     let request = body.value;
     let key_values = new_pattern(&request.key_values)?;
     check_queue(&app, &key_values).await?;
@@ -79,7 +79,7 @@ pub(crate) async fn query_rules(
     app: Allowed<LimitsRead, InSpaces>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let rules = app.query::<QueryRules>(convert::query(&body.value, &convert::RULES)?, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), rules, |(space, view)| Rule { space, ..to::rule(view) }))
 }
@@ -88,7 +88,7 @@ pub(crate) async fn get_rule(
     app: Allowed<LimitsRead>,
     Args(Named(rule)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     Ok(rule_reply(StatusCode::OK, app.read(GetRule { rule }, params.consistency).await?))
 }
 
@@ -97,7 +97,7 @@ pub(crate) async fn update_rule(
     Args(Named(rule)): Args<Named>,
     IfMatch(if_match): IfMatch,
     body: Body<UpdateRuleRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request = body.value;
     let update = UpdateRule {
         rule,
@@ -116,7 +116,7 @@ pub(crate) async fn delete_rule(
     Args(Named(rule)): Args<Named>,
     IfMatch(if_match): IfMatch,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     app.propose(DeleteRule { rule, if_match }, caller).await?;
     Ok(reply::json(&DoneReply {}))
 }
@@ -125,7 +125,7 @@ pub(crate) async fn create_override(
     app: Allowed<LimitsManage>,
     Args(Named(rule)): Args<Named>,
     body: Body<CreateOverrideRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request = body.value;
     let create = CreateOverride {
         rule,
@@ -142,7 +142,7 @@ pub(crate) async fn query_overrides(
     Args(Named(rule)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query(&body.value, &Fields::none("queries for overrides"))?;
     let overrides = app.read(QueryOverrides { rule, query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), overrides, to::override_))
@@ -152,7 +152,7 @@ pub(crate) async fn get_override(
     app: Allowed<LimitsRead>,
     Args((Named(rule), Named(override_))): Args<(Named, Named)>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     Ok(override_reply(StatusCode::OK, app.read(GetOverride { rule, override_ }, params.consistency).await?))
 }
 
@@ -161,7 +161,7 @@ pub(crate) async fn update_override(
     Args((Named(rule), Named(override_))): Args<(Named, Named)>,
     IfMatch(if_match): IfMatch,
     body: Body<UpdateOverrideRequest>,
-) -> Answer {
+) -> HandlerResult {
     let request = body.value;
     let update = UpdateOverride {
         rule,
@@ -180,7 +180,7 @@ pub(crate) async fn delete_override(
     Args((Named(rule), Named(override_))): Args<(Named, Named)>,
     IfMatch(if_match): IfMatch,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     app.propose(DeleteOverride { rule, override_, if_match }, caller).await?;
     Ok(reply::json(&DoneReply {}))
 }

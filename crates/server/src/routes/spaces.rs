@@ -17,10 +17,13 @@ use crate::{
         space as to,
     },
     extract::{Args, Body, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
-pub(crate) async fn create_space(app: Allowed<SpacesManage, InCluster>, body: Body<CreateSpaceRequest>) -> Answer {
+pub(crate) async fn create_space(
+    app: Allowed<SpacesManage, InCluster>,
+    body: Body<CreateSpaceRequest>,
+) -> HandlerResult {
     let request_id = body.caller.request_id;
     let created = app.backend.create_space(&body.value.name, request_id).await;
     let created = created.map_err(|error| refusal::propose_error(error, request_id.is_some()))?;
@@ -28,13 +31,17 @@ pub(crate) async fn create_space(app: Allowed<SpacesManage, InCluster>, body: Bo
     Ok(reply::json_with(StatusCode::CREATED, &to::space(created, &[])))
 }
 
-pub(crate) async fn list_spaces(app: Allowed<SpacesRead, SpaceList>, _: Caller) -> Answer {
+pub(crate) async fn list_spaces(app: Allowed<SpacesRead, SpaceList>, _: Caller) -> HandlerResult {
     let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
     let shown = spaces.iter().filter(|space| app.shows(&space.name)).cloned();
     Ok(reply::json(&Spaces { spaces: shown.map(|space| to::space(space, &spaces)).collect() }))
 }
 
-pub(crate) async fn get_space(app: Allowed<SpacesRead, SpaceList>, Args(name): Args<String>, _: Caller) -> Answer {
+pub(crate) async fn get_space(
+    app: Allowed<SpacesRead, SpaceList>,
+    Args(name): Args<String>,
+    _: Caller,
+) -> HandlerResult {
     let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
     let found = spaces
         .iter()
@@ -61,7 +68,7 @@ pub(crate) async fn delete_space(
     Args(name): Args<String>,
     Parameters(DeleteParams { force }): Parameters<DeleteParams>,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     let deleted = app.backend.delete_space(&name, force, caller.request_id).await;
     let deleted = deleted.map_err(|error| refusal::propose_error(error, caller.request_id.is_some()))?;
     Ok(reply::json_with(StatusCode::ACCEPTED, &to::space(deleted, &[])))

@@ -22,7 +22,7 @@ use willow_core::access::Permission;
 use crate::{
     access::{Callers, Signature},
     backend::BoxFuture,
-    extract::Call,
+    extract::RequestContext,
 };
 
 /// One call of the API.
@@ -46,7 +46,7 @@ pub(crate) struct Endpoint {
     #[cfg(test)]
     pub(crate) errors: &'static [ErrorCode],
     /// Gives a call to the handler.
-    pub(crate) answer: fn(Box<Call>) -> BoxFuture<'static, Response>,
+    pub(crate) respond: fn(Box<RequestContext>) -> BoxFuture<'static, Response>,
 }
 
 /// The rows of one part of the API.
@@ -77,7 +77,7 @@ pub(crate) enum Effect {
     /// It ends a request, and gives back what this was granted. So callers may do it even if they have used up their quota.
     Cancels,
     /// Whatever the calls inside of it do. Each of them has its own request id, and counts under the quota.
-    Carries,
+    Batches,
 }
 
 /// How long a call keeps a thread busy.
@@ -112,7 +112,7 @@ impl Effect {
 
     /// Whether it counts under the quota of its caller.
     pub(crate) fn counts_under_quota(self) -> bool {
-        !matches!(self, Self::Cancels | Self::Carries)
+        !matches!(self, Self::Cancels | Self::Batches)
     }
 }
 
@@ -123,7 +123,7 @@ impl Endpoint {
     }
 
     /// Whether a plain request for it can do without hyper: the length of its answer is known before it is sent.
-    pub(crate) fn may_go_the_short_way(&self) -> bool {
+    pub(crate) fn may_use_fast_path(&self) -> bool {
         !matches!(self.reply, Reply::File | Reply::Events)
     }
 
@@ -136,8 +136,8 @@ impl Endpoint {
     }
 
     /// Whether it may come inside of `POST /v1/calls`.
-    pub(crate) fn may_be_carried(&self) -> bool {
-        let is_light = self.time == Time::Short && self.reply == Reply::Small && self.effect != Effect::Carries;
+    pub(crate) fn is_allowed_in_batch(&self) -> bool {
+        let is_light = self.time == Time::Short && self.reply == Reply::Small && self.effect != Effect::Batches;
         is_light && self.method == Method::POST && self.signature.is_in_space
     }
 
@@ -252,7 +252,7 @@ macro_rules! endpoints {
                 has_optional_body: is_optional!($($($body)+)?),
                 #[cfg(test)]
                 errors: &[$(willow_api::ErrorCode::$error),*],
-                answer: |call| crate::extract::Handler::answer($module::$handler, call),
+                respond: |context| crate::extract::Handler::respond($module::$handler, context),
             }),+]
         };
     };
@@ -417,7 +417,7 @@ mod tests {
     #[test]
     fn the_server_accepts_every_batched_route_in_a_batch() {
         for endpoint in all().filter(|endpoint| endpoint.is_batched) {
-            assert!(endpoint.may_be_carried(), "{} {}", endpoint.method, endpoint.path);
+            assert!(endpoint.is_allowed_in_batch(), "{} {}", endpoint.method, endpoint.path);
         }
     }
 

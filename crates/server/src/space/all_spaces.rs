@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The most parts that one query reads at once. While one of them waits for another node, the others go on.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT: usize = 8;
 /// After this time, other calls on the thread have their turn. Most parts take only microseconds.
 const TURN: Duration = Duration::from_micros(500);
 
@@ -118,7 +118,7 @@ impl Spaces<'_> {
     {
         let (mut spaces, mut reading, mut turn) = (spaces.copied(), FuturesUnordered::new(), Instant::now());
         loop {
-            while reading.len() < AT_ONCE
+            while reading.len() < MAX_CONCURRENT
                 && let Some(space) = spaces.next()
             {
                 let part = ask(state, space);

@@ -6,15 +6,15 @@ use willow_core::{Command, Operation, Read, ReadReply};
 use crate::{
     app::reply_to,
     reply::Failure,
-    visibility::{Limited, LimitedRead, Limits},
+    visibility::{Restrict, RestrictRead, Visibility},
 };
 
 /// An operation of any type.
-pub(super) trait ErasedOperation: Limited {
+pub(super) trait ErasedOperation: Restrict {
     fn into_command(self: Box<Self>) -> Command;
 }
 
-impl<O: Operation + Limited> ErasedOperation for O {
+impl<O: Operation + Restrict> ErasedOperation for O {
     fn into_command(self: Box<Self>) -> Command {
         (*self).into()
     }
@@ -22,7 +22,7 @@ impl<O: Operation + Limited> ErasedOperation for O {
 
 /// A read of any type, and its reply.
 pub(super) trait ErasedRead: Send {
-    fn operation(&mut self) -> &mut dyn Limited;
+    fn operation(&mut self) -> &mut dyn Restrict;
 
     fn to_read(&self) -> Read;
 
@@ -31,19 +31,19 @@ pub(super) trait ErasedRead: Send {
     /// If only hidden resources follow a page, it becomes the last one. Otherwise, its token would reveal that they exist.
     fn accept(&mut self, reply: ReadReply) -> Result<Option<Read>, Failure>;
 
-    /// See [`LimitedRead::clean`].
-    fn clean(&mut self, limits: &Limits<'_>);
+    /// See [`RestrictRead::clean`].
+    fn clean(&mut self, visibility: &Visibility<'_>);
 }
 
 /// A read of the type `R` that is in progress.
-pub(super) struct Paging<R: LimitedRead> {
+pub(super) struct Paging<R: RestrictRead> {
     /// The original read at first, and then the last lookahead.
     read: R,
     /// The reply to the original read.
     page: Option<R::Reply>,
 }
 
-impl<R: LimitedRead> Paging<R> {
+impl<R: RestrictRead> Paging<R> {
     pub(super) fn new(read: R) -> Self {
         Self { read, page: None }
     }
@@ -53,8 +53,8 @@ impl<R: LimitedRead> Paging<R> {
     }
 }
 
-impl<R: LimitedRead + Clone> ErasedRead for Paging<R> {
-    fn operation(&mut self) -> &mut dyn Limited {
+impl<R: RestrictRead + Clone> ErasedRead for Paging<R> {
+    fn operation(&mut self) -> &mut dyn Restrict {
         &mut self.read
     }
 
@@ -77,9 +77,9 @@ impl<R: LimitedRead + Clone> ErasedRead for Paging<R> {
         }))
     }
 
-    fn clean(&mut self, limits: &Limits<'_>) {
+    fn clean(&mut self, visibility: &Visibility<'_>) {
         if let Some(page) = &mut self.page {
-            R::clean(page, limits);
+            R::clean(page, visibility);
         }
     }
 }

@@ -14,7 +14,7 @@ use willow_api::ErrorCode;
 use willow_core::access::{Permission, Role};
 
 use super::harness::{Harness, PATIENCE, Reply};
-use crate::{Config, auth::HELD_BACK, openapi};
+use crate::{Config, auth::REJECTION_DELAY, openapi};
 
 const IDENTITIES: &str = "/v1/access/identities";
 
@@ -123,7 +123,7 @@ async fn a_caller_over_the_quota_waits_for_the_refusal() {
         let reply = guarded.post(busy, "/v1/locks/query", json!({})).await;
         if reply.status != 200 {
             reply.problem(ErrorCode::QuotaReached);
-            assert!(start_time.elapsed() >= HELD_BACK);
+            assert!(start_time.elapsed() >= REJECTION_DELAY);
             break;
         }
     }

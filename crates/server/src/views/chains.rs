@@ -24,7 +24,7 @@ pub(crate) async fn deadlocks(app: &InSpace, consistency: Consistency) -> Result
 }
 
 /// If a call was refused because of a circle, this names the circle in its text.
-pub(crate) async fn with_circle(app: &InSpace, Failure(mut problem): Failure) -> Failure {
+pub(crate) async fn with_deadlock(app: &InSpace, Failure(mut problem): Failure) -> Failure {
     let Some(circle) = problem.facts.circle.take() else { return Failure(problem) };
     let nothing = Chain { links: Vec::new(), end: ChainEnd::Hidden, back_to: None };
     let circle = seen(app, circle).await.unwrap_or(nothing);

@@ -37,7 +37,7 @@ use willow_query::{Query, TextError};
 use crate::{
     access::Credentials,
     convert,
-    reply::{Answer, Failure, GoesOn},
+    reply::{Failure, HandlerResult, Streaming},
     space::InSpace,
 };
 
@@ -132,12 +132,12 @@ pub(crate) fn query(text: &str) -> Result<Query, Failure> {
 }
 
 /// A place as text: the number of a log entry, and the source.
-fn write_place(place: ChangePlace) -> String {
-    format!("{}-{:016x}", place.index, place.source)
+fn write_position(position: ChangePlace) -> String {
+    format!("{}-{:016x}", position.index, position.source)
 }
 
 /// `None` if the text is not a place. The stream then begins anew, as for a place that is too old.
-fn read_place(text: &str) -> Option<ChangePlace> {
+fn read_position(text: &str) -> Option<ChangePlace> {
     let (index, source) = text.split_once('-')?;
     Some(ChangePlace { index: index.parse().ok()?, source: u64::from_str_radix(source, 16).ok()? })
 }
@@ -149,7 +149,7 @@ struct Stream<F> {
     query: Query,
     credentials: Credentials,
     ends: Option<Instant>,
-    place: Option<ChangePlace>,
+    position: Option<ChangePlace>,
     next: Next,
 }
 
@@ -170,10 +170,10 @@ pub(crate) async fn stream<F: Feed>(
     space: InSpace,
     (query, timeout_ms): (Query, Option<u64>),
     (headers, credentials): (&HeaderMap, Credentials),
-) -> Answer {
-    let last = headers.get("last-event-id").and_then(|id| read_place(id.to_str().ok()?));
+) -> HandlerResult {
+    let last = headers.get("last-event-id").and_then(|id| read_position(id.to_str().ok()?));
     let ends = timeout_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
-    let mut stream = Stream { feed, space, query, credentials, ends, place: last, next: Next::Wait };
+    let mut stream = Stream { feed, space, query, credentials, ends, position: last, next: Next::Wait };
     // This finds errors before the stream begins.
     stream.next = Next::Changes(stream.find_changes(0).await?);
     let parts = futures_util::stream::unfold(Box::new(stream), |mut stream| async move {
@@ -192,7 +192,7 @@ pub(crate) async fn stream<F: Feed>(
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     // Otherwise, nginx collects the events.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
-    response.extensions_mut().insert(GoesOn);
+    response.extensions_mut().insert(Streaming);
     Ok(response)
 }
 
@@ -221,7 +221,7 @@ impl<F: Feed> Stream<F> {
     }
 
     async fn find_changes(&self, wait_ms: u64) -> Result<FoundChanges, Failure> {
-        let (followed, query, after) = (self.feed.followed(), self.query.clone(), self.place);
+        let (followed, query, after) = (self.feed.followed(), self.query.clone(), self.position);
         self.space.read(FindChanges { followed, query, after, wait_ms }, Consistency::Linearizable).await
     }
 
@@ -235,21 +235,21 @@ impl<F: Feed> Stream<F> {
                 self.find_changes(QUIET_MS).await?
             }
         };
-        self.place = Some(found.next);
+        self.position = Some(found.next);
         match found.changed {
             None => {
                 self.next = Next::Page(None);
                 // The empty id makes the client forget the last one. If it has to repeat the call now, it needs everything anew.
                 Ok(format!("id:\n{}", event(&Event::<F::Resource>::Reset)?))
             }
-            Some(changed) if changed.is_empty() => Ok(format!(":\n{}", self.place_line())),
+            Some(changed) if changed.is_empty() => Ok(format!(":\n{}", self.position_line())),
             Some(changed) => self.changed(changed.into_iter()).await,
         }
     }
 
     /// A message without data. The client takes note of the place, and shows no event.
-    fn place_line(&self) -> String {
-        self.place.map(|place| format!("id: {}\n\n", write_place(place))).unwrap_or_default()
+    fn position_line(&self) -> String {
+        self.position.map(|position| format!("id: {}\n\n", write_position(position))).unwrap_or_default()
     }
 
     async fn page(&mut self, page_token: Option<String>) -> Result<String, Failure> {
@@ -262,8 +262,8 @@ impl<F: Feed> Stream<F> {
         match next_page_token {
             Some(token) => self.next = Next::Page(Some(token)),
             None => {
-                let place = self.place.map(write_place).unwrap_or_default();
-                let _ = write!(part, "id: {place}\n{}", event(&Event::<F::Resource>::Ready)?);
+                let position = self.position.map(write_position).unwrap_or_default();
+                let _ = write!(part, "id: {position}\n{}", event(&Event::<F::Resource>::Ready)?);
             }
         }
         Ok(part)
@@ -294,7 +294,7 @@ impl<F: Feed> Stream<F> {
             part += &event(&Event::<F::Resource>::Removed { id, key_values })?;
         }
         if changed.len() == 0 {
-            part += &self.place_line();
+            part += &self.position_line();
         } else {
             self.next = Next::Changed(changed);
         }

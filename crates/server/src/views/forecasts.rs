@@ -29,13 +29,13 @@ use crate::{
 };
 
 /// A forecast is kept at least for this time.
-const KEPT_MIN: Duration = Duration::from_secs(1);
+const TTL_MIN: Duration = Duration::from_secs(1);
 /// It is kept for this many times as long as it took to make. So a queue that is watched takes one percent of a processor.
-const KEPT_FACTOR: u32 = 100;
+const TTL_FACTOR: u32 = 100;
 /// An older one is worth little.
-const KEPT_MAX: Duration = Duration::from_secs(5 * 60);
+const TTL_MAX: Duration = Duration::from_secs(5 * 60);
 /// If somebody asks for an item that came later, or that still waits after its range, it is kept only for this many times as long.
-const KEPT_FACTOR_IF_WRONG: u32 = 10;
+const TTL_FACTOR_IF_WRONG: u32 = 10;
 /// Who asks for a new item waits at most so long for this.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -54,30 +54,30 @@ pub(crate) async fn of_queue(
     consistency: Consistency,
 ) -> Result<Aged, Failure> {
     let asked = Instant::now();
-    let mut place = app.forecasts.kept.place((app.number(), queue)).await;
-    if let Some(kept) = &*place {
-        let took = kept.ready - kept.begun;
-        let is_new = |item: &Id| !kept.forecast.items.contains_key(item);
+    let mut entry = app.forecasts.cached.entry((app.number(), queue)).await;
+    if let Some(cached) = &*entry {
+        let took = cached.ready - cached.started;
+        let is_new = |item: &Id| !cached.forecast.items.contains_key(item);
         // In a long queue, some item is always new or late. If each caused a new forecast, this would cost too much.
-        let is_short = !kept.forecast.lacks_items;
+        let is_short = !cached.forecast.lacks_items;
         let lacks_item = is_short && items.iter().any(is_new);
-        let is_wrong = is_short && items.iter().any(|item| is_overdue(kept, item));
-        let factor = if is_wrong { KEPT_FACTOR_IF_WRONG } else { KEPT_FACTOR };
-        let is_fresh = kept.ready.elapsed() < (took * factor).clamp(KEPT_MIN, KEPT_MAX);
-        if kept.begun >= asked || (is_fresh && !lacks_item) {
-            return Ok(aged(kept));
+        let is_wrong = is_short && items.iter().any(|item| is_overdue(cached, item));
+        let factor = if is_wrong { TTL_FACTOR_IF_WRONG } else { TTL_FACTOR };
+        let is_fresh = cached.ready.elapsed() < (took * factor).clamp(TTL_MIN, TTL_MAX);
+        if cached.started >= asked || (is_fresh && !lacks_item) {
+            return Ok(aged(cached));
         }
-        tokio::time::sleep_until((kept.ready + (took * KEPT_FACTOR_IF_WRONG).min(WAIT_MAX)).into()).await;
+        tokio::time::sleep_until((cached.ready + (took * TTL_FACTOR_IF_WRONG).min(WAIT_MAX)).into()).await;
     }
     let source = WholeSpace::of_queue(app, queue, consistency).await?;
     let turn = Arc::clone(&app.forecasts.estimate_turn).acquire_owned().await;
-    let begun = Instant::now();
+    let started = Instant::now();
     let workload = Workload::copy(&source, &[Selector::Id(queue)], when::HISTORY_ENTRIES).await?;
     // If the caller goes away, the next one gets this forecast.
     let compute = move || {
         let _turn = turn;
         let forecast = Arc::new(when::estimate(&workload));
-        aged(place.insert(CachedForecast { forecast, begun, ready: Instant::now() }))
+        aged(entry.insert(CachedForecast { forecast, started, ready: Instant::now() }))
     };
     tokio::task::spawn_blocking(compute).await.map_err(|error| ended_early(&error))
 }
@@ -130,13 +130,13 @@ impl Source for WholeSpace {
 }
 
 /// Whether the range of an item that still waits has passed since the forecast was made.
-fn is_overdue(kept: &CachedForecast, item: &Id) -> bool {
-    let times = kept.forecast.items.get(item).and_then(|start| start.times.ok());
-    let range_ms = times.map_or(0, |times| times.latest_ms.saturating_sub(kept.forecast.made_ms));
-    range_ms > 0 && Duration::from_millis(range_ms) < kept.begun.elapsed()
+fn is_overdue(cached: &CachedForecast, item: &Id) -> bool {
+    let times = cached.forecast.items.get(item).and_then(|start| start.times.ok());
+    let range_ms = times.map_or(0, |times| times.latest_ms.saturating_sub(cached.forecast.made_ms));
+    range_ms > 0 && Duration::from_millis(range_ms) < cached.started.elapsed()
 }
 
-fn aged(kept: &CachedForecast) -> Aged {
-    let age_ms = u64::try_from(kept.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-    Aged { forecast: Arc::clone(&kept.forecast), age_ms }
+fn aged(cached: &CachedForecast) -> Aged {
+    let age_ms = u64::try_from(cached.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    Aged { forecast: Arc::clone(&cached.forecast), age_ms }
 }

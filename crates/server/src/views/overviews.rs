@@ -34,12 +34,12 @@ use crate::{
 };
 
 /// An answer is kept at least for this time. In tests, it is kept for so long that they can rely on it.
-const KEPT_MIN: Duration = if cfg!(test) { KEPT_MAX } else { Duration::from_secs(1) };
+const TTL_MIN: Duration = if cfg!(test) { TTL_MAX } else { Duration::from_secs(1) };
 /// An answer is kept for this many times as long as it took to make. So all overviews of a space together take at most one percent
 /// of a processor.
-const KEPT_FACTOR: u32 = 100;
+const TTL_FACTOR: u32 = 100;
 /// An older answer is worth nothing to somebody who watches the server.
-const KEPT_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 });
+const TTL_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 });
 /// How long an isolated queue may take to answer. Without a leader, it would keep everybody from the other queues for 8 s.
 const MOVED_QUEUE: Duration = Duration::from_secs(1);
 
@@ -60,16 +60,16 @@ pub(crate) async fn get(app: &InSpace, consistency: Consistency) -> Result<Overv
     app.check_stale(consistency)?;
     let seen = [Permission::QueuesRead, Permission::LocksRead, Permission::LimitsRead].map(|may| app.seen_with(may));
     let right = if seen.iter().any(InSpace::is_restricted) { app.right() } else { None };
-    let mut kept = app.overviews.place((app.number(), consistency == Consistency::Stale, right)).await;
-    if let Some(kept) = kept.as_ref().filter(|kept| Instant::now() < kept.until) {
-        let age_ms = u64::try_from(kept.made.elapsed().as_millis()).unwrap_or(u64::MAX);
-        return Ok(Overview { age_ms, ..kept.overview.clone()? });
+    let mut cached = app.overviews.entry((app.number(), consistency == Consistency::Stale, right)).await;
+    if let Some(cached) = cached.as_ref().filter(|cached| Instant::now() < cached.until) {
+        let age_ms = u64::try_from(cached.made.elapsed().as_millis()).unwrap_or(u64::MAX);
+        return Ok(Overview { age_ms, ..cached.overview.clone()? });
     }
     let made = Instant::now();
     let overview = read(app, &seen, consistency).await.map_err(|failure| *failure.0);
-    let kept_for = if overview.is_ok() { made.elapsed() * KEPT_FACTOR } else { Duration::ZERO };
-    let until = Instant::now() + kept_for.clamp(KEPT_MIN, KEPT_MAX);
-    *kept = Some(CachedOverview { overview: overview.clone(), made, until });
+    let ttl = if overview.is_ok() { made.elapsed() * TTL_FACTOR } else { Duration::ZERO };
+    let until = Instant::now() + ttl.clamp(TTL_MIN, TTL_MAX);
+    *cached = Some(CachedOverview { overview: overview.clone(), made, until });
     Ok(overview?)
 }
 

@@ -6,10 +6,10 @@ use willow_core::{
 };
 use willow_query::Query;
 
-use super::{Limited, Limits};
+use super::{Restrict, Visibility};
 use crate::reply::Failure;
 
-impl Limits<'_> {
+impl Visibility<'_> {
     /// Only queues of which the caller may see everything.
     fn queues(&self, query: &mut Query) -> Result<(), Failure> {
         let Some(whole) = self.scope.whole_queues() else { return Ok(()) };
@@ -22,21 +22,21 @@ impl Limits<'_> {
     }
 }
 
-impl Limited for QueryQueues {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        limits.queues(&mut self.query)
+impl Restrict for QueryQueues {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.queues(&mut self.query)
     }
 }
 
 /// Keys and values that only hidden resources have are not shown, and hidden resources are not counted.
-impl Limited for FindFacets {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for FindFacets {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { of, query, .. } = self;
         match of {
-            FacetsOf::Locks | FacetsOf::Rules | FacetsOf::Counters => limits.query(query),
-            FacetsOf::Queues => limits.queues(query),
+            FacetsOf::Locks | FacetsOf::Rules | FacetsOf::Counters => visibility.query(query),
+            FacetsOf::Queues => visibility.queues(query),
             FacetsOf::Channels(queue) | FacetsOf::Items(queue) | FacetsOf::DeadLetters(queue) => {
-                limits.in_queue(queue, |limits| limits.query(query))
+                visibility.in_queue(queue, |visibility| visibility.query(query))
             }
         }
     }

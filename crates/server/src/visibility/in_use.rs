@@ -2,20 +2,20 @@
 
 use willow_core::{limiter::QueryBuckets, locker::QuerySessions, queue::GetOverview};
 
-use super::{Limited, Limits, refused};
+use super::{Restrict, Visibility, refused};
 use crate::reply::Failure;
 
 /// Shows the buckets of the rules that the caller may see.
-impl Limited for QueryBuckets {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        self.of_rules = limits.scope.condition();
-        limits.query(&mut self.query)
+impl Restrict for QueryBuckets {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.of_rules = visibility.scope.condition();
+        visibility.query(&mut self.query)
     }
 }
 
 /// A session can hold locks that the caller may not see.
-impl Limited for QuerySessions {
-    fn limit(&mut self, _: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for QuerySessions {
+    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
         Err(refused(
             "to list sessions, you need locks.read for all key values; list the locks that you may see instead",
         ))
@@ -23,9 +23,9 @@ impl Limited for QuerySessions {
 }
 
 /// Sums up the queues of which the caller may see everything.
-impl Limited for GetOverview {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        self.queues = limits.scope.whole_queues();
+impl Restrict for GetOverview {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.queues = visibility.scope.whole_queues();
         Ok(())
     }
 }

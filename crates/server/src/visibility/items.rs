@@ -5,15 +5,15 @@ use willow_core::{
     queue::{Ack, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle, WatchDeliveries},
 };
 
-use super::{Limited, Limits, NOWHERE, Target};
+use super::{NOWHERE, Restrict, Target, Visibility};
 use crate::reply::Failure;
 
 /// Operations on an item. A lease token alone does not prove enough, because it is short.
 macro_rules! with_item {
     ($($operation:ty: $($field:ident).+),+ $(,)?) => {
-        $(impl Limited for $operation {
-            fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-                limits.in_queue(&self.queue, |_| Ok(()))
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                visibility.in_queue(&self.queue, |_| Ok(()))
             }
 
             fn targets(&self) -> Vec<Target> {
@@ -30,10 +30,10 @@ macro_rules! with_item {
 with_item!(GetItemChain: item);
 with_item!(GetItem: item, CancelItem: item, Nack: delivered.item, Release: delivered.item, Extend: delivered.item);
 
-impl Limited for Reschedule {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for Reschedule {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, query, .. } = self;
-        limits.in_queue(queue, |limits| limits.some_query(query))
+        visibility.in_queue(queue, |visibility| visibility.some_query(query))
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -45,10 +45,10 @@ impl Limited for Reschedule {
     }
 }
 
-impl Limited for Redrive {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for Redrive {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, query, .. } = self;
-        limits.in_queue(queue, |limits| limits.some_query(query))
+        visibility.in_queue(queue, |visibility| visibility.some_query(query))
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -62,9 +62,9 @@ impl Limited for Redrive {
     }
 }
 
-impl Limited for Ack {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
-        limits.in_queue(&self.queue, |_| Ok(()))
+impl Restrict for Ack {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.in_queue(&self.queue, |_| Ok(()))
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -76,12 +76,12 @@ impl Limited for Ack {
     }
 }
 
-impl Limited for Settle {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for Settle {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         if let Some(next) = &mut self.next {
-            next.limit(limits)?;
+            next.restrict(visibility)?;
         }
-        limits.in_queue(&self.queue, |_| Ok(()))
+        visibility.in_queue(&self.queue, |_| Ok(()))
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -95,11 +95,11 @@ impl Limited for Settle {
 }
 
 /// A hidden item looks as if it were gone.
-impl Limited for WatchDeliveries {
-    fn limit(&mut self, limits: &Limits<'_>) -> Result<(), Failure> {
+impl Restrict for WatchDeliveries {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, within, .. } = self;
-        limits.in_queue(queue, |limits| {
-            *within = limits.scope.condition();
+        visibility.in_queue(queue, |visibility| {
+            *within = visibility.scope.condition();
             Ok(())
         })
     }

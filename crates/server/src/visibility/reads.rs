@@ -18,10 +18,10 @@ use willow_core::{
 };
 use willow_query::Query;
 
-use super::{LimitedRead, Limits, UNSAVED};
+use super::{RestrictRead, UNSAVED, Visibility};
 
-impl LimitedRead for ExplainLimits {
-    fn clean(reply: &mut Explanation, _: &Limits<'_>) {
+impl RestrictRead for ExplainLimits {
+    fn clean(reply: &mut Explanation, _: &Visibility<'_>) {
         let unmark = |name: &mut Box<str>| {
             if let Some(chosen) = name.strip_prefix(UNSAVED) {
                 *name = chosen.into();
@@ -35,7 +35,7 @@ impl LimitedRead for ExplainLimits {
 
 /// Reads whose reply shows nothing else.
 macro_rules! plain_reads {
-    ($($read:ty),+ $(,)?) => { $(impl LimitedRead for $read {})+ };
+    ($($read:ty),+ $(,)?) => { $(impl RestrictRead for $read {})+ };
 }
 
 plain_reads!(
@@ -68,9 +68,9 @@ plain_reads!(
 /// Reads of a page.
 macro_rules! pages {
     ($($read:ty),+ $(,)?) => {
-        $(impl LimitedRead for $read {
-            fn clean(reply: &mut Self::Reply, limits: &Limits<'_>) {
-                limits.clean(reply);
+        $(impl RestrictRead for $read {
+            fn clean(reply: &mut Self::Reply, visibility: &Visibility<'_>) {
+                visibility.clean(reply);
             }
 
             fn after(&self, reply: &Self::Reply) -> Option<Self> {
@@ -110,9 +110,9 @@ pages!(
     QueryConsumers,
 );
 
-impl LimitedRead for FindUnknownKeys {
+impl RestrictRead for FindUnknownKeys {
     /// They would show which keys hidden channels have.
-    fn clean(keys: &mut Self::Reply, _: &Limits<'_>) {
+    fn clean(keys: &mut Self::Reply, _: &Visibility<'_>) {
         keys.clear();
     }
 }

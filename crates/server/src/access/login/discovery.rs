@@ -9,7 +9,7 @@ use willow_core::access::{ClientSecret, Issuer, Keys, LOGIN_MS, Provider};
 
 use crate::{
     app::App,
-    auth::fetch::{Call, is_protected},
+    auth::fetch::{FetchRequest, is_protected},
     convert::invalid,
     reply::Failure,
 };
@@ -88,7 +88,9 @@ async fn read(app: &App, url: &str) -> Result<Document, Failure> {
         let advice = if reason.contains("; ") { "" } else { "; check the URL of the issuer" };
         refused(format!("the server cannot read {place:.300}: {reason}{advice}"))
     };
-    let json = super::call(app, Call { url: place.clone(), authorization: None, form: None }).await?.map_err(unread)?;
+    let json = super::call(app, FetchRequest { url: place.clone(), authorization: None, form: None })
+        .await?
+        .map_err(unread)?;
     let document: Document = serde_json::from_value(json).map_err(|error| unread(error.to_string()))?;
     // Section 4.3. Otherwise, one provider could speak for another.
     if document.issuer.trim_end_matches('/') != url {

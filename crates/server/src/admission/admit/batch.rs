@@ -9,7 +9,7 @@ use willow_api::{ErrorCode, Problem, calls::InnerCall, item::RawJson};
 use super::Admit;
 use crate::{
     backend::BoxFuture,
-    caller::Answers,
+    caller::Receipts,
     extract::{IDEMPOTENCY_KEY, RawBody, StartCall, WILLOW_CLIENT},
     reply::Failure,
     routes::table,
@@ -23,17 +23,17 @@ pub(super) struct Batch {
     space: Option<SpaceName>,
     headers: HeaderMap,
     /// The client has what the calls were granted only when the response to the whole batch is written.
-    answers: Answers,
+    receipts: Receipts,
 }
 
 impl Batch {
-    pub(super) fn new(admit: Admit, space: Option<SpaceName>, outer: &HeaderMap, answers: Answers) -> Self {
+    pub(super) fn new(admit: Admit, space: Option<SpaceName>, outer: &HeaderMap, receipts: Receipts) -> Self {
         let mut headers = HeaderMap::with_capacity(5);
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         for name in [header::AUTHORIZATION, WILLOW_CLIENT] {
             headers.extend(outer.get_all(&name).iter().map(|value| (name.clone(), value.clone())));
         }
-        Self { admit, space, headers, answers }
+        Self { admit, space, headers, receipts }
     }
 }
 
@@ -58,7 +58,7 @@ impl StartCall for Batch {
         if let Some(Ok(trace)) = traceparent.map(HeaderValue::try_from) {
             request.headers_mut().insert("traceparent", trace);
         }
-        Ok(Box::pin(self.admit.inside(request, self.answers.clone())))
+        Ok(Box::pin(self.admit.inside(request, self.receipts.clone())))
     }
 }
 
@@ -72,7 +72,7 @@ fn check(call: &InnerCall) -> Result<(), Failure> {
     let detail = match table::find(&Method::POST, &call.path) {
         None => "the API has no POST call with this path; give a path such as /v1/locks, without a space",
         Some(endpoint) if !endpoint.signature.is_in_space => "this call is about the whole server; send it alone",
-        Some(endpoint) if !endpoint.may_be_carried() => "this call could hold up the others; send it alone",
+        Some(endpoint) if !endpoint.is_allowed_in_batch() => "this call could hold up the others; send it alone",
         Some(_) if call.body.as_ref().is_some_and(waits) => "a call that waits would hold up the others; send it alone",
         Some(_) => return Ok(()),
     };

@@ -96,7 +96,7 @@ fn refusing_proxy() -> (SocketAddr, Receiver<String>) {
 }
 
 fn get(url: &str, ca: Option<&Path>, proxies: &ProxySettings) -> Result<(StatusCode, Vec<u8>), String> {
-    send_through(&Call { url: url.to_owned(), authorization: None, form: None }, ca, proxies)
+    send_through(&FetchRequest { url: url.to_owned(), authorization: None, form: None }, ca, proxies)
 }
 
 #[test]
@@ -205,7 +205,8 @@ fn each_redirect_chooses_its_own_proxy() {
     assert!(heads.recv().unwrap().starts_with("CONNECT cdn.example:443 "));
     let error = get(&format!("https://{issuer}/circle"), Some(&files.ca), &proxies).unwrap_err();
     assert!(error.contains("more than 5 times"), "{error}");
-    let secret = Call { url: format!("https://{issuer}/userinfo"), authorization: Some("Bearer x".into()), form: None };
+    let secret =
+        FetchRequest { url: format!("https://{issuer}/userinfo"), authorization: Some("Bearer x".into()), form: None };
     assert_eq!(send_through(&secret, Some(&files.ca), &proxies).unwrap().0, StatusCode::FOUND);
 }
 

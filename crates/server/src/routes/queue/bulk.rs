@@ -24,9 +24,9 @@ use crate::{
     access::{Allowed, QueuesManage},
     convert::{self, queue as to},
     extract::{Args, Body, Named},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     space::InSpace,
-    visibility::Limited,
+    visibility::Restrict,
 };
 
 /// How many items an action on these states would affect.
@@ -41,9 +41,9 @@ async fn remove<O>(
     body: Body<RemoveItemsRequest>,
     states: &[ItemState],
     operation: impl FnOnce(Selector, Option<Query>) -> O,
-) -> Answer
+) -> HandlerResult
 where
-    O: Operation<Reply = Removed> + Limited + Clone,
+    O: Operation<Reply = Removed> + Restrict + Clone,
 {
     let query = convert::condition(body.value.query.as_ref(), &fields::ITEMS)?;
     if body.value.dry_run {
@@ -57,7 +57,7 @@ pub(crate) async fn purge_queue(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<RemoveItemsRequest>,
-) -> Answer {
+) -> HandlerResult {
     remove(&app, queue, body, &[ItemState::Waiting, ItemState::Delayed], |queue, query| Purge { queue, query }).await
 }
 
@@ -65,7 +65,7 @@ pub(crate) async fn cancel_items(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<RemoveItemsRequest>,
-) -> Answer {
+) -> HandlerResult {
     let states = [ItemState::Waiting, ItemState::Delayed, ItemState::InFlight];
     remove(&app, queue, body, &states, |queue, query| Cancel { queue, query }).await
 }
@@ -74,7 +74,7 @@ pub(crate) async fn reschedule_items(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<RescheduleRequest>,
-) -> Answer {
+) -> HandlerResult {
     let RescheduleRequest { to: place, item, query, dry_run, .. } = body.value;
     let query = convert::condition(query.as_ref(), &fields::ITEMS)?;
     if item.is_some() && query.is_some() {
@@ -102,7 +102,7 @@ pub(crate) async fn change_items(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<ChangeItemsRequest>,
-) -> Answer {
+) -> HandlerResult {
     let change = convert::item::change(&body.value)?;
     let ChangeItemsRequest { item, query, .. } = body.value;
     let query = convert::condition(query.as_ref(), &fields::ITEMS)?;
@@ -136,7 +136,7 @@ pub(crate) async fn redrive_dead_letters(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<DeadLetterActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::condition(body.value.query.as_ref(), &fields::DEAD_LETTERS)?;
     let max_items = max_items(body.value.max_items)?;
     if body.value.dry_run {
@@ -152,7 +152,7 @@ pub(crate) async fn correct_dead_letter(
     app: Allowed<QueuesManage>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     body: Body<CorrectItemRequest>,
-) -> Answer {
+) -> HandlerResult {
     let corrected = Some(Box::new(convert::item::correction(item, body.value)?));
     app.propose(Redrive { queue, query: None, max_items: 1, corrected }, body.caller).await?;
     Ok(reply::json(&DoneReply {}))
@@ -162,7 +162,7 @@ pub(crate) async fn purge_dead_letters(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<DeadLetterActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::condition(body.value.query.as_ref(), &fields::DEAD_LETTERS)?;
     let max_items = max_items(body.value.max_items)?;
     if body.value.dry_run {

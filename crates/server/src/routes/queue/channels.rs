@@ -13,7 +13,7 @@ use crate::{
     caller::Caller,
     convert::{self, queue as to},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     routes::{ReadParams, paging},
     views::other_values,
 };
@@ -23,7 +23,7 @@ pub(crate) async fn query_channels(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query(&body.value, &fields::CHANNELS)?;
     let read = async |query| app.read(QueryChannels { queue: queue.clone(), query }, params.consistency).await;
     let channels = read(query.clone()).await?;
@@ -36,7 +36,7 @@ pub(crate) async fn get_channel(
     app: Allowed<QueuesRead>,
     Args((Named(queue), channel)): Args<(Named, Id)>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let view = app.read(GetChannel { queue, channel }, params.consistency).await?;
     Ok(reply::json_at(StatusCode::OK, view.revision, &to::channel(view)))
 }
@@ -45,7 +45,7 @@ pub(crate) async fn delete_channel(
     app: Allowed<QueuesManage>,
     Args((Named(queue), channel)): Args<(Named, Id)>,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     let removed = app.propose(DeleteChannel { queue, channel }, caller).await?;
     Ok(reply::json(&to::removed(removed)))
 }
@@ -55,7 +55,7 @@ pub(crate) async fn patch_channel_metadata(
     Args((Named(queue), channel)): Args<(Named, Id)>,
     IfMatch(if_match): IfMatch,
     body: Body<PatchMetadataRequest>,
-) -> Answer {
+) -> HandlerResult {
     let (set, taints) = to::metadata(body.value)?;
     let patch = PatchMetadata { queue, channel, set, taints, if_match };
     let Some(view) = app.propose(patch, body.caller).await? else {
@@ -70,7 +70,7 @@ pub(crate) async fn prepare_channel(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<PrepareChannelRequest>,
-) -> Answer {
+) -> HandlerResult {
     let PrepareChannelRequest { key_values, set, taints, .. } = body.value;
     let key_values = convert::key_values(&key_values, Origin::User, "key_values")?;
     let (set, taints) = to::metadata(PatchMetadataRequest { set, taints, request_id: None })?;

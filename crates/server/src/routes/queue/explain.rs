@@ -15,7 +15,7 @@ use crate::{
     access::{Allowed, QueuesRead},
     convert,
     extract::{Args, Named, Parameters},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     routes::ReadParams,
     space::InSpace,
 };
@@ -69,7 +69,7 @@ pub(crate) async fn explain_channel(
     app: Allowed<QueuesRead>,
     Args((Named(queue), channel)): Args<(Named, Id)>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let mut explanation = explain(&app, queue.clone(), channel, params.consistency).await?;
     let ahead = app.read(CountItemsAhead { queue, channel, item: None, query: None }, params.consistency).await?;
     explanation.ahead = ahead.map(convert::explain::ahead);
@@ -80,7 +80,7 @@ pub(crate) async fn explain_item(
     app: Allowed<QueuesRead>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let mut view = app.read(GetItem { queue: queue.clone(), item }, params.consistency).await?;
     view.data = None;
     let (mut ahead, mut explained) = (None, None);

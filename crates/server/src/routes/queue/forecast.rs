@@ -24,7 +24,7 @@ use crate::{
     access::{Allowed, QueuesRead},
     convert::{self, forecast as to},
     extract::{Args, Body, Named, Parameters},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     routes::ReadParams,
     space::InSpace,
     views::forecasts,
@@ -37,7 +37,7 @@ pub(crate) async fn estimate_start(
     app: Allowed<QueuesRead>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let id = app.read(GetQueue { queue: queue.clone() }, params.consistency).await?.id;
     let view = app.read(GetItem { queue, item }, params.consistency).await?;
     Ok(reply::json(&starts(&app, id, &[item], &[view], params.consistency).await?[0]))
@@ -48,7 +48,7 @@ pub(crate) async fn estimate_starts(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<ItemStartsRequest>,
-) -> Answer {
+) -> HandlerResult {
     let ids = body.value.items;
     if !(1..=QUERY_IDS).contains(&ids.len()) {
         return Err(convert::out_of_bounds("items", &format!("1 to {QUERY_IDS} items")));
@@ -87,7 +87,7 @@ pub(crate) async fn what_if(
     app: Allowed<QueuesRead>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<WhatIfRequest>,
-) -> Answer {
+) -> HandlerResult {
     let (request, consistency) = (body.value, params.consistency);
     let group_by = to::check(&request)?;
     let (mut changes, rules) = changes_of_rules(&app, &request, consistency).await?;

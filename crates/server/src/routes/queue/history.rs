@@ -8,7 +8,7 @@ use crate::{
     access::{Allowed, QueuesRead},
     convert::{self, history as to},
     extract::{Args, Body, Named, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     routes::{ReadParams, paging},
 };
 
@@ -17,7 +17,7 @@ pub(crate) async fn query_history(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query(&body.value, &fields::HISTORY)?;
     let entries = app.read(QueryHistory { queue, query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), entries, to::entry))
@@ -28,7 +28,7 @@ pub(crate) async fn count_history(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<CountHistoryRequest>,
-) -> Answer {
+) -> HandlerResult {
     let count = to::count(queue, body.value)?;
     let keys = count.group_by.clone();
     Ok(reply::json(&to::counts(&keys, app.read(count, params.consistency).await?)))
@@ -38,6 +38,6 @@ pub(crate) async fn get_activity(
     app: Allowed<QueuesRead>,
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     Ok(reply::json(&to::activity(&app.read(GetActivity { queue }, params.consistency).await?)))
 }

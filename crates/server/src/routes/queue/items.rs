@@ -29,11 +29,11 @@ use crate::{
     caller::Caller,
     convert::{self, item as to, refusal},
     extract::{Args, Body, Commas, Named, Parameters},
-    reply::{self, Answer, Failure, shutting_down},
+    reply::{self, Failure, HandlerResult, shutting_down},
     routes::paging,
     space::InSpace,
     views::other_values,
-    visibility::Limited,
+    visibility::Restrict,
 };
 
 /// Query parameters of a lookup of items.
@@ -57,7 +57,7 @@ fn only<T>(mut answers: Vec<Result<T, queue::Error>>) -> Result<T, Failure> {
 }
 
 /// Adds one item.
-pub(in crate::routes) async fn add(app: &InSpace, queue: Selector, item: NewItem, caller: Caller) -> Answer {
+pub(in crate::routes) async fn add(app: &InSpace, queue: Selector, item: NewItem, caller: Caller) -> HandlerResult {
     let answers = app.propose(Enqueue { queue, items: vec![item] }, caller).await.map_err(|mut failure| {
         // There is no list in the request.
         let field = failure.0.facts.field.take();
@@ -79,7 +79,7 @@ pub(crate) async fn enqueue_item(
     app: Allowed<ItemsAdd>,
     Args(Named(queue)): Args<Named>,
     body: Body<EnqueueRequest>,
-) -> Answer {
+) -> HandlerResult {
     let (item, _taken) = body.value.split();
     let item = to::new_item(item, app.backend.wall_clock_ms())?;
     add(&app, queue, item, body.caller).await
@@ -89,7 +89,7 @@ pub(crate) async fn enqueue_items(
     app: Allowed<ItemsAdd>,
     Args(Named(queue)): Args<Named>,
     body: Body<EnqueueBatchRequest>,
-) -> Answer {
+) -> HandlerResult {
     check_batch(body.value.items.len())?;
     let now_ms = app.backend.wall_clock_ms();
     let new_item =
@@ -115,7 +115,7 @@ pub(crate) async fn enqueue_items(
 
 /// Processes a batch in parts, so that other callers have their turns in between. Each part comes with the number of
 /// its items. If `is_stopped` says so about the answers, the parts after them are not processed.
-async fn in_parts<T, O: Operation<Reply = Vec<Result<T, queue::Error>>> + Limited + Clone>(
+async fn in_parts<T, O: Operation<Reply = Vec<Result<T, queue::Error>>> + Restrict + Clone>(
     app: &InSpace,
     caller: &Caller,
     parts: Vec<(usize, O)>,
@@ -203,7 +203,7 @@ pub(crate) async fn dequeue_items(
     app: Allowed<ItemsTake>,
     Args(Named(queue)): Args<Named>,
     body: Body<DequeueRequest>,
-) -> Answer {
+) -> HandlerResult {
     let dequeue = to::dequeue(body.value, queue)?;
     let search = search_unknown_keys(&dequeue);
     let deliveries = app.propose(dequeue, body.caller).await?;
@@ -228,7 +228,7 @@ pub(crate) async fn ack_items(
     app: Allowed<ItemsTake>,
     Args(Named(queue)): Args<Named>,
     body: Body<AckBatchRequest>,
-) -> Answer {
+) -> HandlerResult {
     check_batch(body.value.items.len())?;
     let delivered = body.value.items.iter().map(|item| to::delivered(item.item, item.lease_token));
     let delivered: Vec<queue::Delivered> = delivered.collect();
@@ -247,7 +247,7 @@ pub(crate) async fn ack_item(
     app: Allowed<ItemsTake>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     body: Body<LeaseRequest>,
-) -> Answer {
+) -> HandlerResult {
     let items = vec![to::delivered(item, body.value.lease_token)];
     only(app.propose(Ack { queue, items }, body.caller).await?)?;
     Ok(reply::json(&DoneReply {}))
@@ -257,7 +257,7 @@ pub(crate) async fn nack_item(
     app: Allowed<ItemsTake>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     body: Body<NackRequest>,
-) -> Answer {
+) -> HandlerResult {
     let NackRequest { lease_token, delay_ms, position, reason, .. } = body.value;
     let nack = Nack {
         queue,
@@ -274,7 +274,7 @@ pub(crate) async fn release_item(
     app: Allowed<ItemsTake>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     body: Body<LeaseRequest>,
-) -> Answer {
+) -> HandlerResult {
     let release = Release { queue, delivered: to::delivered(item, body.value.lease_token) };
     app.propose(release, body.caller).await?;
     Ok(reply::json(&DoneReply {}))
@@ -284,7 +284,7 @@ pub(crate) async fn extend_item(
     app: Allowed<ItemsTake>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     body: Body<ExtendRequest>,
-) -> Answer {
+) -> HandlerResult {
     let ExtendRequest { lease_token, lease_ms, .. } = body.value;
     let extend = Extend { queue, delivered: to::delivered(item, lease_token), lease_ms };
     let renewal = app.propose(extend, body.caller).await?;
@@ -295,7 +295,7 @@ pub(crate) async fn settle_items(
     app: Allowed<ItemsTake>,
     Args(Named(queue)): Args<Named>,
     body: Body<SettleRequest>,
-) -> Answer {
+) -> HandlerResult {
     let SettleRequest { items, next, .. } = body.value;
     check_batch(items.len())?;
     if next.is_some() {
@@ -329,7 +329,7 @@ pub(crate) async fn cancel_item(
     app: Allowed<QueuesManage>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     let cancelled = app.propose(CancelItem { queue, item }, caller).await?;
     Ok(reply::json(&to::cancelled(cancelled)))
 }
@@ -356,7 +356,7 @@ pub(crate) async fn query_items(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ItemParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     if params.states.0.contains(&ItemState::Dead) {
         return Err(Problem::new(ErrorCode::InvalidParameter, "dead letters are no longer in their channels")
             .advise("list them with `POST /v1/queues/{queue}/dead-letters/query`")
@@ -379,7 +379,7 @@ pub(crate) async fn get_item(
     app: Allowed<QueuesRead>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     Parameters(params): Parameters<crate::routes::ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let view = app.read(GetItem { queue, item }, params.consistency).await?;
     Ok(reply::json(&to::item(view)))
 }
@@ -429,7 +429,7 @@ pub(crate) async fn get_item_result(
     app: Allowed<ItemsAdd>,
     Args((Named(queue), item)): Args<(Named, Id)>,
     Parameters(ResultParams { wait_ms }): Parameters<ResultParams>,
-) -> Answer {
+) -> HandlerResult {
     let read = |wait_ms| {
         let read = GetItemResult { queue: queue.clone(), item, wait_ms, within: Filter::all() };
         app.read(read, Consistency::Linearizable)

@@ -26,7 +26,7 @@ use crate::{
     caller::Caller,
     convert::{self, queue as to, refusal},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     routes::{ReadParams, paging},
     space::{InSpace, InSpaces},
 };
@@ -43,7 +43,7 @@ async fn queue_reply(app: &InSpace, status: StatusCode, view: QueueView, consist
 
 /// Creates or changes a queue. Older nodes cannot read the command that also sets the size of its history, so it is only used if
 /// this is needed.
-async fn configure(app: &InSpace, change: QueueChange, history_bytes: Option<u64>, caller: Caller) -> Answer {
+async fn configure(app: &InSpace, change: QueueChange, history_bytes: Option<u64>, caller: Caller) -> HandlerResult {
     let status = if matches!(change, QueueChange::Create(_)) { StatusCode::CREATED } else { StatusCode::OK };
     let view = match (history_bytes, change) {
         (Some(history_bytes), change) => app.propose(ConfigureQueue { change, history_bytes }, caller).await,
@@ -54,7 +54,7 @@ async fn configure(app: &InSpace, change: QueueChange, history_bytes: Option<u64
     Ok(queue_reply(app, status, view?, Consistency::Linearizable).await)
 }
 
-pub(crate) async fn create_queue(app: Allowed<QueuesManage>, body: Body<CreateQueueRequest>) -> Answer {
+pub(crate) async fn create_queue(app: Allowed<QueuesManage>, body: Body<CreateQueueRequest>) -> HandlerResult {
     let history_bytes = body.value.history_bytes;
     configure(&app, QueueChange::Create(to::create(body.value)?), history_bytes, body.caller).await
 }
@@ -63,7 +63,7 @@ pub(crate) async fn query_queues(
     app: Allowed<QueuesRead, InSpaces>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let mut queues =
         app.query::<QueryQueues>(convert::query(&body.value, &fields::QUEUES)?, params.consistency).await?;
     if let InSpaces::One(app) = &*app
@@ -103,7 +103,7 @@ pub(crate) async fn query_consumers(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query_without_cursor(&body.value, &fields::CONSUMERS)?;
     let consumers = app.read(QueryConsumers { queue, query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), consumers, to::waiting_consumer))
@@ -113,7 +113,7 @@ pub(crate) async fn get_queue(
     app: Allowed<QueuesRead>,
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let view = app.read(GetQueue { queue }, params.consistency).await?;
     Ok(queue_reply(&app, StatusCode::OK, view, params.consistency).await)
 }
@@ -123,7 +123,7 @@ pub(crate) async fn update_queue(
     Args(Named(queue)): Args<Named>,
     IfMatch(if_match): IfMatch,
     body: Body<UpdateQueueRequest>,
-) -> Answer {
+) -> HandlerResult {
     let UpdateQueueRequest { max_items, max_dead_letters, history_bytes, defaults, .. } = body.value;
     let config = to::config(max_items, max_dead_letters, defaults)?;
     let update = QueueChange::Update(UpdateQueue { queue, config, if_match });
@@ -135,7 +135,7 @@ pub(crate) async fn patch_queue(
     Args(Named(queue)): Args<Named>,
     IfMatch(if_match): IfMatch,
     body: Body<PatchQueueRequest>,
-) -> Answer {
+) -> HandlerResult {
     let history_bytes = body.value.history_bytes;
     configure(&app, QueueChange::Patch(to::patch(queue, body.value, if_match)?), history_bytes, body.caller).await
 }
@@ -145,12 +145,12 @@ pub(crate) async fn delete_queue(
     Args(Named(queue)): Args<Named>,
     IfMatch(if_match): IfMatch,
     caller: Caller,
-) -> Answer {
+) -> HandlerResult {
     app.propose(DeleteQueue { queue, if_match }, caller).await?;
     Ok(reply::json_with(StatusCode::ACCEPTED, &DeletingReply { state: QueueState::Deleting }))
 }
 
-async fn pause(app: &InSpace, queue: Selector, body: Body<QueueActionRequest>, kind: PauseKind) -> Answer {
+async fn pause(app: &InSpace, queue: Selector, body: Body<QueueActionRequest>, kind: PauseKind) -> HandlerResult {
     let query = convert::condition(body.value.query.as_ref(), &convert::COMMANDS)?;
     let search = query.clone().map(|query| FindUnknownKeys { queue: queue.clone(), query });
     app.propose(Pause { queue, query, kind }, body.caller).await?;
@@ -161,7 +161,7 @@ pub(crate) async fn pause_queue(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<QueueActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     pause(&app, queue, body, PauseKind::Dequeue).await
 }
 
@@ -169,7 +169,7 @@ pub(crate) async fn drain_queue(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<QueueActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     pause(&app, queue, body, PauseKind::Enqueue).await
 }
 
@@ -177,7 +177,7 @@ pub(crate) async fn resume_queue(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<QueueActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::some_query(body.value.query.as_ref())?;
     app.propose(Resume { queue, query }, body.caller).await?;
     Ok(reply::json(&DoneReply {}))
@@ -188,7 +188,7 @@ pub(crate) async fn query_dead_letters(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<DataParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query(&body.value, &fields::DEAD_LETTERS)?;
     let items = app.read(QueryDeadLetters { queue, query, with_data: params.data }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), items, convert::item::item))

@@ -13,7 +13,7 @@ use crate::{
     access::{Allowed, QueuesManage, QueuesRead},
     convert::{self, schedule as to},
     extract::{Args, Body, Named, Parameters},
-    reply::{self, Answer, Failure},
+    reply::{self, Failure, HandlerResult},
     routes::{ReadParams, paging},
 };
 
@@ -21,7 +21,7 @@ pub(crate) async fn set_schedule(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<SetScheduleRequest>,
-) -> Answer {
+) -> HandlerResult {
     let set = to::set(body.value, queue.clone(), app.backend.wall_clock_ms())?;
     let key_values = set.item.key_values.clone();
     app.propose(set, body.caller).await?;
@@ -34,7 +34,7 @@ pub(crate) async fn query_schedules(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
-) -> Answer {
+) -> HandlerResult {
     let query = convert::query(&body.value, &Fields::none("queries for schedules"))?;
     let schedules = app.read(QuerySchedules { queue, query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), schedules, to::schedule))
@@ -44,7 +44,7 @@ pub(crate) async fn delete_schedule(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<ScheduleActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     app.propose(DeleteSchedule { queue, key_values: key_values(&body.value)? }, body.caller).await?;
     Ok(reply::json(&DoneReply {}))
 }
@@ -53,7 +53,7 @@ pub(crate) async fn run_schedule(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<ScheduleActionRequest>,
-) -> Answer {
+) -> HandlerResult {
     let read = GetSchedule { queue: queue.clone(), key_values: key_values(&body.value)? };
     let schedule = app.read(read, Consistency::default()).await?;
     add(&app, queue, schedule.item, body.caller).await

@@ -8,14 +8,14 @@ use crate::{
     access::{Allowed, ItemsAdd},
     convert::item as to,
     extract::{Args, Body, Named},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
 pub(crate) async fn resolve_sources(
     app: Allowed<ItemsAdd>,
     Args(Named(queue)): Args<Named>,
     body: Body<ResolveSourcesRequest>,
-) -> Answer {
+) -> HandlerResult {
     check_batch(body.value.items.len())?;
     let sources = body.value.items.iter().enumerate();
     let items = sources.map(|(at, source)| to::sent_item(source, &format!("items[{at}]"))).collect::<Result<_, _>>()?;

@@ -9,7 +9,7 @@ use crate::{
     access::{Allowed, QueuesManage, QueuesRead},
     convert::queue as to,
     extract::{Args, Body, Named, Parameters},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
     routes::ReadParams,
 };
 
@@ -17,7 +17,7 @@ pub(crate) async fn taint_channels(
     app: Allowed<QueuesManage>,
     Args(Named(queue)): Args<Named>,
     body: Body<TaintChannelsRequest>,
-) -> Answer {
+) -> HandlerResult {
     let TaintChannelsRequest { query, taints, .. } = body.value;
     let filter = to::taint_filter(query.as_ref())?;
     let search = FindUnknownKeys { queue: queue.clone(), query: Query::of(filter.clone()) };
@@ -30,7 +30,7 @@ pub(crate) async fn get_query_taints(
     app: Allowed<QueuesRead>,
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
-) -> Answer {
+) -> HandlerResult {
     let taints = app.read(GetQueryTaints { queue, within: Filter::all() }, params.consistency).await?;
     Ok(reply::json(&QueryTaintsReply { query_taints: taints.into_iter().map(to::query_taints).collect() }))
 }

@@ -12,14 +12,14 @@ use crate::{
     access::{Allowed, ItemsTake},
     convert::item as to,
     extract::{Args, Body, Named},
-    reply::{self, Answer},
+    reply::{self, HandlerResult},
 };
 
 pub(crate) async fn watch_deliveries(
     app: Allowed<ItemsTake>,
     Args(Named(queue)): Args<Named>,
     body: Body<WatchRequest>,
-) -> Answer {
+) -> HandlerResult {
     let WatchRequest { items, wait_ms } = body.value;
     check_batch(items.len())?;
     let items: Vec<_> = items.into_iter().map(|item| to::delivered(item.item, item.lease_token)).collect();

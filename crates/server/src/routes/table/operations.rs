@@ -66,7 +66,7 @@ endpoints! { "operations"
     /// and a request with `wait_ms` get `INVALID_FIELD` as their response. The clients use this automatically for
     /// requests that are ready at the same moment.
     post "/v1/calls" calls::send_calls {
-        allowed: Nothing, effect: Carries, time: Short, reply: Small, batched: false,
+        allowed: Nothing, effect: Batches, time: Short, reply: Small, batched: false,
         parameters: [], body: [CallsRequest],
         answers: [200 "One response for each request" CallsReply],
         errors: [OutOfBounds],

@@ -9,7 +9,7 @@ use crate::{access::Gate, audit, backend::BoxFuture, caller::Caller, reply::Fail
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub(crate) struct RequestContext {
     pub(crate) gate: Gate,
     /// Its path does not name the space.
     pub(crate) head: Parts,
@@ -44,37 +44,37 @@ impl RawBody {
 }
 
 /// An argument of a handler.
-pub(crate) trait FromCall: Sized + Send {
-    fn from_call(call: &mut Call) -> impl Future<Output = Result<Self, Failure>> + Send;
+pub(crate) trait Extract: Sized + Send {
+    fn extract(context: &mut RequestContext) -> impl Future<Output = Result<Self, Failure>> + Send;
 }
 
-impl FromCall for HeaderMap {
-    async fn from_call(call: &mut Call) -> Result<Self, Failure> {
-        Ok(call.head.headers.clone())
+impl Extract for HeaderMap {
+    async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
+        Ok(context.head.headers.clone())
     }
 }
 
 /// A function that answers calls.
 pub(crate) trait Handler<Arguments> {
     /// Takes the arguments from the call, from left to right, and calls the function. The first fault is the answer.
-    fn answer(self, call: Box<Call>) -> BoxFuture<'static, Response>;
+    fn respond(self, context: Box<RequestContext>) -> BoxFuture<'static, Response>;
 }
 
 macro_rules! handler {
     ($($value:ident: $type:ident),+) => {
-        impl<F, R, $($type: FromCall),+> Handler<($($type,)+)> for F
+        impl<F, R, $($type: Extract),+> Handler<($($type,)+)> for F
         where
             F: FnOnce($($type),+) -> R + Send + 'static,
             R: Future<Output: IntoResponse> + Send,
         {
-            fn answer(self, mut call: Box<Call>) -> BoxFuture<'static, Response> {
+            fn respond(self, mut context: Box<RequestContext>) -> BoxFuture<'static, Response> {
                 Box::pin(async move {
-                    $(let $value = match $type::from_call(&mut call).await {
+                    $(let $value = match $type::extract(&mut context).await {
                         Ok(value) => value,
                         Err(failure) => return failure.into_response(),
                     };)+
                     // A call that waits must not keep the buffer of its connection.
-                    drop(call);
+                    drop(context);
                     self($($value),+).await.into_response()
                 })
             }
