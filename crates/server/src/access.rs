@@ -1,12 +1,12 @@
 //! Access control at the edge: who calls, and what they may do.
 //!
 //! ```text
-//!  request ─► Who (by its proof) ─► Allowed<LocksUse>: the permission that the handler names ─► the only way to the server
+//!  request ─► Principal (by token or certificate) ─► Allowed<LocksUse>: the permission that the handler names ─► the only way to the server
 //!                                        │
-//!                                        └─► Scope ─► limits each operation and each read of the handler (`visibility`)
+//!                                        └─► Scope ─► restricts each operation and each read of the handler (`visibility`)
 //! ```
 //! **Architecture invariant.** A handler cannot reach [`App`] without naming a permission in its signature. And whatever it
-//! then does in a space is kept to what its caller may see.
+//! then does in a space is restricted to what its caller may see.
 
 mod credentials;
 mod identify;
@@ -38,7 +38,7 @@ pub(crate) use credentials::Credentials;
 pub(crate) use identify::{Unidentified, identify, token};
 pub(crate) use signature::{Callers, Signature};
 
-/// Whether this is a page for everybody: the console, which asks strangers to sign in, or documentation.
+/// Whether this is a public page: the console, which asks anonymous clients to sign in, or documentation.
 pub(crate) fn is_public_page(path: &str) -> bool {
     matches!(path, "/" | "/console.js" | "/console.css" | "/docs" | "/v1/openapi.json" | "/v1/openapi-3.0.json")
         || path.starts_with("/docs/")
@@ -69,7 +69,7 @@ impl Gate {
         self.0.config()
     }
 
-    /// Refuses a caller whose rights have changed since the call began.
+    /// Refuses a caller whose rights have changed since the call started.
     pub(crate) fn confirm(&self, caller: &Caller) -> Result<(), Failure> {
         let directory = self.0.backend.directory();
         if directory.state == caller.access {
@@ -200,8 +200,9 @@ impl Deref for InCluster {
 }
 
 impl InCluster {
-    /// A new token. A repeated request gets the same one, as long as its answer is remembered. After that, the same request id gets
-    /// another one, so that no revoked token comes back. Programs that search for secrets recognize its beginning.
+    /// A new token. A retried request gets the same one, as long as its response is remembered. After that, the same
+    /// request id gets another one, so that no revoked token comes back. Programs that search for secrets recognize its
+    /// prefix.
     pub(crate) async fn new_token(&self, caller: &Caller) -> Result<String, Failure> {
         let Some(request) = &caller.request_id else { return Ok(new_token(rand::random())) };
         let (key, now_ms) = (self.app.page_key().await?, self.app.backend.now_ms());
@@ -232,7 +233,7 @@ impl Part for InCluster {
     }
 }
 
-/// The server, for calls that everybody may make, even strangers.
+/// The server, for endpoints that need no authentication.
 #[derive(Clone, Debug)]
 pub(crate) struct Public(pub(crate) Arc<App>);
 

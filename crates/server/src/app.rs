@@ -59,7 +59,7 @@ pub(crate) struct App {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) metrics: Metrics,
     pub(crate) threads: Threads,
-    /// Cancelled when the server begins to shut down.
+    /// Cancelled when the server starts to shut down.
     pub(crate) stopping: CancellationToken,
     /// For connections.
     pub(crate) connections: Arc<Capacity>,
@@ -82,7 +82,7 @@ pub(crate) struct App {
     pub(crate) forecasts: Forecasts,
     /// Those who count facets take turns.
     pub(crate) facet_turns: Semaphore,
-    /// Whether the server serves nobody until there is an administrator.
+    /// Whether the server refuses all clients until there is an administrator.
     pub(crate) needs_administrator: OnceLock<bool>,
 }
 
@@ -150,7 +150,7 @@ impl App {
         self.files.name_of_limit(self.config().max_connections)
     }
 
-    /// The answer to a connection for which there is no room.
+    /// The response to a connection beyond the connection limit.
     pub(crate) fn too_many_connections(&self) -> Problem {
         let limit = self.name_of_connections_limit();
         let detail = format!("too many connections are open; close some, or retry later (the limit is {limit})");
@@ -221,7 +221,7 @@ impl App {
 
     fn failure(&self, error: ProposeError, caller: &Caller) -> Failure {
         match error {
-            // The answer says why, and the next call is decided by the new rights.
+            // The response says why, and the next call is decided by the new rights.
             ProposeError::Refused(Refusal::WaitCancelled) if self.has_lost_rights(&caller.principal) => {
                 refusal::problem(Refusal::RightsChanged).into()
             }
@@ -238,7 +238,7 @@ impl App {
         principal: &Principal,
         permission: Option<Permission>,
     ) -> Result<(), Failure> {
-        // What a node says about itself is never sent on, and an operator may need it to mend the node.
+        // What a node says about itself is never sent on, and an operator may need it to repair the node.
         let is_about_this_node = matches!(permission, Some(Permission::ClusterRead | Permission::MetricsRead));
         if let Some(outage) = self.backend.outage() {
             return if is_about_this_node { Ok(()) } else { Err(refusal::unavailable(&outage).into()) };
@@ -288,7 +288,7 @@ impl App {
         async move { Ok(reading.await.map_err(refusal::read_error)?.map_err(refusal::problem)?) }
     }
 
-    /// Whether the server serves nobody, because a new cluster has no administrator yet.
+    /// Whether the server refuses all clients, because a new cluster has no administrator yet.
     pub(crate) fn waits_for_administrator(&self) -> bool {
         self.needs_administrator.get() == Some(&true) && !self.backend.directory().is_on
     }
@@ -377,7 +377,7 @@ impl BodyReservation {
     }
 }
 
-/// The answer to a call that still waits, and wants to hear so.
+/// The response to a call that still waits, and wants to hear so.
 fn still_waiting() -> Failure {
     let detail = "the request keeps its position in the wait queue; resend it immediately, with the same request_id";
     Problem::new(ErrorCode::StillWaiting, detail).into()

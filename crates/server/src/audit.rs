@@ -1,6 +1,7 @@
 //! The audit log: a JSON object on each line, for every call that manages something, and for every refused caller.
 //!
-//! A thread of its own writes the file. If the disk is slow or full, entries are lost and counted, but calls go on.
+//! A thread of its own writes the file. If the disk is slow or full, entries are lost and counted, but requests are
+//! still served.
 
 pub(crate) mod log_file;
 
@@ -24,16 +25,16 @@ use crate::audit::log_file::LogFile;
 const WAITING: usize = 10_000;
 /// The most characters of a path or a subject in the log.
 const TEXT_LEN: usize = 500;
-/// The most refusals that are written down in a second. Otherwise, anybody could fill the disk.
+/// The most refusals that are written down in a second. Otherwise, any client could fill the disk.
 const REFUSALS_PER_SECOND: u32 = 10;
-/// How often to look whether somebody has renamed or deleted the file, if there is nothing to write.
+/// How often to look whether another process has renamed or deleted the file, if there is nothing to write.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// One call.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Entry {
     pub(crate) time: String,
-    /// The name of the identity. Empty if the caller has not proved one, or access control is off.
+    /// The name of the identity. Empty if the caller is not authenticated, or access control is off.
     pub(crate) by: String,
     pub(crate) method: &'static str,
     pub(crate) path: String,
@@ -51,7 +52,7 @@ pub(crate) struct Entry {
 pub(crate) struct Detail(pub(crate) String);
 
 /// What a call is about, in addition to its path, such as the name of a new queue. Part of each request that manages something.
-/// Whoever reads the body sets it.
+/// The code that reads the body sets it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subject(pub(crate) Arc<OnceLock<String>>);
 
@@ -84,7 +85,7 @@ impl Audit {
         Self { entries, file: None, lost, refusals: Mutex::new((Instant::now(), 0)) }
     }
 
-    /// Continues in a new file, because somebody has renamed the old one.
+    /// Continues in a new file, because another process has renamed the old one.
     pub(crate) fn reopen(&self) -> io::Result<()> {
         self.file.as_ref().map_or(Ok(()), |file| file.reopen())
     }
@@ -111,7 +112,7 @@ impl Audit {
     }
 }
 
-/// The path of a request, or what it is about. Strangers must not fill the disk.
+/// The path of a request, or what it is about. Anonymous clients must not fill the disk.
 pub(crate) fn shortened(text: &str) -> String {
     text.chars().take(TEXT_LEN).collect()
 }

@@ -73,7 +73,7 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().health()
     }
 
-    /// See [`Node::status`]. The node that answers is always in it.
+    /// See [`Node::status`]. The node that responds is always in it.
     fn status(&self) -> BoxFuture<'_, Result<ClusterStatus, ReadError>> {
         Box::pin(async move {
             let mut status = self.node().status().await?;

@@ -48,7 +48,7 @@ pub(crate) type Overviews = KeyedCache<Audience, CachedOverview, OVERVIEWS>;
 
 #[derive(Debug)]
 pub(crate) struct CachedOverview {
-    /// Those who waited for an answer that has failed do not all try again.
+    /// An error is cached too, so that the clients that waited for it do not all retry.
     pub(crate) overview: Result<Overview, Problem>,
     pub(crate) made: Instant,
     pub(crate) until: Instant,

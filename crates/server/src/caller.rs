@@ -1,13 +1,13 @@
-//! The caller of a request, and whether it has received the answer.
+//! The caller of a request, and whether it has received the response.
 //!
 //! ```text
-//!  call ──► Receipt (of the node) ──► Answers of the request ──► of the connection ──► written: received
+//!  call ──► Receipt (of the node) ──► Receipts of the request ─► of the connection ──► written: received
 //!            │ dropped: the caller was    │ dropped: the call     │ the connection broke before the answer was
 //!            │ gone before the answer     │ was, too              │ written
 //!            └────────────────────────────┴───────────────────────┴──► taken back
 //! ```
-//! What happens to a connection after an answer was written says nothing about the caller. Some proxies reset connections to
-//! servers on purpose, when their client already has the answer.
+//! What happens to a connection after a response was written says nothing about the caller. Some proxies reset
+//! connections to servers on purpose, when their client already has the response.
 
 use std::{
     sync::{
@@ -31,14 +31,14 @@ use crate::{
 /// The caller of one request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
-    /// Identifies a repeated request. `None` if the caller cannot repeat it.
+    /// Identifies a retried request. `None` if the caller cannot retry it.
     pub(crate) request_id: Option<RequestId>,
-    /// After this time, a call that waits wants to hear that it still does, and then repeats the request.
+    /// After this time, a call that waits wants to hear that it still does, and then retries the request.
     pub(crate) preferred_wait: Option<Duration>,
     pub(crate) receipts: Receipts,
     /// Its connection.
     pub(crate) from: willow_node::Caller,
-    /// Shares room with others.
+    /// The tenant that its use of capacity counts under.
     pub(crate) tenant: Tenant,
     /// Its identity.
     pub(crate) principal: Principal,
@@ -46,22 +46,22 @@ pub(crate) struct Caller {
     pub(crate) access: u64,
     /// The path of its endpoint, with the arguments in braces. Empty if it has no endpoint.
     pub(crate) route: &'static str,
-    /// The caller has not read too many large replies. So there is no room for another one.
+    /// The caller has too many unread large responses to get another one.
     pub(crate) has_unread_replies: bool,
     pub(crate) overlap: Overlap,
     pub(crate) turn: Turn,
 }
 
-/// How a request stands to those that came with it on its connection. All of them get the answers that they would get one after
-/// the other.
+/// How a request stands to those that came with it on its connection. All of them get the responses that they would get
+/// one after the other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Overlap {
     /// There are none.
     #[default]
     Alone,
-    /// If the node keeps the order, its command goes behind those before it, and the next request begins at once.
+    /// If the node keeps the order, its command goes behind those before it, and the next request starts at once.
     May,
-    /// It lets those before it end, and those behind it wait for its answer.
+    /// It lets those before it end, and those behind it wait for its response.
     MayNot,
 }
 
@@ -100,7 +100,7 @@ impl Caller {
         Self { request_id: self.request_id.map(|id| id.part(number)), overlap, ..self.clone() }
     }
 
-    /// Refuses a call with a large reply if there is no room for it.
+    /// Refuses a call with a large reply if there is no capacity for it.
     pub(crate) fn check_unread_replies(&self) -> Result<(), Failure> {
         if !self.has_unread_replies {
             return Ok(());
@@ -132,7 +132,7 @@ impl Receipts {
         std::mem::take(&mut *self.0.receipts.lock())
     }
 
-    /// The command of the request stands in line for the log, and cannot wait.
+    /// The command of the request is queued for the log, and cannot wait.
     pub(crate) fn set_sequenced(&self) {
         self.0.is_sequenced.store(true, Relaxed);
     }
@@ -143,7 +143,8 @@ impl Receipts {
     }
 }
 
-/// Answers that are being written to one connection. Those that are left when the connection ends have reached nobody.
+/// Responses that are being written to one connection. Those that are left when the connection ends have not reached
+/// the client.
 #[derive(Debug, Default)]
 pub(crate) struct Sending {
     receipts: Mutex<Vec<Receipt>>,
@@ -152,7 +153,7 @@ pub(crate) struct Sending {
 }
 
 impl Sending {
-    /// An answer is about to be written.
+    /// A response is about to be written.
     pub(crate) fn start(&self, receipts: Vec<Receipt>) {
         if !receipts.is_empty() {
             self.receipts.lock().extend(receipts);

@@ -56,11 +56,11 @@ pub struct Config {
     pub idle_timeout_ms: u64,
     /// How long a client may stop reading a reply.
     pub write_timeout_ms: u64,
-    /// The most connections at the same time. Further ones are answered 503 and closed, or only closed with TLS. Each
+    /// The most connections at the same time. Further ones get a 503 and closed, or only closed with TLS. Each
     /// costs an open file and about 20 KiB. The last fifth is for addresses with few connections. If the system allows only
     /// few open files, there are fewer connections.
     pub max_connections: usize,
-    /// The most requests at the same time, including those that wait. Further ones are answered 503. The last
+    /// The most requests at the same time, including those that wait. Further ones get a 503. The last
     /// fifth is for callers with few requests.
     pub max_requests: usize,
     /// The most requests at the same time on one HTTP/2 connection.
@@ -70,10 +70,10 @@ pub struct Config {
     /// The most bytes in the body of a request. If you enqueue, a body may have 2 MiB for one item, and 16 MiB for a
     /// batch.
     pub max_body_bytes: usize,
-    /// The most bytes of all bodies that are being read at the same time. Further requests are answered 503, before the
+    /// The most bytes of all bodies that are being read at the same time. Further requests get a 503, before the
     /// memory is full. The last fifth is for callers that use little.
     pub max_bodies_bytes: usize,
-    /// The most bytes of large replies that clients have not read yet. Further lookups are answered 503, before the
+    /// The most bytes of large replies that clients have not read yet. Further lookups get a 503, before the
     /// memory is full. The last fifth is for callers that use little.
     pub max_replies_bytes: usize,
     /// The most bytes of memory that the server may need. Beyond that, it stores nothing more. With 0, this is 80% of the
@@ -103,12 +103,12 @@ pub struct Config {
     /// The spaces to restore from this backup. The default is all of them.
     #[serde(deserialize_with = "values::list")]
     pub restore_space: Vec<String>,
-    /// If this is a single node that has lost acknowledged data, go on with what is left.
+    /// If this is a single node that has lost acknowledged data, continue with what is left.
     #[serde(deserialize_with = "values::switch")]
     pub accept_data_loss: bool,
     /// How often the leader of each Raft group compares the digests of its replicas.
     pub digest_interval_ms: u64,
-    /// Nodes work without encryption, and answer everybody. This is possible only on loopback addresses.
+    /// Nodes work without encryption, and accept any peer. This is possible only on loopback addresses.
     #[serde(deserialize_with = "values::switch")]
     pub peer_insecure: bool,
     /// How the program `willow` writes its log.
@@ -217,12 +217,12 @@ impl Config {
         (reloaded, names)
     }
 
-    /// Whether strangers may reach this server. With a proxy, they can reach even a loopback address.
+    /// Whether untrusted clients may reach this server. With a proxy, they can reach even a loopback address.
     pub(crate) fn is_reachable(&self) -> bool {
         !self.listen.ip().is_loopback() || self.tls_at_proxy
     }
 
-    /// How URLs of this server begin.
+    /// How URLs of this server start.
     pub(crate) fn scheme(&self) -> &'static str {
         if self.tls_cert.is_some() { "https" } else { "http" }
     }
@@ -268,7 +268,7 @@ impl Config {
         self.validate_peering()
     }
 
-    /// Refuses paths and names that nobody can mean. With the wrong data directory, a server would begin anew.
+    /// Refuses paths and names that cannot be intended. With the wrong data directory, a server would start empty.
     fn validate_paths(&self) -> Result<(), ConfigError> {
         let paths = [
             ("data_dir", Some(&self.data_dir)),

@@ -1,5 +1,5 @@
 //! The console: a page for people at `/`. Its sources are in `console` at the root of the repository. The built files are
-//! in the repository, too, so that nobody needs Node.js to build the server.
+//! in the repository, too, so that building the server does not need Node.js.
 
 use axum::response::Response;
 use http::{HeaderValue, header};

@@ -5,8 +5,8 @@ use serde_json::{Value, error::Category};
 use serde_path_to_error::{Path, Track};
 use willow_api::{ErrorCode, Problem};
 
-/// Reads a body that has passed [`check_depth`]. If this fails, a second pass finds the place of the fault, because keeping track of the place takes
-/// time.
+/// Reads a body that has passed [`check_depth`]. If this fails, a second pass finds the path of the error, because
+/// tracking the path takes time.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Problem> {
     let text = utf8(bytes)?;
     serde_json::from_str(text).map_err(|error| explain(text, &error, error_path::<T>))
@@ -60,7 +60,7 @@ fn path_of_null(value: &Value, path: &str) -> Option<String> {
     }
 }
 
-/// What follows the string whose inner part begins here.
+/// What follows the string whose inner part starts here.
 fn after_string(mut rest: &[u8]) -> &[u8] {
     while let Some(at) = memchr::memchr2(b'"', b'\\', rest) {
         if rest[at] == b'"' {

@@ -1,10 +1,10 @@
 //! The REST server: HTTP in front of a [`willow_node::Node`].
 //!
 //! ```text
-//!  socket ─► serve (time-outs, bounds) ─► router ─► extract ─► convert ─► Node::propose / read
-//!         ◄─────────────────── reply / refusal ◄─── convert ◄─────────────┘
+//!  socket ─► http ─► admission ─► router ─► extract ─► routes ─► convert ─► space ─► Node::propose / read
+//!         ◄──────────────────────────────── reply ◄─────────── convert ◄───────────────────┘
 //! ```
-//! **Architecture invariants.** The server has no state except counters: all answers come from the machine. The types
+//! **Architecture invariants.** The server has no state except counters: all responses come from the machine. The types
 //! of the API are converted here and nowhere else. An exhaustive match gives each refusal its error code. Metrics and
 //! the access log never contain keys, names or sessions of users.
 #![warn(missing_docs)]

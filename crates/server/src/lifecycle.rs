@@ -132,17 +132,17 @@ impl Server {
             PemFile::read(file)?.roots()?;
         }
         // Take the address first, so that no data directory is created if this fails. Listen only when the node can
-        // answer. Until then, connections are refused, and do not have to wait.
+        // respond. Until then, connections are refused, and do not have to wait.
         let socket = bind(config.listen)?;
         let listen = socket.local_addr().map_err(|source| RunError::Listen { addr: config.listen, source })?;
         let threads = Threads::start().map_err(RunError::Threads)?;
-        // A server that others can reach serves nobody before its new cluster has an administrator.
+        // A server that others can reach refuses all clients until its new cluster has an administrator.
         let is_new =
             !willow_node::is_member(willow_node::Config::new(&config.data_dir).vfs.as_ref(), &config.data_dir)?;
         let is_reachable = config.is_reachable();
         create_folder(&config.data_dir).map_err(RunError::Folder)?;
         administrator::check(&config).map_err(RunError::Token)?;
-        // A server that is killed at this moment must not serve strangers at its next start.
+        // A server that is killed at this moment must not serve anonymous clients at its next start.
         let may_found = is_reachable && is_new && (config.bootstrap || config.peer_listen.is_none());
         if may_found && config.restore.is_none() {
             administrator::prepare(&config).map_err(RunError::Token)?;
@@ -238,7 +238,7 @@ impl Server {
         self.salvaged.as_ref()
     }
 
-    /// Serves until `shutdown` completes. Then waiting calls get a 503 that says they can be repeated, and running
+    /// Serves until `shutdown` completes. Then waiting calls get a 503 that says they can be retried, and running
     /// requests may continue for a while. The node gives up its leadership and stops, and connections to other nodes
     /// are closed.
     ///

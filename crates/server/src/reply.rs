@@ -12,7 +12,7 @@ use willow_api::{ErrorCode, Problem, Revision, problem};
 #[derive(Debug)]
 pub(crate) struct Failure(pub(crate) Box<Problem>);
 
-/// What a handler answers.
+/// What a handler returns.
 pub(crate) type HandlerResult = Result<Response, Failure>;
 
 impl From<Problem> for Failure {
@@ -58,14 +58,14 @@ impl IntoResponse for Failure {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         if let Some(ms) = problem.facts.retry_after_ms {
-            // In whole seconds, rounded up, so that nobody tries too early.
+            // In whole seconds, rounded up, so that no client retries too early.
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(ms.div_ceil(1000)));
         }
         response
     }
 }
 
-/// The server has no room for the call now.
+/// The server has no capacity for the call now.
 pub(crate) fn overloaded(detail: &str) -> Failure {
     Problem::new(ErrorCode::Overloaded, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
 }
@@ -120,13 +120,13 @@ pub(crate) fn noted(mut response: Response, about: String) -> Response {
     response
 }
 
-/// The answer to waiting calls, and to new requests, during a shutdown.
+/// The response to waiting calls, and to new requests, during a shutdown.
 pub(crate) fn shutting_down() -> Failure {
     let problem = Problem::new(ErrorCode::ShuttingDown, "the server is shutting down");
     let problem = problem.advise("retry the request, with the same `request_id` if it had one");
     problem.with(|facts| facts.retry_after_ms = Some(1000)).into()
 }
 
-/// Marks a reply that goes on for long.
+/// Marks a long-lived response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Streaming;

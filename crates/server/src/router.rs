@@ -1,4 +1,4 @@
-//! All paths: the API, its document and pages, the metrics, and the answer to unknown paths.
+//! All paths: the API, its document and pages, the metrics, and the response to unknown paths.
 
 use axum::{
     Router,
@@ -46,7 +46,7 @@ pub(crate) fn respond(
     if is_head { Box::pin(response.map(without_body)) } else { response }
 }
 
-/// The answer to HEAD.
+/// The response to HEAD.
 fn without_body(mut response: Response) -> Response {
     if let Some(bytes) = response.body().size_hint().exact() {
         response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
@@ -54,7 +54,7 @@ fn without_body(mut response: Response) -> Response {
     response.map(|_| Body::empty())
 }
 
-/// Answers everything that is the same for all callers.
+/// Serves everything that is the same for all callers.
 pub(crate) fn pages() -> Router {
     let console = Router::new()
         .route("/", get(console::page))
@@ -72,7 +72,7 @@ pub(crate) fn pages() -> Router {
         .fallback(no_call)
 }
 
-/// The answer to a request that is no call and no page.
+/// The response to a request that matches no endpoint and no page.
 async fn no_call(method: Method, uri: Uri) -> Response {
     let methods: Vec<&str> = match uri.path() {
         METRICS => vec!["GET"],
@@ -111,7 +111,7 @@ async fn not_found(uri: Uri) -> Failure {
     Problem::new(ErrorCode::RouteNotFound, detail).into()
 }
 
-/// Whoever calls this adds the header `Allow`.
+/// The caller adds the header `Allow`.
 async fn method_not_allowed(method: Method, uri: Uri) -> Failure {
     let path: String = uri.path().chars().take(200).collect();
     let mut detail = format!("{path} does not support {method}; the header Allow lists the methods that it supports");

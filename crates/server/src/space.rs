@@ -90,7 +90,7 @@ impl InSpaces {
         if let Self::One(space) = self { space.is_restricted() } else { false }
     }
 
-    /// Answers a query. If it is about all spaces, each resource comes with the name of its space.
+    /// Runs a query. If it is about all spaces, each resource comes with the name of its space.
     pub(crate) async fn query<Q>(
         &self,
         query: Query,
@@ -157,7 +157,7 @@ impl InSpace {
                 name one space for this request";
             return Err(Problem::new(ErrorCode::InvalidName, detail).into());
         }
-        // This comes first, so that nobody learns whether a space exists that they may not see.
+        // This comes first, so that callers do not learn whether a space exists that they may not see.
         if permission.is_none() {
             principal.check_space(&name.0)?;
         }

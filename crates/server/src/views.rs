@@ -1,4 +1,4 @@
-//! Responses that take more than one read: queries over all spaces, chains, event streams, forecasts and overviews.
+//! Responses that take more than one read: chains, event streams, forecasts, overviews and metrics.
 
 pub(crate) mod chains;
 pub(crate) mod follow;

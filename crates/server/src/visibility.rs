@@ -1,4 +1,4 @@
-//! Keeps operations to what their callers may see. What is hidden looks as if it did not exist.
+//! Restricts operations to what their callers may see. What is hidden looks as if it did not exist.
 //!
 //! ```text
 //!  it names key values ──► they must be in the scope
@@ -72,7 +72,7 @@ pub(crate) enum Target {
     Hold(Id),
 }
 
-/// An operation that can be kept to what its caller may see.
+/// An operation that can be restricted to what its caller may see.
 pub(crate) trait Restrict: Send {
     /// Joins the scope with the queries of the operation, or refuses the operation for what it names.
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure>;
@@ -86,12 +86,12 @@ pub(crate) trait Restrict: Send {
     fn hide(&mut self, _target: usize) {}
 }
 
-/// A read that can be kept to what its caller may see.
+/// A read that can be restricted to what its caller may see.
 pub(crate) trait RestrictRead: Restrict + ReadOperation<Reply: Send> {
     /// Removes what shows more than the caller may see.
     fn clean(_reply: &mut Self::Reply, _visibility: &Visibility<'_>) {}
 
-    /// A read of the next resource after this page. `None` if there is none, or if the reply is no page.
+    /// A read of the next resource after this page. `None` if there is none, or if the reply is not a page.
     fn after(&self, _reply: &Self::Reply) -> Option<Self> {
         None
     }
@@ -111,7 +111,7 @@ impl Visibility<'_> {
         if self.scope.contains(key_values) { Ok(()) } else { Err(outside(self.scope)) }
     }
 
-    /// The limits within one queue. The answer does not depend on whether the queue exists.
+    /// The visibility within one queue. The response does not depend on whether the queue exists.
     fn in_queue<T>(
         &self,
         queue: &Selector,
@@ -236,7 +236,8 @@ macro_rules! with_id {
 /// No session has this id.
 const NO_SESSION: SessionId = SessionId(0);
 
-/// A heartbeat renews everything that the session holds. Somebody who has lost the right to some of it must not keep it.
+/// A heartbeat renews everything that the session holds. A caller who has lost the right to some of it must not keep
+/// it.
 impl Restrict for HeartbeatSession {
     fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
         Ok(())
@@ -464,12 +465,12 @@ impl Restrict for ConfigureQueue {
 impl Restrict for Enqueue {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, items } = self;
-        // Otherwise, somebody could use a key before others do, and their items would count as repeats.
+        // Otherwise, a client could use a key before others do, and their items would count as duplicates.
         // An item that is added once in a period is the same for all callers, and they cannot choose its key.
         for key in items.iter_mut().filter_map(|item| item.idempotency_key.as_mut()).filter(|key| can_choose(key)) {
             visibility.own(key);
         }
-        // Otherwise, somebody could say that the queue has the items of others already.
+        // Otherwise, a client could claim that the queue has the items of others already.
         items.iter_mut().filter_map(|item| item.source.as_mut()).for_each(|source| visibility.own(&mut source.name));
         visibility.in_queue(queue, |visibility| {
             let place = |at: usize| move |Failure(problem)| problem.at(format!("items[{at}].key_values")).into();

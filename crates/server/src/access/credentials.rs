@@ -1,4 +1,4 @@
-//! What the caller of a stream has shown at its beginning. A stream can last longer than a token, so this is checked again.
+//! What the caller of a stream presented at its start. A stream can last longer than a token, so this is checked again.
 
 use http::{HeaderMap, header};
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ impl Credentials {
         Self { principal: principal.clone(), headers, certificate: certificate.cloned(), end: end.clone() }
     }
 
-    /// Refuses the caller if they could not begin the same stream now.
+    /// Refuses the caller if they could not start the same stream now.
     pub(crate) async fn confirm(&self, app: &App) -> Result<(), Failure> {
         app.confirm_rights(&self.principal, None).await?;
         let now = || identify(app, &self.headers, self.certificate.as_ref());

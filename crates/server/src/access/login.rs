@@ -33,7 +33,7 @@ pub(crate) use account::Account;
 pub(crate) use attempt::Attempt;
 pub(crate) use discovery::{discover, prompt_for_other_account};
 
-/// The token of a login begins with this. So a node can say that a login has ended, even if it has forgotten the token.
+/// The token of a login starts with this. So a node can say that a login has ended, even if it has forgotten the token.
 pub(crate) const TOKEN_START: &str = "willow_login_";
 /// How long another call waits for its turn.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ pub(crate) async fn account(
         (claims.lack_some(), &provider.userinfo_url, tokens["access_token"].as_str())
     {
         let ask = FetchRequest { url: url.to_string(), authorization: Some(format!("Bearer {token}")), form: None };
-        // Some providers never answer this. The ID token may be enough.
+        // Some providers never respond to this. The ID token may be enough.
         let added = call(app, ask).await?.and_then(|more| claims.add(more));
         if let Err(reason) = added {
             tracing::warn!(provider = &*issuer.name, reason, "could not read the userinfo of a person");
@@ -106,7 +106,7 @@ fn token_call(issuer: &Issuer, provider: &Provider, attempt: &Attempt, code: &st
     FetchRequest { url: provider.token_url.to_string(), authorization, form: Some(form.finish()) }
 }
 
-/// The JSON object that a provider answers, or why there is none. Fails if the node has no room for the call.
+/// The JSON object that a provider returns, or why there is none. Fails if the node has no capacity for the call.
 async fn call(app: &App, call: FetchRequest) -> Result<Result<Value, String>, Failure> {
     let turn = tokio::time::timeout(TURN_TIMEOUT, app.provider_calls.clone().acquire_owned()).await;
     let Ok(Ok(turn)) = turn else {
@@ -128,7 +128,7 @@ async fn call(app: &App, call: FetchRequest) -> Result<Result<Value, String>, Fa
     }))
 }
 
-/// An error of a provider (RFC 6749, 4.1.2.1 and 5.2), and who can mend it.
+/// An error of a provider (RFC 6749, 4.1.2.1 and 5.2), and who can fix it.
 fn refusal(error: &str, description: Option<&str>) -> String {
     let advice = match error {
         "invalid_client" | "unauthorized_client" => "; ask an administrator to check the client id and its secret",

@@ -7,7 +7,7 @@ use super::{Allowed, Needs, Part, Public};
 /// Who may make a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Callers {
-    /// Everybody, even strangers.
+    /// Any client, even without authentication.
     Public,
     /// Every identity.
     Identities,
@@ -41,7 +41,7 @@ impl Signature {
     }
 }
 
-/// A function that answers a call.
+/// A function that handles a request.
 pub(crate) trait Handler<N, Arguments> {
     const SIGNATURE: Signature;
 }

@@ -1,7 +1,7 @@
 //! What a connection is doing, and since when. A watchdog ends it if this takes too long.
 //!
 //! Each connection has one timer, not one for each request. The watchdog checks the connection at least once in each
-//! period of the shortest time-out. So everything that begins after a check has its deadline after the next one, and no
+//! period of the shortest timeout. So everything that starts after a check has its deadline after the next one, and no
 //! deadline is missed.
 
 use std::{
@@ -21,13 +21,13 @@ pub(crate) struct Activity {
     pub(crate) unread_bytes: AtomicUsize,
     /// When the last request ended.
     idle_since: AtomicU64,
-    /// When the headers of a request began to arrive.
+    /// When the headers of a request started to arrive.
     head_since: AtomicU64,
     /// Since when the client has not read any byte of a reply.
     stuck_since: AtomicU64,
     /// Whether this is HTTP/2, where bytes can also arrive between requests.
     pub(crate) is_h2: AtomicBool,
-    /// Answers that are being sent to the client.
+    /// Responses that are being sent to the client.
     pub(crate) sending: Sending,
 }
 
@@ -65,7 +65,7 @@ impl Activity {
         self.head_since.store(0, Relaxed);
     }
 
-    /// A request has its answer.
+    /// A request has its response.
     pub(crate) fn request_ended(&self) {
         self.idle_since.store(self.now(), Relaxed);
         self.requests.fetch_sub(1, Relaxed);

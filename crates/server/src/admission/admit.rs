@@ -1,4 +1,4 @@
-//! The first checks of a request: may a web page send it, is there room for it, and does the server still accept
+//! The first checks of a request: may a web page send it, is there capacity for it, and does the server still accept
 //! requests?
 
 mod batch;
@@ -53,7 +53,7 @@ impl hyper::service::Service<Request<Incoming>> for Admit {
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         if self.is_overflow {
-            // The connection ends after this answer.
+            // The connection ends after this response.
             self.end.cancel();
             if !overflow::is_served(&request) {
                 let app = Arc::clone(&self.app);
@@ -67,7 +67,7 @@ impl hyper::service::Service<Request<Incoming>> for Admit {
 }
 
 impl Admit {
-    /// Begins to serve a request of this connection.
+    /// Starts to serve a request of this connection.
     pub(crate) fn start(&self, routed: Routed, via: Via) -> Admitted {
         if !cross_origin::is_for_allowed_pages(&routed.request, &self.config) {
             return self.admit(routed, Running::new(self, via), false);
@@ -79,7 +79,7 @@ impl Admit {
         Admitted::later(service.call(routed.request).map(|Ok(response)| response))
     }
 
-    /// Begins to serve a call inside of the request that has these answers.
+    /// Starts to serve a call inside of the request that has these receipts.
     fn inside(&self, request: Request<RawBody>, outer: Receipts) -> Admitted {
         self.admit(Routed::new(request), Running::new(self, Via::Batch(outer)), false)
     }
@@ -90,7 +90,7 @@ impl Admit {
         if let Err(failure) = cross_origin::check(request, &self.config) {
             return Admitted::refused(failure, running);
         }
-        // Health and metrics always answer, even under load and during shutdown.
+        // Health and metrics always respond, even under load and during shutdown.
         let is_counted = request.uri().path().starts_with("/v1/");
         if is_counted && self.app.stopping.is_cancelled() {
             return Admitted::refused(shutting_down(), running);
@@ -147,7 +147,7 @@ impl Admit {
         let has_unread_replies = may_be_large && !unread_replies::has_capacity(&self.app, &self.activity, tenant);
         let from = willow_node::Caller::connection(tenant.number(), self.number);
         let (overlap, turn) = match &running.via {
-            // Under a quota, the next call could be refused only because it has begun early.
+            // Under a quota, the next call could be refused only because it has started early.
             Via::Pipelined(turn) if principal.quotas().calls_at_once.is_some() => (Overlap::MayNot, turn.clone()),
             Via::Pipelined(turn) => (Overlap::May, turn.clone()),
             Via::Http1 | Via::Http2 | Via::Batch(_) => (Overlap::Alone, Turn::default()),
@@ -220,7 +220,7 @@ fn reject_after_delay(failure: Failure, running: Running) -> Admitted {
     })
 }
 
-/// Writes down that a stranger was refused.
+/// Records that an unauthenticated request was refused.
 fn audit_refusal<B>(app: &App, request: &Request<B>, Failure(problem): &Failure) {
     if let Some(log) = &app.audit {
         let (method, path) = (method(request.method()), audit::shortened(request.uri().path()));

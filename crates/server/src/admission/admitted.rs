@@ -1,4 +1,4 @@
-//! A request from its admission to its answer: what it takes up meanwhile, and where it runs.
+//! A request from its admission to its response: what it takes up meanwhile, and where it runs.
 
 use std::{
     pin::Pin,
@@ -26,11 +26,11 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) enum Via {
     Http1,
-    /// The client has not waited for the answers between its requests.
+    /// The client has not waited for the responses between its requests.
     Pipelined(Turn),
     /// A caller can cancel one request and keep the connection.
     Http2,
-    /// Inside of the request that has these answers.
+    /// Inside of the request that has these receipts.
     Batch(Receipts),
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Running {
     connection: Arc<Connection>,
     /// Who sends it.
     pub(crate) tenant: Tenant,
-    /// Its part of the maximum number of requests.
+    /// Its slot in the maximum number of requests.
     pub(crate) slot: Option<Reservation>,
     pub(crate) via: Via,
     /// Counts under the quota of the caller, if there is one.
@@ -53,7 +53,7 @@ impl Running {
         Self { connection: Arc::clone(connection), tenant: connection.at, slot: None, via, quota: None }
     }
 
-    /// Takes its part of the maximum number of requests.
+    /// Reserves a slot in the maximum number of requests.
     pub(crate) fn reserve_slot(&mut self) -> Result<(), Failure> {
         let app = &self.connection.app;
         self.slot = app.requests.take(self.tenant, 1);
@@ -86,10 +86,10 @@ impl Drop for Running {
     }
 }
 
-/// The answer to a request, when it is ready.
+/// The response to a request, when it is ready.
 pub(crate) struct Admitted {
     response_future: BoxFuture<'static, Response>,
-    /// `None` if `answer` is more than a handler.
+    /// `None` if `response_future` is more than a handler.
     handled: Option<Handled>,
 }
 
@@ -100,7 +100,7 @@ struct Handled {
 }
 
 impl Admitted {
-    /// A handler makes the answer, on this thread.
+    /// A handler makes the response, on this thread.
     pub(crate) fn here(
         response_future: BoxFuture<'static, Response>,
         running: Running,
@@ -129,8 +129,8 @@ impl Admitted {
         })
     }
 
-    /// Whether its command stands in line for the log, and its answer follows from that alone. Commands that come after this
-    /// are applied after it.
+    /// Whether its command is queued for the log, and its response follows from that alone. Commands that come after
+    /// this are applied after it.
     pub(crate) fn is_sequenced(&self) -> bool {
         self.handled.as_ref().is_some_and(|handled| handled.receipts.is_sequenced())
     }

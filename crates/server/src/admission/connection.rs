@@ -12,7 +12,7 @@ use crate::{Config, app::App, auth::ClientCertificate, resources::capacity::Tena
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) app: Arc<App>,
-    /// The settings with which the connection began.
+    /// The settings with which the connection started.
     pub(crate) config: Arc<Config>,
     /// Has everything that is not a call of the API.
     pub(crate) pages: Router,
@@ -25,6 +25,6 @@ pub(crate) struct Connection {
     pub(crate) certificate: Option<ClientCertificate>,
     /// Cancelled when this certificate is not valid any more, or the server stops.
     pub(crate) end: CancellationToken,
-    /// Whether there is no room for the connection. See [`super::overflow`].
+    /// Whether the connection exceeds the connection limit. See [`super::overflow`].
     pub(crate) is_overflow: bool,
 }

@@ -1,5 +1,5 @@
-//! Refuses requests from foreign web pages, and answers those that the settings allow. A page can send requests to everything
-//! that its browser can reach, even to a server on the same machine.
+//! Refuses requests from foreign web pages, and serves those that the settings allow. A page can send requests to
+//! everything that its browser can reach, even to a server on the same machine.
 //!
 //! | the page | is recognized by |
 //! |---|---|
@@ -22,7 +22,7 @@ use crate::{Config, reply::Failure};
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Answers the questions that browsers ask for an allowed page before its requests, and says in all answers that it may read
+/// Responds to the preflight requests of allowed pages, and says in all responses that it may read
 /// them. Such pages send a token. Cookies and certificates of the browser do not count, because others may use them, too.
 pub(crate) static FOR_ALLOWED_PAGES: LazyLock<CorsLayer> = LazyLock::new(|| {
     CorsLayer::new()
@@ -32,12 +32,12 @@ pub(crate) static FOR_ALLOWED_PAGES: LazyLock<CorsLayer> = LazyLock::new(|| {
         .expose_headers(ExposeHeaders::any())
         // A page on the internet may call a server in a private network.
         .allow_private_network(true)
-        // Chromium remembers an answer for two hours at most.
+        // Chromium remembers a response for two hours at most.
         .max_age(Duration::from_secs(2 * 60 * 60))
 });
 
-/// Whether [`FOR_ALLOWED_PAGES`] is for this request. If there are allowed pages, others must not get their answers from a cache,
-/// so this includes requests without an origin.
+/// Whether [`FOR_ALLOWED_PAGES`] is for this request. If there are allowed pages, others must not get their responses
+/// from a cache, so this includes requests without an origin.
 pub(crate) fn is_for_allowed_pages<B>(request: &Request<B>, config: &Config) -> bool {
     !config.allow_origin.is_empty()
         && match request.headers().get(header::ORIGIN).map(text) {
@@ -60,7 +60,7 @@ fn without_default_port(origin: &str) -> &str {
 pub(crate) fn check<B>(request: &Request<B>, config: &Config) -> Result<(), Failure> {
     let path = request.uri().path();
     if matches!(path, "/livez" | "/readyz") {
-        // Probes may use any name, and these answers need no protection.
+        // Probes may use any name, and these responses need no protection.
         return Ok(());
     }
     let authority = authority(request);
@@ -128,7 +128,7 @@ fn check_origin<B>(request: &Request<B>, authority: &str, config: &Config) -> Re
         }
     }
     match headers.get(SEC_FETCH_SITE).map(text) {
-        // `none` means that somebody has typed the address or uses a bookmark.
+        // `none` means that the user has typed the address or uses a bookmark.
         None | Some("same-origin" | "none") => Ok(()),
         Some(_) => Err(origin_not_allowed(
             "web pages of other sites may not call this server; if they are yours, start the server with --allow-origin \

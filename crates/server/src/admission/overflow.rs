@@ -1,5 +1,5 @@
-//! Connections for which there is no room. Somebody who looks after the server must still learn how it is: Kubernetes kills
-//! it if `/livez` does not answer. So a few such connections get one answer each:
+//! Connections beyond the connection limit. Operators must still learn the health of the server: Kubernetes kills
+//! it if `/livez` does not respond. So a few such connections get one response each:
 //!
 //! ```text
 //!  /livez, /readyz, /metrics ──► as always
@@ -25,7 +25,7 @@ use crate::{
 pub(crate) const MAX_CONCURRENT: usize = 32;
 /// How long each may last. Kubernetes does not wait longer for `/livez`.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-/// How much of a request is read, so that its client can read the answer.
+/// How much of a request is read, so that its client can read the response.
 const REQUEST_BYTES: usize = 1024 * 1024;
 
 /// Whether the request asks how the server is.
@@ -34,11 +34,11 @@ pub(crate) fn is_served<B>(request: &Request<B>) -> bool {
     request.uri().path() == METRICS || endpoint.is_some_and(Endpoint::is_probe)
 }
 
-/// Answers that there are too many connections.
+/// Responds that there are too many connections.
 pub(crate) async fn refuse(app: &App, request: Request<Incoming>) -> Response {
     app.metrics.connections_refused.inc();
     let is_http2 = request.version() == Version::HTTP_2;
-    // If we closed the socket before we have read the request, the client would get a reset instead of the answer.
+    // If we closed the socket before we have read the request, the client would get a reset instead of the response.
     let mut body = Limited::new(request.into_body(), REQUEST_BYTES);
     while let Some(Ok(_read)) = body.frame().await {}
     let mut response = Failure::from(app.too_many_connections()).into_response();

@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Method, Response};
 use crate::metrics::Route;
 use crate::{access, app::App, audit, extract::RequestContext, router::METRICS, routes::table::Endpoint};
 
-/// The status in metrics and logs if a client has left before its answer. nginx uses the same.
+/// The status in metrics and logs if a client has left before its response. nginx uses the same.
 const CLIENT_GONE: u16 = 499;
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

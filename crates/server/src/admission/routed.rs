@@ -29,8 +29,8 @@ impl Routed {
     }
 }
 
-/// The space of a path, if there is one, and the path without it. The rest of the path may begin with `/v1` or not. So the URL of a
-/// space can also be the base URL of a client that adds `/v1` itself.
+/// The space of a path, if there is one, and the path without it. The rest of the path may start with `/v1` or not. So
+/// the URL of a space can also be the base URL of a client that adds `/v1` itself.
 fn split(uri: &Uri) -> Option<(SpaceName, Uri)> {
     let (name, rest) = uri.path().strip_prefix("/v1/spaces/")?.split_once('/')?;
     // This is a call about the space, not in it.

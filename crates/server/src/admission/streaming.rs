@@ -1,4 +1,4 @@
-//! Replies that go on for long, such as streams of events. They count as requests until they end.
+//! Long-lived responses, such as streams of events. They count as requests until they end.
 
 use std::pin::Pin;
 
@@ -7,7 +7,7 @@ use axum::{
     response::Response,
 };
 
-/// Keeps `request` as long as the reply goes on.
+/// Keeps `request` until the response ends.
 pub(crate) fn keep(response: Response, request: impl Send + 'static) -> Response {
     response.map(|mut body| {
         // The request is dropped with the closure.

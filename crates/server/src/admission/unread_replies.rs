@@ -74,7 +74,7 @@ struct UnreadBody {
     /// The caller has nothing until the last piece is sent.
     receipts: Vec<Receipt>,
     memory: Memory,
-    /// The last piece may still wait for room in the stream. It is sent only when the connection asks for the next
+    /// The last piece may still wait for capacity in the stream. It is sent only when the connection asks for the next
     /// piece.
     is_http2: bool,
 }

@@ -10,8 +10,8 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// `logrotate` creates a new file right after it has renamed the old one, and complains if somebody else did so. For this long,
-/// lines still go into the old file.
+/// `logrotate` creates a new file right after it has renamed the old one, and complains if another process did so. For
+/// this long, lines still go into the old file.
 const OTHERS_CREATE_IT: Duration = Duration::from_secs(2);
 
 /// See the module. Only its owner can read a new file.
@@ -46,7 +46,7 @@ impl LogFile {
         Ok(())
     }
 
-    /// Does this if somebody has renamed or deleted the file.
+    /// Does this if another process has renamed or deleted the file.
     ///
     /// # Errors
     /// As [`Self::reopen`].
@@ -98,7 +98,7 @@ impl InUse {
         Ok(())
     }
 
-    /// Whether nobody could read what is written.
+    /// Whether no process could read what is written.
     fn is_deleted(&self) -> bool {
         self.file.metadata().is_ok_and(|file| file.nlink() == 0)
     }

@@ -28,7 +28,7 @@ impl ClientCertificate {
         Ok(Self { names: names.filter_map(text).collect(), ends })
     }
 
-    /// A connection can last longer than the certificate that was shown at its beginning.
+    /// A connection can last longer than the certificate that was presented at its start.
     pub(crate) fn has_ended(&self) -> bool {
         SystemTime::now() > self.ends
     }

@@ -35,7 +35,7 @@ pub(crate) struct FetchRequest {
     pub(crate) form: Option<String>,
 }
 
-/// Whether nobody on the network can read or change what is sent to this URL.
+/// Whether no third party on the network can read or change what is sent to this URL.
 pub(crate) fn is_protected(url: &str) -> bool {
     url.starts_with("https://") && url.parse::<Uri>().is_ok() || is_plain_loopback(url)
 }
@@ -54,7 +54,7 @@ pub(crate) fn fetch(url: &str, ca: Option<&Path>) -> Result<Vec<u8>, String> {
     if status.is_success() { Ok(body) } else { Err(format!("it answers with status {status}")) }
 }
 
-/// Makes a call, and returns the status and the body of its answer.
+/// Makes a call, and returns the status and the body of its response.
 pub(crate) fn send(call: &FetchRequest, ca: Option<&Path>) -> Result<(StatusCode, Vec<u8>), String> {
     send_through(call, ca, &ProxySettings::from_env())
 }
@@ -124,7 +124,7 @@ fn explain(error: &ureq::Error, host: &str, proxy: Option<&Proxy>) -> String {
     )
 }
 
-/// The URL that a `Location` header in the answer from `base` means (RFC 3986, 5.2).
+/// The URL that a `Location` header in the response from `base` means (RFC 3986, 5.2).
 fn resolve(base: &Uri, location: &str) -> String {
     let location = location.split('#').next().unwrap_or_default();
     let (path, query) = location.split_at(location.find('?').unwrap_or(location.len()));
@@ -150,7 +150,7 @@ fn resolve(base: &Uri, location: &str) -> String {
 }
 
 fn tls(ca: Option<&Path>) -> Result<TlsConfig, String> {
-    // Read each time, because somebody may have replaced them.
+    // Read each time, because an operator may have replaced them.
     let mut cas = rustls_native_certs::load_native_certs().certs;
     if let Some(file) = ca {
         let own = PemFile::read(file).and_then(|file| file.certificates());

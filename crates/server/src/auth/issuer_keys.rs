@@ -28,7 +28,8 @@ use tokio::time::Instant;
 
 use super::fetch::fetch;
 
-/// The shortest time between two readings of the same keys. Strangers can cause readings, and issuers answer only so many.
+/// The shortest time between two readings of the same keys. Anonymous clients can cause readings, and issuers have rate
+/// limits.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The keys of all issuers that publish them at a URL.
@@ -44,7 +45,7 @@ pub(crate) struct PublishedKeys {
 struct Published {
     /// `None` until they were read.
     keys: Mutex<Option<Arc<[Jwk]>>>,
-    /// When the last reading began. Whoever has this lock reads the keys.
+    /// When the last reading started. The task that holds this lock reads the keys.
     last_reading: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
@@ -59,7 +60,7 @@ impl PublishedKeys {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Whether somebody has tried to read the keys at this URL.
+    /// Whether this node has tried to read the keys at this URL.
     pub(crate) fn has_tried(&self, url: &str) -> bool {
         self.by_url.lock().contains_key(url)
     }
@@ -69,8 +70,8 @@ impl PublishedKeys {
         self.by_url.lock().retain(|url, _| urls.contains(&&**url));
     }
 
-    /// Completes when the keys at this URL were read by somebody who began after this call, or when they were read for the first
-    /// time.
+    /// Completes when the keys at this URL were read by a task that started after this call, or when they were read for
+    /// the first time.
     pub(crate) async fn read(&self, url: &str, ca: Option<PathBuf>) {
         let called = Instant::now();
         let published = Arc::clone(self.by_url.lock().entry(url.into()).or_default());
@@ -80,7 +81,7 @@ impl PublishedKeys {
             return;
         }
         let (url, changes) = (url.to_owned(), Arc::clone(&self.changes));
-        // A task of its own, so that it goes on for the others if this caller goes away.
+        // A task of its own, so that it continues for the others if this caller goes away.
         let reading = tokio::spawn(async move {
             if let Some(begun) = *last_reading {
                 tokio::time::sleep_until(begun + PAUSE).await;

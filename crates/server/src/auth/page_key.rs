@@ -24,7 +24,7 @@ impl PageKey {
         Self { key: LessSafeKey::new(key), secret }
     }
 
-    /// Random bits that are always the same for the same request within a period. Nobody else can guess them.
+    /// Random bits that are always the same for the same request within a period. Clients cannot guess them.
     pub(crate) fn derive(&self, request: &RequestId, period: u64) -> [u8; 32] {
         let request = postcard::to_stdvec(&(request, period)).expect("a request id has no unsupported types");
         *blake3::keyed_hash(&self.secret, &request).as_bytes()

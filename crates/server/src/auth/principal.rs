@@ -10,13 +10,13 @@ use willow_core::{
 
 use crate::reply::Failure;
 
-/// Who sends a request.
+/// The sender of a request.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Principal {
-    /// Somebody who has not proved anything. They may read documentation.
+    /// A client that is not authenticated. It may read documentation.
     #[default]
     Anonymous,
-    /// Anybody, because access control is off. They may do everything.
+    /// Any client, because access control is off. It may do everything.
     Unrestricted,
     /// An identity.
     Identity(Arc<Identity>),

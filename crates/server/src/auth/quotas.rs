@@ -39,8 +39,8 @@ pub(crate) struct QuotaGuard {
 
 /// So much of the allowed rate can be used at once.
 const BURST: Duration = Duration::from_secs(1);
-/// A refusal is held back for at least this long, and for less than twice as long. So callers who repeat refused calls at once do
-/// not keep the server busy, and do not come back all at the same moment.
+/// A refusal is held back for at least this long, and for less than twice as long. So callers who retry refused calls
+/// immediately do not keep the server busy, and do not come back all at the same moment.
 pub(crate) const REJECTION_DELAY: Duration = Duration::from_millis(100);
 
 impl Quotas {

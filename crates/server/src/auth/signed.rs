@@ -23,7 +23,7 @@ use super::{
 const REMEMBERED: usize = 10_000;
 /// The clocks of the issuer and of this machine may differ this much, in ms.
 const CLOCK_SKEW_MS: u64 = 30_000;
-/// Only signatures with a public key. Otherwise, somebody could sign with the public key itself.
+/// Only signatures with a public key. Otherwise, an attacker could sign with the public key itself.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -105,7 +105,7 @@ impl SignedTokens {
         }
         .into();
         for issuer in directory.issuers.iter().filter(|issuer| *issuer.url == *url) {
-            // Such a token would prove a whole group, and nobody would know the person.
+            // Such a token would authenticate a whole group, and the person would be unknown.
             if issuer.provider.is_some() {
                 continue;
             }
@@ -113,7 +113,7 @@ impl SignedTokens {
             match (self.check_signature(issuer, token, header.kid.as_deref(), header.alg), proved) {
                 (Ok(()), Ok(proved)) => return Ok(proved),
                 (Ok(()), Err(reason)) => refused = reason.into(),
-                // Nobody needs to read the keys again for a token that would be refused anyway.
+                // There is no need to read the keys again for a token that would be refused anyway.
                 (Err(not_signed), Err(_)) => refused = not_signed.reason.into(),
                 (Err(not_signed), Ok(_)) => refused = not_signed,
             }
@@ -250,7 +250,7 @@ fn valid_until(claims: &Value, issuer: &Issuer, now_ms: u64) -> Result<u64, Stri
     Ok(ends_ms)
 }
 
-/// Whether somebody has signed the token with the private part of this key.
+/// Whether the token is signed with the private part of this key.
 fn is_signed_with(token: &str, key: &DecodingKey, algorithm: Algorithm) -> bool {
     let Some((text, signature)) = token.rsplit_once('.') else { return false };
     let Ok(signature) = BASE64.decode(signature) else { return false };
@@ -274,7 +274,7 @@ fn is_signed_with(token: &str, key: &DecodingKey, algorithm: Algorithm) -> bool 
         Algorithm::ES256 => other(&signature::ECDSA_P256_SHA256_FIXED, AlgorithmFamily::Ec),
         Algorithm::ES384 => other(&signature::ECDSA_P384_SHA384_FIXED, AlgorithmFamily::Ec),
         Algorithm::EdDSA => other(&signature::ED25519, AlgorithmFamily::Ed),
-        // With HS256 and others like it, somebody could sign with the public key itself.
+        // With HS256 and others like it, an attacker could sign with the public key itself.
         _ => false,
     }
 }

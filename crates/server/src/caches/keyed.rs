@@ -1,11 +1,12 @@
-//! Answers that are expensive to make, and that many callers want. One of them makes it, and the others wait for it.
+//! A cache for values that are expensive to compute, and that many callers want. One caller computes a value, and the
+//! others wait for it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-/// The newest answer to each of at most `MAX` questions. If there would be more, all are made anew.
+/// The newest value for each of at most `MAX` keys. If there would be more, the cache is cleared.
 #[derive(Debug)]
 pub(crate) struct KeyedCache<K, V, const MAX: usize>(Mutex<BTreeMap<K, Arc<tokio::sync::Mutex<Option<V>>>>>);
 
@@ -16,7 +17,7 @@ impl<K, V, const MAX: usize> Default for KeyedCache<K, V, MAX> {
 }
 
 impl<K: Ord, V, const MAX: usize> KeyedCache<K, V, MAX> {
-    /// The place of the answer to a question. Others with the same question wait until it is dropped.
+    /// Locks the entry of a key. Other callers with the same key wait until it is dropped.
     pub(crate) async fn entry(&self, key: K) -> OwnedMutexGuard<Option<V>> {
         let entry = {
             let mut entries = self.0.lock();

@@ -76,7 +76,7 @@ pub(crate) fn shown(grant: &Grant) -> api::Grant {
     }
 }
 
-/// Proofs other than tokens.
+/// Credentials other than tokens.
 pub(crate) fn proofs(certificates: Vec<String>, claims: Vec<api::Claims>) -> Result<Vec<Proof>, Failure> {
     at_most(access::PROOFS, certificates.len(), "certificates")?;
     at_most(access::PROOFS, claims.len(), "claims")?;

@@ -23,7 +23,7 @@ pub(crate) fn health(health: &Health) -> (HealthState, Option<String>) {
     }
 }
 
-/// The groups of a cluster, as the nodes that have answered describe them.
+/// The groups of a cluster, as the nodes that have responded describe them.
 pub(crate) fn groups(status: &ClusterStatus) -> Vec<Group> {
     let mut groups = BTreeMap::new();
     for (node, report) in reports(status) {

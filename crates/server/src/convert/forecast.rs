@@ -1,4 +1,4 @@
-//! When items begin, and what other limits or workers would have changed.
+//! When items start, and what other limits or workers would have changed.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use crate::reply::Failure;
 const CHANGES_MAX: usize = 20;
 const PLACES_MAX: u32 = 100_000;
 
-/// When an item begins. `state` is `None` if the item is gone.
+/// When an item starts. `state` is `None` if the item is gone.
 pub(crate) fn start(item: Id, state: Option<ItemState>, aged: Option<&Aged>) -> ItemStart {
     let without = |ahead, (reason, detail): (&str, &str)| {
         let unknown = Some(UnknownStart { reason: reason.into(), detail: detail.into() });

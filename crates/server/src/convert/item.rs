@@ -162,7 +162,7 @@ fn due_at(time: Option<&str>, field: &str) -> Result<Option<u64>, Failure> {
     time.map(willow_node::read_time).transpose().map_err(|error| misplaced(field, &error.to_string()))
 }
 
-/// What to change of items that nobody works on.
+/// What to change of items that no worker holds.
 pub(crate) fn change(request: &ChangeItemsRequest) -> Result<core::ItemChange, Failure> {
     let ChangeItemsRequest { delay_ms, due_at: time, priority, .. } = request;
     if delay_ms.is_some() && time.is_some() {

@@ -51,7 +51,7 @@ pub(crate) fn zone(
     }
 }
 
-/// The length of a window that is no period of the calendar.
+/// The length of a window that is not a period of the calendar.
 pub(super) fn sliding_ms(limit: core::Limit) -> Option<u64> {
     limit.per_ms().filter(|_| limit.calendar().is_none())
 }
@@ -208,7 +208,7 @@ pub(crate) fn holder(holder: Holder) -> LimitHolder {
     }
 }
 
-/// A rule to try out. `at` is its place in the list.
+/// A rule to try out. `at` is its position in the list.
 pub(crate) fn unsaved(rule: UnsavedRule, at: usize) -> Result<core::CreateRule, Failure> {
     Ok(core::CreateRule {
         key_values: super::key_values(&rule.key_values, Origin::Pattern, &format!("rules[{at}].key_values"))?,

@@ -73,7 +73,7 @@ pub(crate) fn query(input: &QueryInput, fields: &Fields) -> Result<Query, Failur
     }
 }
 
-/// Checks the name of a cursor or an idempotency key. Nobody may choose one that belongs to somebody else.
+/// Checks the name of a cursor or an idempotency key. A client must not choose one that belongs to another identity.
 pub(crate) fn chosen_name(name: &str, field: &str) -> Result<(), Failure> {
     if can_choose(name) { Ok(()) } else { Err(out_of_bounds(field, "must not start with a zero byte")) }
 }
@@ -99,7 +99,7 @@ pub(crate) fn has_only_conditions(query: &Query) -> bool {
     *query == Query { filter, ids, key_count, matching, ..Query::default() }
 }
 
-/// Checks the query of a command that acts on everything that matches. Whoever writes `limit 1` expects one.
+/// Checks the query of a command that acts on everything that matches. A user who writes `limit 1` expects one.
 pub(crate) fn condition(input: Option<&QueryInput>, fields: &Fields) -> Result<Option<Query>, Failure> {
     let query = some_query_with(input, fields)?;
     if query.as_ref().is_none_or(has_only_conditions) {

@@ -1,7 +1,7 @@
 //! JSON that every reader can read.
 //!
 //! JSON allows numbers such as `1e400`, and strings with half a surrogate pair. But most parsers then refuse the whole
-//! document. Such an item would stop every consumer that takes it, again and again. So we do not accept such data as
+//! document. Such an item would stop every worker that takes it, again and again. So we do not accept such data as
 //! JSON. I-JSON has the same rule (RFC 7493, section 2).
 
 use std::fmt;

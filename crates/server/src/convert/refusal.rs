@@ -7,7 +7,7 @@ use willow_node::{BackupError, ClusterError, ProposeError, ReadError, SnapshotEr
 use super::invalid::out_of_bounds;
 use crate::{convert, reply::Failure};
 
-/// Why a proposal has no outcome. If it has a request id, it is `repeatable`: a repeat cannot make the change twice.
+/// Why a proposal has no outcome. If it has a request id, it `is_retryable`: a retry cannot make the change twice.
 pub(crate) fn propose_error(error: ProposeError, is_retryable: bool) -> Problem {
     let detail = error.to_string();
     match error {
@@ -98,7 +98,7 @@ pub(crate) fn backup_error(error: BackupError) -> Failure {
     let detail = error.to_string();
     match error {
         BackupError::Read(error) => read_error(error),
-        // Its text says how much room there is.
+        // Its text says how much disk space there is.
         BackupError::Snapshot(SnapshotError::DiskFull(_)) => {
             Problem { detail, ..unavailable(&Unavailable::DiskFull) }.into()
         }
@@ -343,7 +343,7 @@ fn catalogue(error: &catalogue::Error, detail: String) -> Problem {
         E::NoSuchNode { .. } => ErrorCode::NodeNotFound,
         E::Removed { .. } => ErrorCode::NodeRemoved,
         E::LastNode { .. } => ErrorCode::LastNode,
-        // Only other nodes can get these answers, never a client.
+        // Only other nodes can get these responses, never a client.
         E::NotLeaving { .. } | E::NoFounder | E::TooLong | E::TooMany | E::TooOld { .. } => ErrorCode::Internal,
     };
     Problem::new(code, detail)

@@ -218,7 +218,7 @@ impl Wire for login::PutProviderRequest {
         Some(self.url.clone())
     }
 }
-// Strangers can send these.
+// Anonymous clients can send these.
 impl Wire for login::BeginLoginRequest {
     const MAX_BYTES: Option<usize> = Some(8 * 1024);
 }

@@ -54,9 +54,9 @@ impl Extract for HeaderMap {
     }
 }
 
-/// A function that answers calls.
+/// A function that handles requests.
 pub(crate) trait Handler<Arguments> {
-    /// Takes the arguments from the call, from left to right, and calls the function. The first fault is the answer.
+    /// Takes the arguments from the call, from left to right, and calls the function. The first error is the response.
     fn respond(self, context: Box<RequestContext>) -> BoxFuture<'static, Response>;
 }
 

@@ -25,8 +25,8 @@ impl<T: DeserializeOwned + Send> Extract for Parameters<T> {
     }
 }
 
-/// Refuses query parameters if a call has none. If we ignored them, nobody would notice a `request_id` or `wait_ms`
-/// that belongs into the body. The last extractor of a call does this.
+/// Refuses query parameters if a call has none. If we ignored them, the client would not notice a `request_id` or
+/// `wait_ms` that belongs into the body. The last extractor of a call does this.
 pub(super) fn refuse_unread(context: &RequestContext) -> Result<(), Failure> {
     let query = context.head.uri.query().unwrap_or_default();
     if query.is_empty() || context.has_read_parameters {
@@ -83,13 +83,13 @@ impl Extract for Caller {
 pub(super) fn caller(context: &RequestContext, in_body: Option<String>) -> Result<Caller, Failure> {
     let caller = context.caller.clone();
     let request_id = request_id(&context.head.headers, &caller.principal, in_body)?;
-    // Without a request id, the caller could not come back to its place.
+    // Without a request id, the caller could not resume its position in the wait queue.
     let preferred_wait = request_id.and_then(|_| wait_preference(&context.head.headers));
     Ok(Caller { request_id, preferred_wait, ..caller })
 }
 
-/// The preference `wait` of RFC 7240: after how many seconds the caller wants an answer. What we do not understand is ignored,
-/// as the RFC says.
+/// The preference `wait` of RFC 7240: after how many seconds the caller wants a response. What we do not understand is
+/// ignored, as the RFC says.
 fn wait_preference(headers: &HeaderMap) -> Option<Duration> {
     let lists = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok());
     let mut preferences = lists.flat_map(|list| list.split([',', ';'])).filter_map(|one| one.split_once('='));
@@ -142,7 +142,7 @@ fn request_id(
     };
     let client = client(headers)?;
     let id = RequestId::of(client, text).ok_or_else(|| bad_request_id(field))?;
-    // An identity has its own ids, so nobody else can get an answer that belongs to it.
+    // An identity has its own ids, so no other identity can get a response that belongs to it.
     let id = if let Principal::Identity(one) = principal { id.of_identity(one.right.identity) } else { id };
     if client.is_none() && text.len() < NAMELESS_ID_BYTES {
         let detail = format!(

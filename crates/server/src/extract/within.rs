@@ -11,7 +11,7 @@ use crate::reply::Failure;
 pub(crate) struct Within(Vec<Holding>);
 
 impl Within {
-    /// For a call that waits so long. One that does not wait closes no circle.
+    /// For a call that waits so long. One that does not wait cannot deadlock.
     pub(crate) fn of_wait(self, wait_ms: u64) -> Box<[Holding]> {
         if wait_ms == 0 { Box::default() } else { self.0.into() }
     }

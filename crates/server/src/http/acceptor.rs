@@ -106,11 +106,12 @@ impl Acceptor {
         Ok(())
     }
 
-    /// Closes a connection for which there is not even a short answer.
+    /// Closes a connection for which there is not even a short response.
     fn close(&self, stream: &TcpStream) {
         self.app.metrics.connections_refused.inc();
         if self.tls.is_none() {
-            // The buffer of the socket is empty, so there is room. But if a request has arrived, its client sees only a reset.
+            // The buffer of the socket is empty, so the response fits. But if a request has arrived, its client sees
+            // only a reset.
             let _sent = stream.try_write(refuse::response_text(&self.app.too_many_connections()).as_bytes());
         }
     }

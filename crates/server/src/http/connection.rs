@@ -27,13 +27,13 @@ use crate::{
     resources::capacity::Tenant,
 };
 
-/// With HTTP/2, how often a silent client is asked whether it still exists, and how long it may take to answer.
+/// With HTTP/2, how often a silent client is asked whether it still exists, and how long it may take to respond.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a client may take to close the connection after we have asked for it.
 const GOODBYE: Duration = Duration::from_secs(5);
 
-/// Serves a connection until it ends. `at` is where it comes from. If it `is_overflow`, it gets only one answer: see
+/// Serves a connection until it ends. `at` is where it comes from. If it `is_overflow`, it gets only one response: see
 /// [`crate::admission::overflow`].
 pub(crate) async fn serve(
     stream: TcpStream,
@@ -78,7 +78,7 @@ pub(crate) async fn serve(
                 return;
             }
             closing.cancel();
-            // A request may have arrived at this very moment. It still gets its answer.
+            // A request may have arrived at this very moment. It still gets its response.
             let _late = tokio::time::timeout(GOODBYE, serving).await;
         }
     }
@@ -114,7 +114,7 @@ async fn serve_with_hyper(io: TimedIo, admit: Admit, closing: &CancellationToken
     }
 }
 
-/// Begins TLS. The time for this counts as part of the time for the first headers.
+/// Starts TLS. The time for this counts as part of the time for the first headers.
 async fn secure(socket: Socket, tls: &Tls, activity: &Activity, (app, config): (&App, &Config)) -> Option<Secured> {
     tokio::select! {
         secured = tls.accept(socket) => match secured {

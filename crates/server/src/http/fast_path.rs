@@ -1,13 +1,13 @@
-//! The fast path for ordinary calls. Every connection begins here.
+//! The fast path for ordinary calls. Every connection starts here.
 //!
 //! ```text
-//!  read what is there ─► plain request for a known call? ──yes──► admit ─► … ─► write all answers at once ─► read …
+//!  read what is there ─► plain request for a known call? ──yes──► admit ─► … ─► write all responses at once ─► read …
 //!                                   │ no
 //!                                   └──► hyper gets the connection, with the bytes that were not used
 //! ```
-//! A client may send requests before it has the answers to earlier ones. They get the answers that they would get one after
-//! the other: the next one begins early only if the command before it already stands in line for the log, and cannot wait.
-//! Then both share a write to the disk.
+//! A client may send requests before it has the responses to earlier ones. They get the responses that they would get
+//! one after the other: the next one starts early only if the command before it already is queued for the log, and
+//! cannot wait. Then both share a write to the disk.
 
 mod head;
 #[cfg(test)]
@@ -46,9 +46,9 @@ use plain::Reading;
 const AT_ONCE: usize = 64;
 /// The command of a larger request may be too large for [`willow_node::Node::keeps_order`].
 const OVERLAP_BYTES: usize = 3 * 1024;
-/// Room for the bytes of one read.
+/// The buffer size of one read.
 const READ_BYTES: usize = 8 * 1024;
-/// If so many bytes of answers are collected, they are written.
+/// If so many bytes of responses are collected, they are written.
 const WRITE_BYTES: usize = 32 * 1024;
 /// Many clients write the head and the body separately. If the rest takes longer than this, hyper waits for it.
 const REST_TIMEOUT: Duration = Duration::from_millis(50);
@@ -57,11 +57,11 @@ const REST_TIMEOUT: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) enum Exit {
     Closed,
-    /// Hyper has to go on, with these bytes.
+    /// Hyper has to continue, with these bytes.
     ForHyper(Bytes),
 }
 
-/// What the unread bytes begin with.
+/// What the unread bytes start with.
 #[expect(clippy::large_enum_variant, reason = "it is matched at once; most are calls")]
 enum Next {
     Nothing,
@@ -79,9 +79,9 @@ struct FastPath<'a> {
     admit: &'a Admit,
     /// What has arrived, and belongs to no request yet.
     unread: Bytes,
-    /// Room for the next read.
+    /// The buffer for the next read.
     input: BytesMut,
-    /// The requests that have begun, and whose answers are not written.
+    /// The requests that have started, and whose responses are not written.
     calls: Vec<(MaybeDone<Admitted>, Turn)>,
     output: Vec<u8>,
 }
@@ -180,7 +180,7 @@ impl FastPath<'_> {
         is_complete
     }
 
-    /// Begins a request, and those behind it that need not wait for its answer.
+    /// Starts a request, and those behind it that need not wait for its response.
     fn start(&mut self, mut next: Option<(Routed, usize)>, cx: &mut Context<'_>) {
         while let Some((routed, bytes)) = next.take() {
             self.unread.advance(bytes);
@@ -203,7 +203,7 @@ impl FastPath<'_> {
         }
     }
 
-    /// Answers all requests that have begun. False if the connection ends now.
+    /// Responds to all requests that have started. False if the connection ends now.
     async fn answer(&mut self, closing: &CancellationToken) -> io::Result<bool> {
         while !self.calls.is_empty() {
             let Some(ready) = poll_fn(|cx| self.poll_answers(cx)).await? else { return Ok(false) };
@@ -216,7 +216,7 @@ impl FastPath<'_> {
         Ok(true)
     }
 
-    /// How many answers can be written. `None` if the client is gone.
+    /// How many responses can be written. `None` if the client is gone.
     ///
     /// Only the last request can wait for long. So the others wait for each other, but not for this one.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<usize>>> {
@@ -241,7 +241,7 @@ impl FastPath<'_> {
         Poll::Pending
     }
 
-    /// Writes the first answers. If this `is_last`, the last of them says so.
+    /// Writes the first responses. If this `is_last`, the last of them says so.
     async fn write(&mut self, ready: usize, is_last: bool) -> io::Result<()> {
         for at in 0..ready {
             let mut response = Pin::new(&mut self.calls[at].0).take_output().ok_or(io::ErrorKind::NotFound)?;

@@ -1,4 +1,5 @@
-//! The only answer on a connection that speaks no HTTP with us: there is no room for it, or TLS is missing or has failed.
+//! The only response on a connection that speaks no HTTP with us: it exceeds the connection limit, or TLS is missing or
+//! has failed.
 
 use std::io;
 
@@ -6,10 +7,10 @@ use http::StatusCode;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use willow_api::{Problem, problem};
 
-/// How much of a request is read, so that its client can read the answer.
+/// How much of a request is read, so that its client can read the response.
 const REQUEST_BYTES: u64 = 1024 * 1024;
 
-/// Answers with a problem, and closes the connection.
+/// Responds with a problem, and closes the connection.
 pub(crate) async fn refuse(stream: impl AsyncRead + AsyncWrite, problem: &Problem) -> io::Result<()> {
     let mut stream = std::pin::pin!(stream);
     stream.write_all(response_text(problem).as_bytes()).await?;

@@ -3,7 +3,7 @@
 //! ```text
 //!  fast path, hyper ─► TimedIo ─────────────► (TLS) ─► Socket ─► client
 //!                      requests come,                  writes are stuck
-//!                      answers are written
+//!                      responses are written
 //! ```
 //! TLS has messages of its own. They end below `TimedIo`, so the goodbye of a client never looks like its next request.
 
@@ -88,7 +88,7 @@ impl AsyncWrite for Socket {
 /// A connection, with or without TLS.
 pub(crate) type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
-/// A stream that notes when requests arrive, and when answers are written.
+/// A stream that notes when requests arrive, and when responses are written.
 #[derive(Debug)]
 pub(crate) struct TimedIo {
     stream: Stream,
@@ -119,7 +119,7 @@ impl AsyncRead for TimedIo {
         let before = buf.filled().len();
         match ready!(Pin::new(&mut self.stream).poll_read(cx, buf)) {
             // With TLS, many clients close the connection without a goodbye. Each request says how long it is, so
-            // nobody can cut one short unnoticed.
+            // an attacker cannot cut one short unnoticed.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
             read => read?,
         }
@@ -151,7 +151,8 @@ impl AsyncWrite for TimedIo {
     }
 
     fn is_write_vectored(&self) -> bool {
-        // Otherwise, h2 makes a write for each answer with 256 bytes or more. This way, it copies small ones together.
+        // Otherwise, h2 makes a write for each response with 256 bytes or more. This way, it copies small ones
+        // together.
         self.stream.is_write_vectored() && !self.activity.is_h2.load(Relaxed)
     }
 

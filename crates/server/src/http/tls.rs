@@ -57,7 +57,7 @@ struct InUse {
     end: CancellationToken,
 }
 
-/// A connection on which TLS has begun.
+/// A connection on which TLS has started.
 pub(crate) struct Secured {
     pub(crate) stream: Stream,
     /// The certificate that the client has shown. One of the CAs for clients vouches for it.
@@ -96,8 +96,8 @@ impl Tls {
         }
     }
 
-    /// Open connections go on. But if other CAs vouch for clients now, those with a certificate must show it again, on a
-    /// new connection.
+    /// Open connections continue. But if other CAs vouch for clients now, those with a certificate must show it again,
+    /// on a new connection.
     fn replace(&self, new: InUse) {
         let mut in_use = self.in_use.write();
         let old = std::mem::replace(&mut *in_use, new);
@@ -108,12 +108,12 @@ impl Tls {
         }
     }
 
-    /// Ends the connections of clients that have shown a certificate, as soon as their requests have their answers.
+    /// Ends the connections of clients that have shown a certificate, as soon as their requests have their responses.
     pub(crate) fn end_connections(&self) {
         self.in_use.read().end.cancel();
     }
 
-    /// Begins TLS on a connection.
+    /// Starts TLS on a connection.
     pub(crate) async fn accept(&self, socket: Socket) -> io::Result<Secured> {
         if socket.first_byte().await?.is_some_and(|byte| byte != HANDSHAKE && byte.is_ascii_uppercase()) {
             let detail = "this server accepts only HTTPS; write the URL with https://";
@@ -209,7 +209,7 @@ impl Files {
             .with_single_cert(chain, key)
             .map_err(fault)?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // Whoever resumes a session does not show a certificate again, even if it has expired in the meantime.
+        // A client that resumes a session does not show a certificate again, even if it has expired in the meantime.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)

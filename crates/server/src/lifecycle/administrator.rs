@@ -5,7 +5,7 @@
 //!  `admin_token_file`, if it is set      ─► the identity `admin`
 //!  `willow access recover`           ─► recover-token in the data directory ─► the identity `recovered`, recovered-token
 //! ```
-//! Whoever can write into the data directory owns the server anyway.
+//! A user who can write into the data directory owns the server anyway.
 
 use std::{
     fs::{self, OpenOptions},
@@ -30,14 +30,14 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long [`recover`] waits for the server.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Whoever guesses this token may do everything.
+/// An attacker who guesses this token may do everything.
 const LEAST_CHARACTERS: usize = 32;
 
 fn is_long_enough(token: &str) -> bool {
     token.trim().len() >= LEAST_CHARACTERS
 }
 
-/// Checks the token that somebody has chosen for the first administrator.
+/// Checks the token that the operator has chosen for the first administrator.
 pub(super) fn check(config: &Config) -> io::Result<()> {
     let Some(file) = &config.admin_token_file else { return Ok(()) };
     let refuse = |reason: &str| Err(io::Error::other(format!("{}: {reason}", file.display())));
@@ -53,7 +53,7 @@ pub(super) fn check(config: &Config) -> io::Result<()> {
     }
 }
 
-/// Prepares a new cluster that others can reach. Until it has an administrator, it serves nobody.
+/// Prepares a new cluster that others can reach. Until it has an administrator, it refuses all clients.
 pub(super) fn prepare(config: &Config) -> io::Result<()> {
     if config.admin_token_file.is_none() { write_token(&config.data_dir.join(FIRST)) } else { Ok(()) }
 }
@@ -97,10 +97,10 @@ fn write_token(path: &Path) -> io::Result<()> {
     }
 }
 
-/// If somebody else runs this than the server, such as root, the server must be able to read the file.
+/// If another user than the server's runs this, such as root, the server must be able to read the file.
 pub(super) fn give_to_owner_of_folder(path: &Path) {
     if let Some(folder) = path.parent().and_then(|folder| folder.metadata().ok()) {
-        // Only root may do this. For everybody else, the file belongs to the right user already.
+        // Only root may do this. For other users, the file belongs to the right user already.
         let _given = std::os::unix::fs::chown(path, Some(folder.uid()), Some(folder.gid()));
     }
 }
@@ -108,7 +108,7 @@ pub(super) fn give_to_owner_of_folder(path: &Path) {
 /// Creates the administrators whose tokens are in the data directory. Never completes.
 pub(super) async fn appoint(app: Arc<App>) {
     loop {
-        // This notes when the contact to the leader is lost, even if nobody calls.
+        // This notes when the contact to the leader is lost, even if no request arrives.
         app.is_cut_off();
         let config = app.config();
         let folder = &config.data_dir;
@@ -146,7 +146,7 @@ impl Administrator {
 async fn create(app: &App, file: &Path, administrator: Administrator) -> bool {
     let (name, is_first) = (administrator.name(), administrator == Administrator::First);
     let Ok(token) = willow_input::text::read(file) else { return false };
-    // Whoever writes the file may not be done yet. Everybody could guess an empty token.
+    // The process that writes the file may not be done yet. Any client could guess an empty token.
     if !is_long_enough(&token) {
         return false;
     }
@@ -155,7 +155,7 @@ async fn create(app: &App, file: &Path, administrator: Administrator) -> bool {
     let create = CreateIdentity { name: name.into(), grants, proofs, token: Some(token), quotas, by, is_first };
     let mut created = app.backend.change_access(Command::Create(create), None, None).await;
     if created.is_err() && !is_first && app.backend.directory().identities().any(|identity| *identity.name == *name) {
-        // Somebody may have given this name to another identity. From now on, only this token proves it.
+        // An administrator may have given this name to another identity. From now on, only this token authenticates it.
         let add = Command::AddToken { name: name.into(), token, others_end_in_ms: 0, by: "".into() };
         created = app.backend.change_access(add, None, None).await;
         if created.is_ok() {
@@ -190,11 +190,11 @@ async fn create(app: &App, file: &Path, administrator: Administrator) -> bool {
     }
 }
 
-/// Creates an administrator for whoever has lost the last one. This works only on the machine of a node. Returns the file with
-/// the token.
+/// Creates an administrator for an operator who has lost the last one. This works only on the machine of a node.
+/// Returns the file with the token.
 ///
 /// # Errors
-/// If nobody may write into the data directory, or no server uses it.
+/// If the data directory is not writable, or no server uses it.
 pub fn recover(data_dir: &Path) -> io::Result<PathBuf> {
     let (asked, done) = (data_dir.join(RECOVERY), data_dir.join(RECOVERED));
     match fs::remove_file(&done) {

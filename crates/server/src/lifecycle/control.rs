@@ -18,7 +18,7 @@ impl Control {
         Ok(self.0.upgrade().map(|app| app.reload(new)).unwrap_or_default())
     }
 
-    /// Opens the audit log again, because somebody has renamed it.
+    /// Opens the audit log again, because another process has renamed it.
     ///
     /// # Errors
     /// If this is not possible. Then the old file stays in use.

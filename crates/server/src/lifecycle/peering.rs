@@ -1,4 +1,4 @@
-//! Listens for other nodes. This begins before our node exists, and ends after it has stopped.
+//! Listens for other nodes. This starts before our node exists, and ends after it has stopped.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Starts to listen. Until the node is open, others get the answer that it does not belong to a cluster yet.
+    /// Starts to listen. Until the node is open, others get the response that it does not belong to a cluster yet.
     pub(crate) async fn listen(
         config: &Config,
         addr: std::net::SocketAddr,

@@ -5,7 +5,7 @@
 //!                                                     │ says in waits.json why it takes long
 //!                                                     └ stops if the command renames accepted.json to stop.json
 //! ```
-//! The folder is in the data directory. Whoever can write there owns the server anyway.
+//! The folder is in the data directory. A user who can write there owns the server anyway.
 
 use std::{
     fs,
@@ -74,10 +74,10 @@ impl Drop for Folder {
 /// Blocks the thread.
 ///
 /// If this takes long, `says` hears what it waits for. When `is_stopped` returns true, the server stops, too, and removes what
-/// is there of the space. The error says how to go on.
+/// is there of the space. The error says how to continue.
 ///
 /// # Errors
-/// If nobody may write into the data directory, no server uses it, or the space cannot be restored.
+/// If the data directory is not writable, no server uses it, or the space cannot be restored.
 pub fn restore_space(
     data_dir: &Path,
     backup: &Path,
@@ -91,7 +91,7 @@ pub fn restore_space(
     let folder = Folder(data_dir.join(format!("{FOLDER}{:016x}", rand::random::<u64>())));
     fs::create_dir(&folder.0)?;
     give_to_owner_of_folder(&folder.0);
-    // Later, there may be no room for it.
+    // Later, there may be no disk space for it.
     fs::write(folder.0.join(WAITS), [b' '; WAITS_BYTES])?;
     give_to_owner_of_folder(&folder.0.join(WAITS));
     copy(backup, &folder.0.join(BACKUP), &is_stopped)?;
@@ -116,7 +116,7 @@ fn wait_for_answer(folder: &Path, says: &impl Fn(&str), is_stopped: &impl Fn() -
             ));
         }
         if is_stopped() && stopping_since.is_none() {
-            // If the server has not seen the request yet, nothing has begun.
+            // If the server has not seen the request yet, nothing has started.
             if fs::remove_file(folder.join(REQUEST)).is_ok() {
                 return Err(stopped());
             }
@@ -175,7 +175,7 @@ pub(super) async fn serve(app: Arc<App>) {
     }
     loop {
         for folder in folders(&app) {
-            // If the file is still there after this, the next look would begin again.
+            // If the file is still there after this, the next look would start again.
             if fs::rename(folder.join(REQUEST), folder.join(ACCEPTED)).is_ok() {
                 let app = Arc::clone(&app);
                 drop(tokio::spawn(async move { answer(&app, &folder).await }));
@@ -212,7 +212,7 @@ async fn answer(app: &App, folder: &Path) {
         Err(_) if folder.join(STOP).exists() => Err(stopped().to_string()),
         Err(error) => Err(error.to_string()),
     };
-    // Nobody may be there any more to remove the folder.
+    // The command may no longer be running to remove the folder.
     let _removed = fs::remove_file(folder.join(BACKUP));
     let restored = restored
         .map(|space| RestoredSpace { name: space.name.into(), number: space.space.0, group: space.group })
@@ -242,7 +242,7 @@ async fn follow(app: &App, folder: &Path, name: &str) {
     }
 }
 
-/// Writes over the file, and so needs no room on the disk.
+/// Writes over the file, and so needs no more disk space.
 fn say(folder: &Path, waits: &str) -> io::Result<()> {
     let waits: String = waits.chars().take(WAITS_BYTES / 8).collect();
     let mut text = serde_json::to_vec(&waits)?;

@@ -80,7 +80,7 @@ pub(super) async fn accept_loss(config: Config) -> Result<Option<BackupContents>
         return Ok(None);
     };
     tracing::warn!(damage, "acknowledged data is lost");
-    // The identities may be among what is lost. Then the server must not serve strangers, even after a crash.
+    // The identities may be among what is lost. Then the server must not serve anonymous clients, even after a crash.
     let needs_token = config.is_reachable() && !administrator::is_missing(&config);
     if needs_token {
         administrator::prepare(&config).map_err(RunError::Token)?;

@@ -1,5 +1,5 @@
 //! Adds to the document what the table says about each call, and what many calls have in common: arguments in the path,
-//! error replies, headers for repeats and edits, and `ETag`s.
+//! error replies, headers for retries and edits, and `ETag`s.
 
 use std::collections::BTreeMap;
 

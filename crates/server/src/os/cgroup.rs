@@ -19,7 +19,7 @@ pub(crate) fn memory_limit(groups: &str, mounts: &str) -> Option<u64> {
     mounts.filter_map(|mount| mount.limit(groups.lines().find_map(|line| mount.group(line))?)).min()
 }
 
-/// A place where the kernel shows groups that limit memory.
+/// A mount point where the kernel shows groups that limit memory.
 struct Mount<'a> {
     /// The group whose folder this is. In a container, it is often that of the container.
     root: &'a str,

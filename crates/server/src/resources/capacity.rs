@@ -1,6 +1,6 @@
-//! Room that callers share: connections, calls at once, memory for bodies and replies.
+//! Capacity that tenants share: connections, concurrent requests, memory for bodies and replies.
 //!
-//! Nobody can take all of it: the last fifth is for callers that have less than a fiftieth.
+//! No tenant can take all of it: the last fifth is for callers that have less than a fiftieth.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ const RESERVED: usize = 5;
 /// Less than this part is little.
 const LITTLE: usize = 50;
 
-/// Somebody who shares room with others.
+/// An identity or an address that shares capacity with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Tenant {
     /// An identity, at all its addresses.
@@ -30,7 +30,7 @@ pub(crate) enum Tenant {
 }
 
 impl Tenant {
-    /// Whoever connects from this address. With IPv6, one machine usually has all addresses of a network.
+    /// The tenant that connects from this address. With IPv6, one machine usually has all addresses of a network.
     pub(crate) fn at(address: IpAddr) -> Self {
         Self::Address(match address.to_canonical() {
             IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX))),
@@ -113,7 +113,7 @@ impl Capacity {
     }
 }
 
-/// Room that is free again when this is dropped.
+/// Capacity that is free again when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     capacity: Arc<Capacity>,

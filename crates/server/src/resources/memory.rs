@@ -1,4 +1,5 @@
-//! Stores nothing more when the server needs too much memory. Otherwise, the system would end it, and nobody could use it.
+//! Stores nothing more when the server needs too much memory. Otherwise, the system would kill it, and no client could
+//! use it.
 
 use std::{
     hint::black_box,
@@ -50,7 +51,7 @@ impl Memory {
                 }
             }
             if is_full {
-                // Somebody may have deleted much.
+                // Clients may have deleted much.
                 give_back();
             }
             tokio::time::sleep(INTERVAL).await;
@@ -72,9 +73,9 @@ impl Memory {
     }
 }
 
-/// Lets the allocator give memory back that nobody uses any more. mimalloc waits a second with this, so that it can use the memory
-/// again. Then it looks at everything only when a thread ends. So in a server that has just deleted most of its data, and is quiet now,
-/// the memory would stay full.
+/// Lets the allocator give memory back that is no longer used. mimalloc waits a second with this, so that it can use
+/// the memory again. Then it looks at everything only when a thread ends. So in a server that has just deleted most of
+/// its data, and is quiet now, the memory would stay full.
 pub fn give_back() {
     // A thread that has allocated nothing has nothing to end. If there can be no thread, the next look tries again.
     let _started = std::thread::Builder::new().name("memory".to_owned()).spawn(|| drop(black_box(vec![0_u8; 1])));

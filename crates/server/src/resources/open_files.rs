@@ -1,5 +1,5 @@
-//! How many files this process may have open. Each connection is one. If connections used them up, the log could not begin a new
-//! file, and the server would refuse all changes.
+//! How many files this process may have open. Each connection is one. If connections used them up, the log could not
+//! start a new file, and the server would refuse all changes.
 //!
 //! ```text
 //!  open at the start │ kept free: log, snapshots, backups, other nodes │ connections
@@ -8,7 +8,7 @@
 
 use crate::os;
 
-/// For new files of the log, snapshots, backups, the keys of issuers, and answers to connections that are refused.
+/// For new files of the log, snapshots, backups, the keys of issuers, and responses to connections that are refused.
 const RESERVED: usize = 128;
 /// For the connections to and from other nodes. Each node needs up to eight.
 const RESERVED_FOR_NODES: usize = 256;

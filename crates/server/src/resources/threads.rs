@@ -100,7 +100,7 @@ impl Drop for Threads {
     }
 }
 
-/// The answer to a call whose task was ended early.
+/// The response to a call whose task was ended early.
 pub(crate) fn ended_early(error: &JoinError) -> Failure {
     if error.is_cancelled() { shutting_down() } else { Failure::unexpected(error) }
 }

@@ -187,7 +187,7 @@ fn find(app: &InCluster, name: &str) -> Result<std::sync::Arc<access::Identity>,
     found.ok_or_else(|| refusal::problem(access::Error::NoSuchIdentity { name: name.into() }.into()).into())
 }
 
-/// Nobody can give, or take away, more than they have.
+/// An identity cannot grant or revoke more than it has.
 fn check_grants(principal: &Principal, grants: &[Grant]) -> Result<(), Failure> {
     let Principal::Identity(own) = principal else { return Ok(()) };
     match grants.iter().find_map(|grant| Grant::exceeds(grant, &own.grants)) {
@@ -199,7 +199,7 @@ fn check_grants(principal: &Principal, grants: &[Grant]) -> Result<(), Failure> 
     }
 }
 
-/// Otherwise, somebody could get around a quota with a second identity.
+/// Otherwise, a client could get around a quota with a second identity.
 fn check_quotas(principal: &Principal, given: Quotas) -> Result<(), Failure> {
     let Principal::Identity(own) = principal else { return Ok(()) };
     let is_within =
@@ -221,7 +221,7 @@ fn groups(pending: Vec<GroupId>) -> Vec<u32> {
     pending.into_iter().map(|group| group.0).collect()
 }
 
-/// Whoever decides how others prove who they are could become each of them.
+/// An identity that decides how others authenticate could become each of them.
 pub(super) fn check_administrator(principal: &Principal) -> Result<(), Failure> {
     check_grants(principal, &[Grant::everything()])
 }

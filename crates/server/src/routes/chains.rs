@@ -1,4 +1,4 @@
-//! Chains of waits, and the circles among them.
+//! Chains of waits, and the deadlocks among them.
 
 use willow_api::Id;
 use willow_core::chain::{GetItemChain, GetLockChain};

@@ -95,7 +95,7 @@ async fn check_rules(app: &InSpace, queue: &str) -> Result<(), Failure> {
         let query = Query { filter, limit: 1, ..Query::default() };
         app.read(QueryChannels { queue: Selector::Name(queue.into()), query }, Consistency::Linearizable)
     };
-    // Nobody knows which keys the items of an empty queue will have. So any rule may count them.
+    // It is unknown which keys the items of an empty queue will have. So any rule may count them.
     let is_empty = channels(Filter::all()).await?.items.is_empty();
     let (mut shared, mut page_token) = (Vec::new(), None);
     loop {

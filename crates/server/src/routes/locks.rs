@@ -37,7 +37,7 @@ pub(crate) async fn acquire_locks(app: Allowed<LocksUse>, within: Within, body: 
     }
 }
 
-/// Says how a lock is used that somebody wants to use in another way.
+/// Says how a lock is used that a client wants to use in another way.
 async fn with_mode(app: &InSpace, Failure(problem): Failure) -> Failure {
     let Some(lock) = problem.facts.lock.filter(|_| problem.code == ErrorCode::LockModeMismatch) else {
         return Failure(problem);

@@ -44,7 +44,7 @@ pub(crate) async fn delete_provider(
 ) -> HandlerResult {
     check_administrator(&app.principal)?;
     let directory = app.backend.directory();
-    // If nothing has this name, the request may be a repeat. Then the log has its answer.
+    // If nothing has this name, the request may be a retry. Then the log has its response.
     if directory.issuers.iter().any(|issuer| *issuer.name == *name) {
         login::provider(&directory, &name)?;
     }
@@ -118,7 +118,8 @@ async fn change(app: &App, command: Command) -> Result<(), Failure> {
     Ok(changed.map(drop).map_err(|error| refusal::propose_error(error, false))?)
 }
 
-/// Adds a line to the audit log. These calls are not audited as a whole, because strangers could fill the disk with them.
+/// Adds a line to the audit log. These calls are not audited as a whole, because anonymous clients could fill the disk
+/// with them.
 fn note(app: &App, caller: &Caller, person: &str, what: &str) {
     if let Some(log) = &app.audit {
         let (by, path, detail) = (person.to_owned(), caller.route.to_owned(), Some(audit::shortened(what)));

@@ -1,4 +1,4 @@
-//! What goes on in a space, at a glance.
+//! The state of a space, at a glance.
 
 use super::ReadParams;
 use crate::{

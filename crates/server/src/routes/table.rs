@@ -3,9 +3,9 @@
 //!
 //! ```text
 //!  row ─┬─► router.rs        where the handler is found
-//!       ├─► serve            on which way and threads it runs, and which bounds apply
-//!       ├─► metrics          whether the audit log has it
-//!       ├─► space.rs         whether it exists in each space
+//!       ├─► admission        on which path and threads it runs, and which bounds apply
+//!       ├─► admission/record whether the audit log has it
+//!       ├─► admission/routed whether it exists in each space
 //!       └─► openapi          the API document ─► the clients
 //! ```
 //! The comment of a row is its text in the API document: first the title, then the description. The compiler refuses a row
@@ -66,13 +66,14 @@ pub(crate) enum Effect {
     Watches,
     /// Nothing, except that a round robin moves its cursor.
     Queries,
-    /// It renews a lease. A repeat does no harm.
+    /// It renews a lease. A retry does no harm.
     Renews,
-    /// Something. With the same request id, a repeat gets the first answer.
+    /// Something. With the same request id, a retry gets the first response.
     Changes,
     /// The same, and the caller can say which revision to change.
     Edits,
-    /// It may give the caller something that others then cannot have. If nobody gets the answer, the server takes it back.
+    /// It may give the caller something that others then cannot have. If the client does not get the response, the
+    /// server takes it back.
     Grants,
     /// It ends a request, and gives back what this was granted. So callers may do it even if they have used up their quota.
     Cancels,
@@ -89,7 +90,7 @@ pub(crate) enum Time {
     Long,
 }
 
-/// What a call answers with.
+/// What an endpoint responds with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
     /// Nearly always some kilobytes at most.
@@ -105,7 +106,7 @@ pub(crate) enum Reply {
 }
 
 impl Effect {
-    /// Whether it changes nothing that a repeat could change again.
+    /// Whether it changes nothing that a retry could change again.
     pub(crate) fn is_read(self) -> bool {
         matches!(self, Self::Reads | Self::Watches | Self::Queries)
     }
@@ -117,12 +118,12 @@ impl Effect {
 }
 
 impl Endpoint {
-    /// Whether the call asks how the server is. Such calls are answered even when others are not.
+    /// Whether the call asks how the server is. Such calls are served even when others are not.
     pub(crate) fn is_probe(&self) -> bool {
         !self.path.starts_with("/v1/")
     }
 
-    /// Whether a plain request for it can do without hyper: the length of its answer is known before it is sent.
+    /// Whether a plain request for it can do without hyper: the length of its response is known before it is sent.
     pub(crate) fn may_use_fast_path(&self) -> bool {
         !matches!(self.reply, Reply::File | Reply::Events)
     }
@@ -141,7 +142,7 @@ impl Endpoint {
         is_light && self.method == Method::POST && self.signature.is_in_space
     }
 
-    /// Its place in [`all`].
+    /// Its position in [`all`].
     pub(crate) fn number(&self) -> usize {
         let mut before = 0;
         for Part { endpoints, .. } in PARTS {
@@ -187,7 +188,7 @@ macro_rules! method {
     };
 }
 
-/// Whether this type begins with `Option`.
+/// Whether this type starts with `Option`.
 macro_rules! is_optional {
     (Option $($rest:tt)+) => {
         true
@@ -293,7 +294,7 @@ pub(crate) fn document() -> utoipa::openapi::OpenApi {
 
 /// Finds the row of a request. `path` does not name a space.
 pub(crate) fn find(method: &Method, path: &str) -> Option<&'static Endpoint> {
-    // HEAD is answered like GET, without the body.
+    // HEAD is served like GET, without the body.
     let method = if method == Method::HEAD { &Method::GET } else { method };
     at(path).iter().find(|endpoint| endpoint.method == *method).copied()
 }
@@ -344,7 +345,7 @@ impl Segment {
         &mut self.next[at].1
     }
 
-    /// Finds the rest of a path, which is empty or begins with a slash. Names come before arguments.
+    /// Finds the rest of a path, which is empty or starts with a slash. Names come before arguments.
     fn find(&self, rest: &[u8]) -> Option<&[&'static Endpoint]> {
         if rest.is_empty() {
             return Some(&*self.endpoints).filter(|found| !found.is_empty());
@@ -399,7 +400,7 @@ mod tests {
         assert_eq!(found(&Method::GET, "/v1/queues/query"), None, "the router answers that this needs POST");
     }
 
-    /// Whoever reads the audit log must find every change by those who manage something.
+    /// An auditor who reads the audit log must find every change by those who manage something.
     #[test]
     fn the_audit_log_has_changes_and_not_reads() {
         for (method, path, is_audited) in [

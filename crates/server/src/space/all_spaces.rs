@@ -3,7 +3,7 @@
 //! ```text
 //!  list of spaces ─► some parts at once ─► core::all_spaces::Merge ─► one page, with one token
 //! ```
-//! A space that is deleted meanwhile has no part. If another part cannot be read, there is no answer.
+//! A space that is deleted meanwhile has no part. If another part cannot be read, there is no result.
 
 mod random;
 
@@ -28,7 +28,7 @@ use crate::{
     reply::Failure,
 };
 
-/// The most parts that one query reads at once. While one of them waits for another node, the others go on.
+/// The most parts that one query reads at once. While one of them waits for another node, the others continue.
 const MAX_CONCURRENT: usize = 8;
 /// After this time, other calls on the thread have their turn. Most parts take only microseconds.
 const TURN: Duration = Duration::from_micros(500);
@@ -40,7 +40,7 @@ struct Spaces<'a> {
     consistency: Consistency,
 }
 
-/// Answers a query over all spaces. Each resource comes with the name of its space.
+/// Runs a query over all spaces. Each resource comes with the name of its space.
 pub(crate) async fn query<Q: Collection>(
     app: &App,
     query: Query,
@@ -88,13 +88,13 @@ impl Spaces<'_> {
         Ok(listing)
     }
 
-    /// The key is always the same, so it does not matter how fresh the answer is.
+    /// The key is always the same, so it does not matter how fresh the result is.
     async fn page_token_key(&self) -> Result<[u8; 32], Failure> {
         Ok(self.app.read(SpaceNumber::DEFAULT, GetPageTokenKey, self.consistency).await?.0)
     }
 
     /// Whether a space that could not be found was deleted or is still being created. Anything else must not leave a gap
-    /// in the answer.
+    /// in the result.
     async fn may_be_missing(&self, space: SpaceNumber) -> Result<bool, Failure> {
         let record = &self.listed[&space];
         if self.consistency == Consistency::Stale || record.state == SpaceState::Creating {

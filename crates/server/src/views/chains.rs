@@ -12,7 +12,7 @@ use willow_core::{
 
 use crate::{convert, reply::Failure, space::InSpace};
 
-/// The circles of which the caller may see every part.
+/// The deadlocks of which the caller may see every part.
 pub(crate) async fn deadlocks(app: &InSpace, consistency: Consistency) -> Result<Deadlocks, Failure> {
     let found = app.read(FindDeadlocks, consistency).await?;
     let mut circles = Vec::new();
@@ -23,7 +23,7 @@ pub(crate) async fn deadlocks(app: &InSpace, consistency: Consistency) -> Result
     Ok(Deadlocks { circles, is_cut_short: found.is_cut_short })
 }
 
-/// If a call was refused because of a circle, this names the circle in its text.
+/// If a call was refused because of a deadlock, this names the deadlock in its text.
 pub(crate) async fn with_deadlock(app: &InSpace, Failure(mut problem): Failure) -> Failure {
     let Some(circle) = problem.facts.circle.take() else { return Failure(problem) };
     let nothing = Chain { links: Vec::new(), end: ChainEnd::Hidden, back_to: None };
@@ -52,7 +52,7 @@ pub(crate) async fn seen(app: &InSpace, mut chain: Chain) -> Result<Chain, Failu
     Ok(chain)
 }
 
-/// Whoever may use a lock or a limit hears of it in refusals, too.
+/// A caller who may use a lock or a limit hears of it in refusals, too.
 async fn shows_awaited(app: &InSpace, link: &ChainLink) -> Result<bool, Failure> {
     if let Some(lock) = &link.lock {
         return Ok([LocksRead, LocksUse].into_iter().any(|may| app.scope_of(may).contains(&lock.key_values)));

@@ -1,13 +1,14 @@
 //! Streams of events for callers who follow locks or items.
 //!
 //! ```text
-//!  FindChanges ─► nothing is known after the place ─► reset, all pages of the query, ready
+//!  FindChanges ─► nothing is known after the position ─► reset, all pages of the query, ready
 //!       ▲    └──► ids that have changed ─► a query for these ids ─► changed: it was found │ removed: it was not
 //!       │    └──► nothing has changed for a while ─► a comment
-//!       └─────────── the next place ◄─────────────────────────────────────────┘
+//!       └─────────── the next position ◄─────────────────────────────────────────┘
 //! ```
-//! The client gets the place as the id of an event, and can continue there on any node. A stream asks for more only when the
-//! client has taken the last part. So a slow client costs no memory: it may miss some changes, and then gets everything anew.
+//! The client gets the position as the id of an event, and can continue there on any node. A stream asks for more only
+//! when the client has taken the last part. So a slow client costs no memory: it may miss some changes, and then gets
+//! everything anew.
 
 use std::{
     collections::{BTreeMap, btree_map},
@@ -111,8 +112,8 @@ impl Feed for Items {
     }
 }
 
-/// Reads the query of a stream. It selects resources by what never changes. So nobody must be told that a resource does not match
-/// any more.
+/// Reads the query of a stream. It selects resources by what never changes. So no client has to be told that a resource
+/// does not match any more.
 pub(crate) fn query(text: &str) -> Result<Query, Failure> {
     let refused = |detail: String| Failure::from(Problem::new(ErrorCode::InvalidQuery, detail).at("query"));
     let query: Query = text.parse().map_err(|error: TextError| refused(error.to_string()))?;
@@ -131,12 +132,12 @@ pub(crate) fn query(text: &str) -> Result<Query, Failure> {
     Ok(query)
 }
 
-/// A place as text: the number of a log entry, and the source.
+/// A position as text: the number of a log entry, and the source.
 fn write_position(position: ChangePlace) -> String {
     format!("{}-{:016x}", position.index, position.source)
 }
 
-/// `None` if the text is not a place. The stream then begins anew, as for a place that is too old.
+/// `None` if the text is not a position. The stream then starts anew, as for a position that is too old.
 fn read_position(text: &str) -> Option<ChangePlace> {
     let (index, source) = text.split_once('-')?;
     Some(ChangePlace { index: index.parse().ok()?, source: u64::from_str_radix(source, 16).ok()? })
@@ -157,14 +158,14 @@ struct Stream<F> {
 enum Next {
     /// A part that was read already.
     Changes(FoundChanges),
-    /// The next page of all present resources. After them, the stream continues at the place.
+    /// The next page of all present resources. After them, the stream continues at the position.
     Page(Option<String>),
     /// The next ones of these changes.
     Changed(btree_map::IntoIter<Id, KeyValues>),
     Wait,
 }
 
-/// Answers with a stream. `timeout_ms` is the time after which it ends.
+/// Responds with a stream. `timeout_ms` is the time after which it ends.
 pub(crate) async fn stream<F: Feed>(
     feed: F,
     space: InSpace,
@@ -174,7 +175,7 @@ pub(crate) async fn stream<F: Feed>(
     let last = headers.get("last-event-id").and_then(|id| read_position(id.to_str().ok()?));
     let ends = timeout_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));
     let mut stream = Stream { feed, space, query, credentials, ends, position: last, next: Next::Wait };
-    // This finds errors before the stream begins.
+    // This finds errors before the stream starts.
     stream.next = Next::Changes(stream.find_changes(0).await?);
     let parts = futures_util::stream::unfold(Box::new(stream), |mut stream| async move {
         let threads = Arc::clone(&stream.space);
@@ -197,7 +198,7 @@ pub(crate) async fn stream<F: Feed>(
 }
 
 impl<F: Feed> Stream<F> {
-    /// The next part. `None` if the stream ends. The client then repeats its call, and learns the reason if it is refused.
+    /// The next part. `None` if the stream ends. The client then reconnects, and learns the reason if it is refused.
     async fn part(&mut self) -> Option<String> {
         let stopping = self.space.stopping.clone();
         let ends = self.ends;
@@ -239,7 +240,8 @@ impl<F: Feed> Stream<F> {
         match found.changed {
             None => {
                 self.next = Next::Page(None);
-                // The empty id makes the client forget the last one. If it has to repeat the call now, it needs everything anew.
+                // The empty id makes the client forget the last one. If it has to reconnect now, it needs everything
+                // anew.
                 Ok(format!("id:\n{}", event(&Event::<F::Resource>::Reset)?))
             }
             Some(changed) if changed.is_empty() => Ok(format!(":\n{}", self.position_line())),
@@ -247,7 +249,7 @@ impl<F: Feed> Stream<F> {
         }
     }
 
-    /// A message without data. The client takes note of the place, and shows no event.
+    /// A message without data. The client takes note of the position, and shows no event.
     fn position_line(&self) -> String {
         self.position.map(|position| format!("id: {}\n\n", write_position(position))).unwrap_or_default()
     }

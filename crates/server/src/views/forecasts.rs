@@ -1,4 +1,4 @@
-//! Runs forecasts beside everything else. Each open console asks when its items begin, so all callers share an answer.
+//! Runs forecasts beside everything else. Each open console asks when its items start, so all callers share a result.
 //!
 //! ```text
 //!  caller ─► is the forecast of this queue new enough? ─ yes ─► the same forecast
@@ -34,7 +34,8 @@ const TTL_MIN: Duration = Duration::from_secs(1);
 const TTL_FACTOR: u32 = 100;
 /// An older one is worth little.
 const TTL_MAX: Duration = Duration::from_secs(5 * 60);
-/// If somebody asks for an item that came later, or that still waits after its range, it is kept only for this many times as long.
+/// If a client asks for an item that came later, or that still waits after its range, it is kept only for this many
+/// times as long.
 const TTL_FACTOR_IF_WRONG: u32 = 10;
 /// Who asks for a new item waits at most so long for this.
 const WAIT_MAX: Duration = Duration::from_secs(2);

@@ -28,7 +28,7 @@ async fn look(query: &Query, find: impl AsyncFnOnce(Query) -> Option<KeyValues>)
     search.found(&found)
 }
 
-/// The same for a consumer that has got nothing.
+/// The same for a worker that has got nothing.
 pub(crate) async fn of_channels(app: &InSpace, of: &FindUnknownKeys) -> Option<KeyValues> {
     let find = async |query| {
         let read = QueryChannels { queue: of.queue.clone(), query };

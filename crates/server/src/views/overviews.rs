@@ -1,8 +1,8 @@
-//! Overviews of spaces. Each open console asks for one every few seconds, so those who may see the same share an answer.
+//! Overviews of spaces. Each open console asks for one every few seconds, so those who may see the same share a result.
 //!
 //! ```text
 //!  console ─┐
-//!  console ─┼─► is there a new answer? ─ yes ─► the same answer, with its age
+//!  console ─┼─► is there a new result? ─ yes ─► the same result, with its age
 //!  console ─┘                          └ no ──► one of them reads the space, and the others wait for it
 //! ```
 
@@ -33,14 +33,15 @@ use crate::{
     space::InSpace,
 };
 
-/// An answer is kept at least for this time. In tests, it is kept for so long that they can rely on it.
+/// A result is kept at least for this time. In tests, it is kept for so long that they can rely on it.
 const TTL_MIN: Duration = if cfg!(test) { TTL_MAX } else { Duration::from_secs(1) };
-/// An answer is kept for this many times as long as it took to make. So all overviews of a space together take at most one percent
-/// of a processor.
+/// A result is kept for this many times as long as it took to make. So all overviews of a space together take at most
+/// one percent of a processor.
 const TTL_FACTOR: u32 = 100;
-/// An older answer is worth nothing to somebody who watches the server.
+/// An older result is worth nothing to an operator who watches the server.
 const TTL_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 });
-/// How long an isolated queue may take to answer. Without a leader, it would keep everybody from the other queues for 8 s.
+/// How long an isolated queue may take to respond. Without a leader, it would keep all clients from the other queues
+/// for 8 s.
 const MOVED_QUEUE: Duration = Duration::from_secs(1);
 
 /// Users of a limit that an overview names.

@@ -200,7 +200,7 @@ impl Account {
     }
 
     /// The commands that end all logins of the person, under whatever name: a login without claims does this. There are none
-    /// for a stranger, so strangers cannot fill the log.
+    /// for an unknown person, so anonymous clients cannot fill the log.
     pub(crate) fn end_logins(&self, directory: &Directory) -> Vec<LogIn> {
         let own = directory.identities().filter(|one| one.is_person(&self.provider, &self.subject));
         let logged_in = own.filter(|one| !one.proofs.is_empty());

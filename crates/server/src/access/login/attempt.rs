@@ -1,7 +1,7 @@
-//! A login that has begun. Only whoever has begun it keeps it, and sends it back to any node.
+//! A login that has started. Only the client that started it keeps it, and sends it back to any node.
 //!
-//! Its secret is the `code_verifier` of PKCE. The `state` and the `nonce` are hashes of the attempt. So somebody who sees the
-//! addresses, even with the code, cannot make an attempt that fits them.
+//! Its secret is the `code_verifier` of PKCE. The `state` and the `nonce` are hashes of the attempt. So an attacker who
+//! sees the addresses, even with the code, cannot make an attempt that fits them.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use ring::digest::{SHA256, digest};
@@ -67,7 +67,7 @@ impl Attempt {
         &self.provider
     }
 
-    /// The code in the provider's answer, if this is the answer to this attempt.
+    /// The code in the provider's response, if this is the response to this attempt.
     pub(super) fn code(&self, issuer: &Issuer, answer: &str) -> Result<String, String> {
         let value =
             |name: &str| form_urlencoded::parse(answer.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value);

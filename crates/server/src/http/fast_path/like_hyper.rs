@@ -13,7 +13,7 @@ use super::plain::{self, Reading};
 /// Stands behind the plain requests. Hyper finds it only if they end for it where they end for us.
 const LAST: &[u8] = b"GET /last HTTP/1.1\r\n\r\n";
 
-/// Returns how many plain requests these bytes begin with.
+/// Returns how many plain requests these bytes start with.
 ///
 /// # Panics
 /// If hyper reads one of them in another way.

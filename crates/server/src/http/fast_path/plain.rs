@@ -14,7 +14,7 @@ const HEADERS: usize = 40;
 /// The most bytes of a body. Larger ones count against the memory for bodies while they arrive.
 const BODY_BYTES: usize = 16 * 1024;
 
-/// What some bytes begin with.
+/// What some bytes start with.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "it is matched at once; most are requests")]
 pub(crate) enum Reading {

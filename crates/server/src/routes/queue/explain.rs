@@ -20,7 +20,7 @@ use crate::{
     space::InSpace,
 };
 
-/// Limits of which an answer names the holders.
+/// Limits of which a response names the holders.
 const LIMITS_WITH_HOLDERS: usize = 10;
 
 /// Adds who uses these limits.

@@ -1,4 +1,4 @@
-//! When items begin, and what other limits or workers would have changed.
+//! When items start, and what other limits or workers would have changed.
 //!
 //! Both depend on everything in a queue. So the caller must be allowed to see all of it, which `GetQueue` checks.
 

@@ -50,7 +50,7 @@ pub(crate) struct DataParams {
     pub(crate) data: bool,
 }
 
-/// The only answer to a batch of one item.
+/// The only response to a batch of one item.
 fn only<T>(mut answers: Vec<Result<T, queue::Error>>) -> Result<T, Failure> {
     let answer = answers.pop().ok_or_else(|| Failure::unexpected(&"no answer to one item"))?;
     answer.map_err(|error| refusal::queue_item(error).into())
@@ -114,7 +114,7 @@ pub(crate) async fn enqueue_items(
 }
 
 /// Processes a batch in parts, so that other callers have their turns in between. Each part comes with the number of
-/// its items. If `is_stopped` says so about the answers, the parts after them are not processed.
+/// its items. If `is_stopped` says so about the responses, the parts after them are not processed.
 async fn in_parts<T, O: Operation<Reply = Vec<Result<T, queue::Error>>> + Restrict + Clone>(
     app: &InSpace,
     caller: &Caller,
@@ -153,7 +153,7 @@ fn in_whole_call(field: String, before: usize) -> String {
 /// The most bytes of items in one log entry, so that other callers have their turns in between.
 const PART_BYTES: usize = 1024 * 1024;
 
-/// Divides a batch. The same items always give the same parts, so that a repeated request gets the recorded answer for
+/// Divides a batch. The same items always give the same parts, so that a retried request gets the recorded response for
 /// each.
 fn parts(items: Vec<NewItem>) -> Vec<Vec<NewItem>> {
     let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -384,9 +384,9 @@ pub(crate) async fn get_item(
     Ok(reply::json(&to::item(view)))
 }
 
-/// The longest wait of a read, in ms. Callers who wait for longer repeat the call.
+/// The longest wait of a read, in ms. Callers who wait for longer send the request again.
 const READ_WAIT_MAX_MS: u64 = 60_000;
-/// A read waits in parts of so many ms. It may go to another node, which has to answer within 10 s.
+/// A read waits in parts of so many ms. It may go to another node, which has to respond within 10 s.
 const READ_WAIT_PART_MS: u64 = 5000;
 
 /// Reads until the reply is final, or until `wait_ms` are over. `read` gets the time for which it may wait.

@@ -1,4 +1,4 @@
-//! Consumers watch their deliveries, so that they hear of a cancellation at once.
+//! Workers watch their deliveries, so that they hear of a cancellation at once.
 
 use willow_api::{
     Consistency,

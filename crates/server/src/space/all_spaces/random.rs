@@ -14,7 +14,7 @@ use willow_query::Query;
 use super::Spaces;
 use crate::reply::Failure;
 
-/// If matches disappear between the two questions, we begin again. After this many tries, the answer is short.
+/// If matches disappear between the two reads, we start again. After this many tries, the result is short.
 const TRIES: usize = 3;
 
 impl Spaces<'_> {
