@@ -123,7 +123,7 @@ pub(crate) fn started(session: &locker::Session) -> Session {
 pub(crate) fn holder(holder: locker::HolderView) -> Holder {
     let (mode, permits, max_permits) = mode(holder.mode);
     Holder {
-        owner: super::owned(holder.owner),
+        owner: owned(holder.owner),
         mode,
         permits,
         max_permits,
@@ -143,7 +143,7 @@ pub(crate) fn past_holder(holder: locker::PastHolder) -> PastHolder {
 fn waiter(waiter: locker::WaiterView) -> LockWaiter {
     let (mode, permits, max_permits) = mode(waiter.mode);
     LockWaiter {
-        owner: super::owned(waiter.owner),
+        owner: owned(waiter.owner),
         mode,
         permits,
         max_permits,
