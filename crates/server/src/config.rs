@@ -56,7 +56,7 @@ pub struct Config {
     pub idle_timeout_ms: u64,
     /// How long a client may stop reading a reply.
     pub write_timeout_ms: u64,
-    /// The most connections at the same time. Further ones get a 503 and closed, or only closed with TLS. Each
+    /// The most connections at the same time. Further ones get a 503 and are closed, or only closed with TLS. Each
     /// costs an open file and about 20 KiB. The last fifth is for addresses with few connections. If the system allows only
     /// few open files, there are fewer connections.
     pub max_connections: usize,

@@ -23,7 +23,7 @@ mod console;
 mod convert;
 mod extract;
 mod http;
-pub(crate) mod json;
+mod json;
 mod lifecycle;
 mod metrics;
 mod openapi;
@@ -36,7 +36,7 @@ mod routes;
 mod space;
 mod trace_context;
 mod views;
-pub(crate) mod visibility;
+mod visibility;
 
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,7 @@ pub(crate) struct Activity {
     /// Requests being served.
     requests: AtomicUsize,
     /// Bytes of large replies that the client has not read yet.
-    pub(crate) unread_bytes: AtomicUsize,
+    pub(super) unread_bytes: AtomicUsize,
     /// When the last request ended.
     idle_since: AtomicU64,
     /// When the headers of a request started to arrive.

@@ -42,7 +42,7 @@ pub(crate) struct Running {
     pub(crate) tenant: Tenant,
     /// Its slot in the maximum number of requests.
     pub(crate) slot: Option<Reservation>,
-    pub(crate) via: Via,
+    pub(super) via: Via,
     /// Counts under the quota of the caller, if there is one.
     pub(crate) quota: Option<QuotaGuard>,
 }
@@ -54,7 +54,7 @@ impl Running {
     }
 
     /// Reserves a slot in the maximum number of requests.
-    pub(crate) fn reserve_slot(&mut self) -> Result<(), Failure> {
+    pub(super) fn reserve_slot(&mut self) -> Result<(), Failure> {
         let app = &self.connection.app;
         self.slot = app.requests.take(self.tenant, 1);
         if self.slot.is_some() {
@@ -111,7 +111,7 @@ impl Admitted {
     }
 
     /// The same request, on the threads for long calls.
-    pub(crate) fn on_long_calls(self, app: &App) -> Self {
+    pub(super) fn on_long_calls(self, app: &App) -> Self {
         let task = AbortOnDropHandle::new(app.threads.long_calls().spawn(self.response_future));
         let response_future = async { task.await.unwrap_or_else(|error| ended_early(&error).into_response()) };
         Self { response_future: Box::pin(response_future), ..self }

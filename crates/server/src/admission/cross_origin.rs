@@ -24,7 +24,7 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
 /// Responds to the preflight requests of allowed pages, and says in all responses that it may read
 /// them. Such pages send a token. Cookies and certificates of the browser do not count, because others may use them, too.
-pub(crate) static FOR_ALLOWED_PAGES: LazyLock<CorsLayer> = LazyLock::new(|| {
+pub(super) static FOR_ALLOWED_PAGES: LazyLock<CorsLayer> = LazyLock::new(|| {
     CorsLayer::new()
         .allow_origin(AllowOrigin::mirror_request())
         .allow_methods([Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE])
@@ -38,7 +38,7 @@ pub(crate) static FOR_ALLOWED_PAGES: LazyLock<CorsLayer> = LazyLock::new(|| {
 
 /// Whether [`FOR_ALLOWED_PAGES`] is for this request. If there are allowed pages, others must not get their responses
 /// from a cache, so this includes requests without an origin.
-pub(crate) fn is_for_allowed_pages<B>(request: &Request<B>, config: &Config) -> bool {
+pub(super) fn is_for_allowed_pages<B>(request: &Request<B>, config: &Config) -> bool {
     !config.allow_origin.is_empty()
         && match request.headers().get(header::ORIGIN).map(text) {
             Some(origin) => is_allowed(origin, config),

@@ -62,7 +62,7 @@ impl Record {
 
     /// Notes the status. If the request has an id, the reply gets the same. If we have failed, the reply always gets
     /// one, so that people can find the error in the log.
-    pub(crate) fn responded<B>(&mut self, response: &mut Response<B>) {
+    pub(super) fn responded<B>(&mut self, response: &mut Response<B>) {
         self.status = response.status().as_u16();
         if let Some(audited) = &mut self.audited {
             audited.detail = response.extensions().get::<audit::Detail>().map(|detail| detail.0.clone());

@@ -30,7 +30,7 @@ const PIECE_BYTES: usize = 64 * 1024;
 const CONNECTION_BYTES: usize = 1024 * 1024;
 
 /// Whether another large reply may be made for this caller, on this connection.
-pub(crate) fn has_capacity(app: &App, activity: &Activity, tenant: Tenant) -> bool {
+pub(super) fn has_capacity(app: &App, activity: &Activity, tenant: Tenant) -> bool {
     activity.unread_bytes.load(Relaxed) < CONNECTION_BYTES && app.replies.has_some_for(tenant)
 }
 

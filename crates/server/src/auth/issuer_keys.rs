@@ -61,7 +61,7 @@ impl PublishedKeys {
     }
 
     /// Whether this node has tried to read the keys at this URL.
-    pub(crate) fn has_tried(&self, url: &str) -> bool {
+    pub(super) fn has_tried(&self, url: &str) -> bool {
         self.by_url.lock().contains_key(url)
     }
 

@@ -35,7 +35,7 @@ const GOODBYE: Duration = Duration::from_secs(5);
 
 /// Serves a connection until it ends. `at` is where it comes from. If it `is_overflow`, it gets only one response: see
 /// [`crate::admission::overflow`].
-pub(crate) async fn serve(
+pub(super) async fn serve(
     stream: TcpStream,
     (at, is_overflow): (Tenant, bool),
     app: Arc<App>,

@@ -55,7 +55,7 @@ const REST_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Why a connection leaves the fast path.
 #[derive(Debug)]
-pub(crate) enum Exit {
+pub(super) enum Exit {
     Closed,
     /// Hyper has to continue, with these bytes.
     ForHyper(Bytes),
@@ -87,7 +87,7 @@ struct FastPath<'a> {
 }
 
 /// Serves requests for as long as they are plain. If `closing` is cancelled, the connection ends after the running ones.
-pub(crate) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &CancellationToken) -> io::Result<Exit> {
+pub(super) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &CancellationToken) -> io::Result<Exit> {
     let (unread, input, calls, output) = Default::default();
     let mut path = FastPath { io, admit, unread, input, calls, output };
     let mut closed = pin!(PollOnWake::new(closing.cancelled()));

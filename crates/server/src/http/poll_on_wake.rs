@@ -14,7 +14,7 @@ use pin_project_lite::pin_project;
 pin_project! {
     /// Polls a future only after it was woken itself. Otherwise, each request would look at all timers and signals of its
     /// connection, and take their locks.
-    pub(crate) struct PollOnWake<F> {
+    pub(super) struct PollOnWake<F> {
         #[pin]
         future: F,
         alarm: Option<Arc<Alarm>>,

@@ -11,7 +11,7 @@ use willow_api::{Problem, problem};
 const REQUEST_BYTES: u64 = 1024 * 1024;
 
 /// Responds with a problem, and closes the connection.
-pub(crate) async fn refuse(stream: impl AsyncRead + AsyncWrite, problem: &Problem) -> io::Result<()> {
+pub(super) async fn refuse(stream: impl AsyncRead + AsyncWrite, problem: &Problem) -> io::Result<()> {
     let mut stream = std::pin::pin!(stream);
     stream.write_all(response_text(problem).as_bytes()).await?;
     close_after_read(stream).await
@@ -19,7 +19,7 @@ pub(crate) async fn refuse(stream: impl AsyncRead + AsyncWrite, problem: &Proble
 
 /// Closes a connection once its client has. If we closed the socket before we have read the request, the client would get
 /// a reset instead of our last words.
-pub(crate) async fn close_after_read(stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
+pub(super) async fn close_after_read(stream: impl AsyncRead + AsyncWrite) -> io::Result<()> {
     let mut stream = std::pin::pin!(stream);
     stream.shutdown().await?;
     tokio::io::copy(&mut stream.take(REQUEST_BYTES), &mut tokio::io::sink()).await?;
@@ -27,7 +27,7 @@ pub(crate) async fn close_after_read(stream: impl AsyncRead + AsyncWrite) -> io:
 }
 
 /// The same as text, for HTTP/1.1.
-pub(crate) fn response_text(problem: &Problem) -> String {
+pub(super) fn response_text(problem: &Problem) -> String {
     let body = serde_json::to_string(problem).unwrap_or_default();
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
     let retry_after = problem.facts.retry_after_ms.map(|ms| format!("retry-after: {}\r\n", ms.div_ceil(1000)));

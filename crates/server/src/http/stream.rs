@@ -26,7 +26,7 @@ use crate::admission::activity::Activity;
 
 /// A socket that notes when bytes cannot be sent.
 #[derive(Debug)]
-pub(crate) struct Socket {
+pub(super) struct Socket {
     stream: TcpStream,
     activity: Arc<Activity>,
 }
@@ -37,7 +37,7 @@ impl Socket {
     }
 
     /// The first byte, which stays in the socket. `None` if the client has closed the connection.
-    pub(crate) async fn first_byte(&self) -> io::Result<Option<u8>> {
+    pub(super) async fn first_byte(&self) -> io::Result<Option<u8>> {
         let mut byte = [0];
         Ok((self.stream.peek(&mut byte).await? > 0).then_some(byte[0]))
     }
@@ -86,11 +86,11 @@ impl AsyncWrite for Socket {
 }
 
 /// A connection, with or without TLS.
-pub(crate) type Stream = Either<Socket, Box<TlsStream<Socket>>>;
+pub(super) type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
 /// A stream that notes when requests arrive, and when responses are written.
 #[derive(Debug)]
-pub(crate) struct TimedIo {
+pub(super) struct TimedIo {
     stream: Stream,
     activity: Arc<Activity>,
     has_read: bool,
@@ -104,7 +104,7 @@ impl TimedIo {
     }
 
     /// The next reads return these bytes.
-    pub(crate) fn put_back(&mut self, bytes: Bytes) {
+    pub(super) fn put_back(&mut self, bytes: Bytes) {
         self.put_back = bytes;
     }
 }

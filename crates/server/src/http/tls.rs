@@ -58,12 +58,12 @@ struct InUse {
 }
 
 /// A connection on which TLS has started.
-pub(crate) struct Secured {
-    pub(crate) stream: Stream,
+pub(super) struct Secured {
+    pub(super) stream: Stream,
     /// The certificate that the client has shown. One of the CAs for clients vouches for it.
-    pub(crate) certificate: Option<ClientCertificate>,
+    pub(super) certificate: Option<ClientCertificate>,
     /// Cancelled when other CAs vouch for clients, or the server stops.
-    pub(crate) end: CancellationToken,
+    pub(super) end: CancellationToken,
 }
 
 impl Tls {
@@ -109,12 +109,12 @@ impl Tls {
     }
 
     /// Ends the connections of clients that have shown a certificate, as soon as their requests have their responses.
-    pub(crate) fn end_connections(&self) {
+    pub(super) fn end_connections(&self) {
         self.in_use.read().end.cancel();
     }
 
     /// Starts TLS on a connection.
-    pub(crate) async fn accept(&self, socket: Socket) -> io::Result<Secured> {
+    pub(super) async fn accept(&self, socket: Socket) -> io::Result<Secured> {
         if socket.first_byte().await?.is_some_and(|byte| byte != HANDSHAKE && byte.is_ascii_uppercase()) {
             let detail = "this server accepts only HTTPS; write the URL with https://";
             refuse(socket, &Problem::new(ErrorCode::HttpsRequired, detail)).await?;

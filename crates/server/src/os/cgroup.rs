@@ -14,7 +14,7 @@ use std::{
 
 /// The lowest limit of the group of this process, and of all groups around it, in bytes. The arguments are the text of
 /// `/proc/self/cgroup` and of `/proc/self/mountinfo`.
-pub(crate) fn memory_limit(groups: &str, mounts: &str) -> Option<u64> {
+pub(super) fn memory_limit(groups: &str, mounts: &str) -> Option<u64> {
     let mounts = mounts.lines().filter_map(Mount::read);
     mounts.filter_map(|mount| mount.limit(groups.lines().find_map(|line| mount.group(line))?)).min()
 }

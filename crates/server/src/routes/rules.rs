@@ -49,8 +49,8 @@ pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRul
     Ok(rule_reply(StatusCode::CREATED, app.propose(create, body.caller).await?))
 }
 
-/// The key values of a new rule or override. On the command line, `*` stands for any value. Whoever writes this in JSON would
-/// otherwise get a rule that limits nothing.
+/// The key values of a new rule or override. On the command line, `*` stands for any value. A user who writes this in
+/// JSON would otherwise get a rule that limits nothing.
 fn new_pattern(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
     let key_values = convert::key_values(input, Origin::Pattern, "key_values")?;
     if let Some((key, _)) = key_values.iter().find(|(_, value)| *value == ValueRef::String("*")) {

@@ -41,7 +41,7 @@ struct Spaces<'a> {
 }
 
 /// Runs a query over all spaces. Each resource comes with the name of its space.
-pub(crate) async fn query<Q: Collection>(
+pub(super) async fn query<Q: Collection>(
     app: &App,
     query: Query,
     consistency: Consistency,

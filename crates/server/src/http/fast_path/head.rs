@@ -8,7 +8,7 @@ use std::{
 use axum::response::Response;
 
 /// Adds the head of a response whose body has so many bytes. If it `is_last`, it says that the connection ends.
-pub(crate) fn write(response: &Response, body_bytes: u64, is_last: bool, output: &mut Vec<u8>) {
+pub(super) fn write(response: &Response, body_bytes: u64, is_last: bool, output: &mut Vec<u8>) {
     let status = response.status();
     let mut add = |parts: &[&[u8]]| parts.iter().for_each(|part| output.extend_from_slice(part));
     if status == http::StatusCode::OK {

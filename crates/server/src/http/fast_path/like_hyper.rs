@@ -17,7 +17,7 @@ const LAST: &[u8] = b"GET /last HTTP/1.1\r\n\r\n";
 ///
 /// # Panics
 /// If hyper reads one of them in another way.
-pub(crate) async fn compare(bytes: &[u8]) -> usize {
+pub(super) async fn compare(bytes: &[u8]) -> usize {
     let (mut rest, mut ours) = (Bytes::copy_from_slice(bytes), Vec::new());
     while let Reading::Plain(request, length) = plain::read(&rest) {
         let cut_short = plain::read(&rest.split_to(length).slice(..length - 1));

@@ -17,7 +17,7 @@ const BODY_BYTES: usize = 16 * 1024;
 /// What some bytes start with.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "it is matched at once; most are requests")]
-pub(crate) enum Reading {
+pub(super) enum Reading {
     /// A plain request of so many bytes.
     Plain(Request<Bytes>, usize),
     /// A part of a head.
@@ -29,7 +29,7 @@ pub(crate) enum Reading {
 }
 
 /// Reads the first request in these bytes. It shares their memory.
-pub(crate) fn read(bytes: &Bytes) -> Reading {
+pub(super) fn read(bytes: &Bytes) -> Reading {
     let mut room = [const { MaybeUninit::uninit() }; HEADERS];
     let mut parsed = httparse::Request::new(&mut []);
     let head_bytes = match parsed.parse_with_uninit_headers(&bytes[..bytes.len().min(HEAD_BYTES)], &mut room) {
