@@ -61,5 +61,6 @@ mod error;
 pub mod log;
 pub mod snapshot;
 pub mod vfs;
+mod zeros;
 
 pub use error::{IoError, OpenError, ReadError, SnapshotError, WriteError};

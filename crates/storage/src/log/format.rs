@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::record::{GroupId, StateKey};
 use crate::bugs::{self, Bug};
+use crate::zeros;
 
 /// The smallest unit of a write. Each batch starts in a new sector, so a torn sector never contains parts of a batch
 /// that was acknowledged earlier.
@@ -63,7 +64,7 @@ impl SegmentHeader {
         let crc = crc32fast::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         debug_assert_eq!(out.len(), SEGMENT_HEADER_USED);
-        out.resize(SEGMENT_HEADER, 0);
+        zeros::pad(&mut out, SEGMENT_HEADER);
         out
     }
 
@@ -124,6 +125,9 @@ pub(crate) struct BatchHeader {
 }
 
 impl BatchHeader {
+    /// The first byte of every header.
+    pub(crate) const FIRST_BYTE: u8 = BATCH_MAGIC.to_le_bytes()[0];
+
     pub(crate) fn encode(&self) -> [u8; BATCH_HEADER] {
         let mut out = [0; BATCH_HEADER];
         out[0..4].copy_from_slice(&BATCH_MAGIC.to_le_bytes());
@@ -141,7 +145,7 @@ impl BatchHeader {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Decoded<Self> {
-        let Some(head) = bytes.get(..BATCH_HEADER) else {
+        let Some(head @ [Self::FIRST_BYTE, ..]) = bytes.get(..BATCH_HEADER) else {
             return Decoded::Invalid;
         };
         let mut input = Input(head);

@@ -22,6 +22,7 @@ use super::record::GroupId;
 use super::segment::Segment;
 use crate::bugs::{self, Bug};
 use crate::error::OpenError;
+use crate::zeros;
 
 /// Segments are read in pieces of at least this size.
 const READ_BYTES: usize = 1 << 20;
@@ -271,7 +272,7 @@ impl Scan<'_> {
                     return Err(self.corrupt(tail, start, &reason));
                 }
             }
-            offset += SECTOR as u64;
+            offset = self.window.skip_to_header(offset + SECTOR as u64);
         }
         Ok(())
     }
@@ -395,14 +396,25 @@ impl Window {
         if !held {
             let rest = segment.bytes.saturating_sub(offset);
             let take = (len.max(READ_BYTES) as u64).min(rest).max(len as u64);
-            self.bytes.clear();
-            self.bytes.resize(take as usize, 0);
+            // The read overwrites all bytes.
+            self.bytes.truncate(take as usize);
+            zeros::pad(&mut self.bytes, take as usize);
             segment.read(&mut self.bytes, offset)?;
             self.segment = segment.number;
             self.start = offset;
         }
         let at = (offset - self.start) as usize;
         Ok(&self.bytes[at..at + len])
+    }
+
+    /// The first sector from `offset` on that may start with a batch header, or that is not wholly in the window.
+    fn skip_to_header(&self, offset: u64) -> u64 {
+        let bytes = self.bytes.as_slice();
+        let mut at = (offset - self.start) as usize;
+        while at + SECTOR <= bytes.len() && bytes[at] != BatchHeader::FIRST_BYTE {
+            at += SECTOR;
+        }
+        self.start + at as u64
     }
 }
 

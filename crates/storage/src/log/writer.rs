@@ -23,6 +23,7 @@ use super::shared::{Done, Relocation, Shared};
 use super::standby::Standby;
 use crate::error::{IoError, WriteError};
 use crate::vfs::{LockGuard, Vfs};
+use crate::zeros;
 
 /// Why a batch was not written.
 pub(crate) enum Refusal {
@@ -188,7 +189,7 @@ impl Writer {
             return Err(Refusal::Failed(IoError::new("write", &self.current.path, error)));
         }
         let full_pages = end.next_multiple_of(PAGE as u64) - self.offset;
-        self.buffer.resize(full_pages as usize, 0);
+        zeros::pad(&mut self.buffer, full_pages as usize);
         let began = Instant::now();
         let written = self.current.write(&self.buffer, self.offset);
         written.and_then(|()| self.current.sync()).map_err(Refusal::Failed)?;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{LockGuard, OpenMode, Vfs, VfsFile};
+use crate::zeros;
 
 const SECTOR: usize = 512;
 
@@ -110,9 +111,7 @@ struct Inode {
 impl Inode {
     fn write(&mut self, bytes: &[u8], offset: usize) {
         let end = offset + bytes.len();
-        if self.seen.len() < end {
-            self.seen.resize(end, 0);
-        }
+        zeros::pad(&mut self.seen, end);
         self.seen[offset..end].copy_from_slice(bytes);
         if !bytes.is_empty() {
             self.dirty.extend(offset / SECTOR..=(end - 1) / SECTOR);
@@ -122,9 +121,7 @@ impl Inode {
     fn persist(&mut self, sector: usize) {
         let start = sector * SECTOR;
         let end = (start + SECTOR).min(self.seen.len());
-        if self.durable.len() < end {
-            self.durable.resize(end, 0);
-        }
+        zeros::pad(&mut self.durable, end);
         self.durable[start..end].copy_from_slice(&self.seen[start..end]);
     }
 
