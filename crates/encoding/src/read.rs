@@ -89,15 +89,21 @@ impl<'de> Reader<'de> {
 
     /// Reads a struct. Skips the fields that a newer program has added.
     fn fields<V: Visitor<'de>>(&mut self, names: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
-        let names = names.iter();
+        let rest = self.enter_struct()?;
+        let mut fields = Fields { reader: self, names: names.iter(), rest, is_past_end: false };
+        let value = visitor.visit_seq(&mut fields);
+        fields.finish();
+        value
+    }
+
+    /// In the growing layout, limits the input to the next struct, and returns the bytes after it.
+    #[inline]
+    fn enter_struct(&mut self) -> Result<Option<&'de [u8]>, Error> {
         if self.layout == Layout::Fixed {
-            return visitor.visit_seq(Fields { reader: self, names });
+            return Ok(None);
         }
         let fields = self.counted_bytes()?;
-        let rest = std::mem::replace(&mut self.bytes, fields);
-        let value = visitor.visit_seq(Fields { reader: self, names });
-        self.bytes = rest;
-        value
+        Ok(Some(std::mem::replace(&mut self.bytes, fields)))
     }
 }
 
@@ -105,36 +111,56 @@ impl<'de> Reader<'de> {
 struct Fields<'a, 'de> {
     reader: &'a mut Reader<'de>,
     names: slice::Iter<'static, &'static str>,
-}
-
-impl<'de> de::SeqAccess<'de> for Fields<'_, 'de> {
-    type Error = Error;
-
-    #[inline]
-    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
-        let Some(name) = self.names.next() else { return Ok(None) };
-        let is_missing = match self.reader.layout {
-            Layout::Fixed => is_new(name),
-            Layout::Growing => self.reader.bytes.is_empty(),
-        };
-        if is_missing {
-            return self.missing(seed).map(Some);
-        }
-        seed.deserialize(&mut *self.reader).map(Some)
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.names.len())
-    }
+    /// Where the input continues. In the growing layout, this is after the struct. In the fixed layout, it is only set while a
+    /// missing field is read from [`ZEROS`].
+    rest: Option<&'de [u8]>,
+    /// In the growing layout: all further fields are missing.
+    is_past_end: bool,
 }
 
 impl<'de> Fields<'_, 'de> {
-    #[cold]
-    fn missing<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        let rest = std::mem::replace(&mut self.reader.bytes, &ZEROS);
-        let value = seed.deserialize(&mut *self.reader);
-        self.reader.bytes = rest;
-        value
+    /// Not inlined, so that it is compiled once for each type of field, and not for each field.
+    #[inline(never)]
+    fn field<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        self.start_field();
+        seed.deserialize(&mut *self.reader)
+    }
+
+    /// Points the reader at the next field.
+    #[inline]
+    fn start_field(&mut self) {
+        if self.reader.layout == Layout::Fixed || self.reader.bytes.is_empty() || self.is_past_end {
+            self.start_fixed_or_missing();
+        }
+    }
+
+    fn start_fixed_or_missing(&mut self) {
+        if self.reader.layout == Layout::Growing {
+            (self.reader.bytes, self.is_past_end) = (&ZEROS, true);
+            return;
+        }
+        self.finish();
+        if self.names.next().is_some_and(|name| is_new(name)) {
+            self.rest = Some(std::mem::replace(&mut self.reader.bytes, &ZEROS));
+        }
+    }
+
+    #[inline]
+    fn finish(&mut self) {
+        if let Some(rest) = self.rest.take() {
+            self.reader.bytes = rest;
+        }
+    }
+}
+
+impl<'de> de::SeqAccess<'de> for &mut Fields<'_, 'de> {
+    type Error = Error;
+
+    /// This is compiled for each field of each struct. It never returns `None`, so the compiler drops the caller's code for
+    /// a struct that is too short.
+    #[inline]
+    fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>, Error> {
+        self.field(seed).map(Some)
     }
 }
 
