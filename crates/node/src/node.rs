@@ -76,7 +76,6 @@ pub struct Node {
     inner: Arc<Inner>,
 }
 
-#[derive(Debug)]
 struct Inner {
     id: NodeId,
     identity: Identity,
@@ -118,6 +117,13 @@ struct Inner {
     running: OwnedTasks,
     /// Logs only once that other nodes expect another node here.
     wrong_node_logged: std::sync::Once,
+}
+
+/// Not derived, because that would compile `Debug` for the whole state machine into the program.
+impl std::fmt::Debug for Inner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Inner").field("id", &self.id).finish_non_exhaustive()
+    }
 }
 
 /// Futures are boxed. So their code is compiled once here, and not again in each crate that uses them.

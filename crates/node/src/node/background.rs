@@ -117,7 +117,7 @@ impl Inner {
     }
 
     /// Repeats `work` as long as the node exists and has not diverged, with pauses of `pause_ms`.
-    fn every(self: &Arc<Self>, pause_ms: u64, work: impl Fn(Arc<Self>) -> BoxFuture<'static, ()> + Send + 'static) {
+    fn every(self: &Arc<Self>, pause_ms: u64, work: fn(Arc<Self>) -> BoxFuture<'static, ()>) {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         self.running.push(self.tasks.spawn(Box::pin(async move {
             loop {
