@@ -42,6 +42,7 @@ mod left_group;
 mod membership;
 mod net;
 mod node;
+mod os;
 mod raft;
 mod record;
 mod repair;

@@ -59,6 +59,7 @@
 pub mod bugs;
 mod error;
 pub mod log;
+mod os;
 pub mod snapshot;
 pub mod vfs;
 mod zeros;

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
 use willow_model::bugs::{self, Bug};
 
 pub(crate) mod offsets;
 
+use crate::os;
 use offsets::Offset;
 
 /// The longest single sleep. The wall clock may be changed meanwhile. So a deadline is noticed at most this much later.
@@ -58,20 +58,13 @@ pub trait Clock: Debug + Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemClock;
 
-/// The clock that also goes on while the computer sleeps. On Linux, the monotonic clock does not.
-#[cfg(target_os = "linux")]
-const ELAPSED: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const ELAPSED: ClockId = ClockId::Monotonic;
-
 impl Clock for SystemClock {
     fn now_ms(&self) -> u64 {
         millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO))
     }
 
     fn monotonic_ms(&self) -> u64 {
-        let elapsed = clock_gettime(ELAPSED);
-        u64::try_from(elapsed.tv_sec).unwrap_or(0) * 1000 + u64::try_from(elapsed.tv_nsec).unwrap_or(0) / 1_000_000
+        os::elapsed_ms()
     }
 
     fn sleep(&self, ms: u64) -> Sleep<'_> {
@@ -79,7 +72,7 @@ impl Clock for SystemClock {
     }
 
     fn boot(&self) -> Option<String> {
-        std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|id| id.trim().to_owned())
+        os::boot_id()
     }
 }
 

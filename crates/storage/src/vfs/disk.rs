@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::{LockGuard, OpenMode, Vfs, VfsFile};
+use crate::os;
 
 /// Name of the file whose lock guards a directory.
 const LOCK_FILE: &str = "LOCK";
@@ -103,11 +104,7 @@ impl VfsFile for StdFile {
     }
 
     fn reserve(&self, bytes: u64) -> io::Result<bool> {
-        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, bytes) {
-            Ok(()) => Ok(true),
-            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        os::allocate(&self.0, bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {
