@@ -14,8 +14,10 @@
 pub(crate) mod accept_loss;
 mod file;
 mod offline;
+mod part;
 mod read_only;
 mod restore;
+mod restore_error;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -29,11 +31,12 @@ use willow_core::{LogVersion, SpaceNumber};
 use crate::net::wire::{PartChunks, PartHead};
 use crate::{BackupError, SnapshotError};
 
-use crate::group::backup_part::Part;
 pub use offline::{OfflineBackupError, offline_backup};
 pub(crate) use offline::{check_snapshots, salvaged_backup, stored_nodes};
+pub(crate) use part::Part;
 pub(crate) use restore::{ChosenSpace, first_revision, restore_in_place};
-pub use restore::{RestoreError, RestoreSpaceError, restore};
+pub use restore::{RestoreSpaceError, restore};
+pub use restore_error::RestoreError;
 
 /// What a backup contains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

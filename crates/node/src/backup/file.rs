@@ -7,7 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::BackupContents;
-use super::restore::{RestoreError, bad};
+use super::restore_error::{RestoreError, bad};
 
 /// The last two digits are the version of the format.
 const MAGIC: &[u8; 8] = b"WLWBKP02";

@@ -1,7 +1,6 @@
 //! Creates a new cluster from a backup.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use willow_storage::snapshot::{SnapshotStore, SnapshotWriter};
 use willow_storage::vfs::{OpenMode, Vfs};
 
 use super::file::{Next, Reader};
+use super::restore_error::{RestoreError, bad, write};
 use super::{BackupContents, BackupSpace};
 use crate::disk::group_log::key;
 use crate::disk::identity::{Identity, RESTORING, is_half_restored};
@@ -30,36 +30,6 @@ use crate::{Config, GroupId, ProposeError, ReadError, small_file, snapshots};
 const UNKNOWN_REVISIONS: u64 = 1 << 32;
 /// The last entry before the log of a restored group begins.
 const FIRST: EntryId = EntryId { term: 1, node: 1, index: 1 };
-
-/// Why a backup was not restored.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    /// It cannot be read, is damaged, or is not a backup.
-    #[error("the backup cannot be used: {0}")]
-    Backup(String),
-    /// A chosen space is not in the backup.
-    #[error("the backup has no space {name}, only {}", .spaces.join(", "))]
-    NoSuchSpace {
-        /// The chosen name.
-        name: String,
-        /// The spaces in the backup.
-        spaces: Vec<String>,
-    },
-    /// The data directory is not empty.
-    #[error("the data directory is not empty; a backup can only be restored into an empty one")]
-    NotEmpty,
-    /// The data directory cannot be written.
-    #[error("the data directory cannot be written: {0}")]
-    Write(String),
-}
-
-pub(super) fn bad(error: impl Display) -> RestoreError {
-    RestoreError::Backup(error.to_string())
-}
-
-fn write(error: impl Display) -> RestoreError {
-    RestoreError::Write(error.to_string())
-}
 
 /// Creates a new cluster with one node from a backup, in an empty data directory. Afterwards, start the node with this
 /// directory. Blocks the thread. Returns what was restored.

@@ -1,4 +1,4 @@
-//! The part of a backup that comes from one group.
+//! Reads the part of a backup that comes from one group, from a snapshot on this node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use willow_core::snapshot::Reader;
 use willow_core::snapshot::backup::{GroupFacts, is_of_group, space_start, split_first};
 use willow_core::{Machine, SpaceNumber};
 
-use super::remote_backup::RemotePart;
 use crate::group::Group;
 use crate::net::wire::{PartChunks, PartHead};
 use crate::record::EntryId;
@@ -17,24 +16,6 @@ use crate::{BackupError, SnapshotError};
 
 /// About this many bytes are read at once. In tests, there is little data.
 const READ_BYTES: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
-
-/// The chosen spaces of a group.
-#[derive(Debug)]
-pub(crate) enum Part {
-    /// From a snapshot on this node.
-    Here(SnapshotPart),
-    /// From another member.
-    Elsewhere(RemotePart),
-}
-
-impl Part {
-    pub(crate) async fn next(self) -> Result<(Self, PartChunks), String> {
-        match self {
-            Self::Here(part) => part.next().await.map(|(part, chunks)| (Self::Here(part), chunks)),
-            Self::Elsewhere(part) => part.next().await.map(|(part, chunks)| (Self::Elsewhere(part), chunks)),
-        }
-    }
-}
 
 /// The chosen spaces in a snapshot.
 #[derive(Debug)]

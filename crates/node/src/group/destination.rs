@@ -11,8 +11,7 @@ use parking_lot::Mutex;
 use willow_core::catalogue::{GroupOrigin, GroupState, NodeState};
 use willow_core::{Command, LogVersion, Outcome, ReadReply, Refusal, SpaceNumber};
 
-use super::forward::LEADER_TIMEOUT_MS;
-use super::leader::Leader;
+use super::leader::{LEADER_TIMEOUT_MS, Leader};
 use crate::group::Group;
 use crate::net::peers::Peers;
 use crate::net::transport::Lane;

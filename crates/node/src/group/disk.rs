@@ -7,7 +7,7 @@ use willow_core::{ReadReply, Refusal};
 use willow_storage::log::Room;
 
 use super::Group;
-use super::forward::LEADER_TIMEOUT_MS;
+use super::leader::LEADER_TIMEOUT_MS;
 use super::leader::Leader;
 use crate::ReadError;
 use crate::net::transport::Lane;

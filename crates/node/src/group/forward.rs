@@ -21,7 +21,7 @@ use willow_core::{CallId, Command, Envelope, LogVersion, Outcome, Refusal, Reque
 use willow_model::bugs::{self, Bug};
 
 use super::destination::{Destination, RemoteReporter};
-use super::leader::Leader;
+use super::leader::{LEADER_TIMEOUT_MS, Leader};
 use crate::group::Group;
 use crate::group::background::propose_batch;
 use crate::net::peers::CallError;
@@ -37,8 +37,6 @@ use crate::write::receipt::{CallerGoneReporter, GoneCaller};
 use crate::write::waiting_callers::WaitHandle;
 use crate::{GroupId, Health, ProposeError, Receipt, Unavailable};
 
-/// How long a call waits for a leader that can serve it, in ms. An election takes about a second.
-pub(crate) const LEADER_TIMEOUT_MS: u64 = 8_000;
 /// The pause after a failed attempt if a leader was known, in ms.
 const RETRY_PAUSE_MS: u64 = 50;
 

@@ -9,6 +9,9 @@ use crate::cluster::Role;
 use crate::raft::Leadership;
 use crate::record::VoteRecord;
 
+/// How long a call waits for a leader that can serve it, in ms. An election takes about a second.
+pub(crate) const LEADER_TIMEOUT_MS: u64 = 8_000;
+
 /// The node that takes commands and reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leader {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::forward::LEADER_TIMEOUT_MS;
+use super::leader::LEADER_TIMEOUT_MS;
 use super::leader::Leader;
 use crate::ReadError;
 use crate::group::Group;

@@ -13,7 +13,7 @@ use willow_core::{Command, LogVersion, Outcome, RequestId, SpaceNumber, machine}
 use super::{Inner, Node};
 use crate::group::Group;
 use crate::group::destination::Destination;
-use crate::group::forward::LEADER_TIMEOUT_MS;
+use crate::group::leader::LEADER_TIMEOUT_MS;
 use crate::runtime::tasks::timeout;
 use crate::write::caller::Caller;
 use crate::{GroupId, ProposeError, ReadError};

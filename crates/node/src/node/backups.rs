@@ -10,9 +10,9 @@ use willow_core::space_list::{SpaceRecord, SpaceState};
 
 use super::{Inner, Node};
 use crate::BackupError;
+use crate::backup::Part;
 use crate::backup::{Backup, ChosenSpaces};
-use crate::group::backup_part::Part;
-use crate::group::forward::LEADER_TIMEOUT_MS;
+use crate::group::leader::LEADER_TIMEOUT_MS;
 use crate::group::remote_backup::{Member, RemotePart};
 use crate::net::wire::PartHead;
 use crate::{GroupId, NodeId, SnapshotError};

@@ -22,7 +22,7 @@ use super::{Inner, Node};
 use crate::backup::first_revision;
 use crate::cluster::all_spaces;
 use crate::group::Group;
-use crate::group::forward::LEADER_TIMEOUT_MS;
+use crate::group::leader::LEADER_TIMEOUT_MS;
 use crate::runtime::tasks::timeout;
 use crate::write::caller::Caller;
 use crate::{GroupId, ProposeError, ReadError};

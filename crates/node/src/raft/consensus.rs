@@ -6,12 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use openraft::AsyncRuntime;
-use willow_model::bugs::{self, Bug};
 
-use super::log_store::LogStore;
-use super::lone_member::LoneMember;
-use super::member::Member;
 use crate::cluster::Role;
 use crate::disk::group_log::GroupLog;
 use crate::net::peers::Peers;
@@ -19,7 +14,7 @@ use crate::net::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, S
 use crate::record::EntryId;
 use crate::replica::Replica;
 use crate::runtime::clock::{Clock, Entropy};
-use crate::runtime::tasks::{RuntimeKind, Tasks};
+use crate::runtime::tasks::Tasks;
 use crate::snapshots::Snapshots;
 use crate::write::pending_batch::Proposal;
 use crate::{GroupId, NodeId, ReadError, StartError};
@@ -270,21 +265,4 @@ pub(crate) trait Consensus: Debug + Send + Sync {
     /// Stops consensus. Waits until no task of the library runs, or until a write that cannot be made has taken too
     /// long.
     fn stop(&self) -> BoxFuture<'_, ()>;
-}
-
-/// Restores the state of the group from its log. It does not take part in the group yet.
-pub(crate) async fn open(kind: RuntimeKind, parts: MemberParts) -> Result<Arc<dyn Consensus>, StartError> {
-    async fn on<R: AsyncRuntime>(parts: MemberParts, log: LogStore) -> Result<Arc<dyn Consensus>, StartError> {
-        Ok(Arc::new(Member::<R>::open(parts, log).await?))
-    }
-    let log = LogStore::new(Arc::clone(&parts.log), parts.node)?.keeping_fallback_of(Arc::clone(&parts.snapshots));
-    let was_alone = || parts.replica.blocking_read(|state| state.members.is_only_voter(parts.node.0));
-    if parts.peers.is_single_node() && (!parts.peers.has_peers() || bugs::is_on(Bug::MemberRunsAlone) && was_alone()) {
-        return Ok(Arc::new(LoneMember::open(parts, log)));
-    }
-    match kind {
-        RuntimeKind::Tokio => on::<crate::runtime::raft_runtime::Runtime>(parts, log).await,
-        #[cfg(feature = "sim")]
-        RuntimeKind::Simulated => on::<crate::runtime::sim::Simulated>(parts, log).await,
-    }
 }

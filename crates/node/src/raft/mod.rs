@@ -8,13 +8,15 @@ mod log_store;
 mod lone_member;
 mod member;
 mod network;
+mod open;
 mod sleep;
 mod state_machine;
 mod types;
 
 pub(crate) use consensus::{
-    Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, ProposalResult, Repair, open,
+    Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, ProposalResult, Repair,
 };
+pub(crate) use open::open;
 
 #[cfg(test)]
 mod tests;
