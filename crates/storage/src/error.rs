@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::log::GroupId;
+use crate::ids::GroupId;
 
 /// A failed call of the file system: the action, the path and the cause.
 #[derive(Clone, Debug, thiserror::Error)]

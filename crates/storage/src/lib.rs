@@ -58,6 +58,7 @@
 
 pub mod bugs;
 mod error;
+mod ids;
 pub mod log;
 mod os;
 pub mod snapshot;

@@ -2,11 +2,7 @@
 
 use bytes::Bytes;
 
-/// A Raft group of this node. Many groups share one log.
-pub type GroupId = u32;
-
-/// The key of a small durable value of a group (vote, committed index, …). Callers define the keys.
-pub type StateKey = u16;
+pub use crate::ids::{GroupId, StateKey};
 
 /// One change to the log of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,12 +15,14 @@
 //! the suffix `.snap` was complete once. Before use, it is read and checked completely. If it is damaged, the previous
 //! snapshot is used. Readers and writers need memory for one chunk only.
 
+mod directory;
 mod format;
 mod reader;
 mod store;
 mod writer;
 
+pub use directory::SnapshotOptions;
 pub use format::{MAX_CHUNK_BYTES, MAX_META_BYTES};
 pub use reader::SnapshotReader;
-pub use store::{Latest, SnapshotOptions, SnapshotStore};
+pub use store::{Latest, SnapshotStore};
 pub use writer::{CompleteSnapshot, SnapshotInfo, SnapshotWriter};

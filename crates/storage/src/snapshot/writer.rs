@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::directory::Directory;
 use super::format::{self, Footer, MAX_CHUNK_BYTES, PARTIAL_SUFFIX, SUFFIX};
-use super::store::Inner;
 use crate::error::{IoContext, IoError, SnapshotError};
 use crate::vfs::{OpenMode, VfsFile};
 
@@ -27,7 +27,7 @@ pub struct SnapshotInfo {
 /// removes everything.
 #[derive(Debug)]
 pub struct SnapshotWriter {
-    store: Arc<Inner>,
+    store: Arc<Directory>,
     id: u64,
     path: PathBuf,
     file: Box<dyn VfsFile>,
@@ -40,7 +40,7 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    pub(super) fn create(store: Arc<Inner>, id: u64, meta: &[u8]) -> Result<Self, SnapshotError> {
+    pub(super) fn create(store: Arc<Directory>, id: u64, meta: &[u8]) -> Result<Self, SnapshotError> {
         let path = store.dir.join(format::name(id, PARTIAL_SUFFIX));
         let file = store.vfs.open(&path, OpenMode::CreateNew).context("create", &path)?;
         let mut writer = Self {
@@ -132,7 +132,7 @@ impl Drop for SnapshotWriter {
 }
 
 /// Removes the file if possible. Otherwise it is removed when the store is opened next.
-fn remove_partial(store: &Inner, path: &Path) {
+fn remove_partial(store: &Directory, path: &Path) {
     if let Err(error) = store.vfs.remove(path) {
         tracing::debug!(path = %path.display(), %error, "partial snapshot not removed");
     }
