@@ -21,9 +21,10 @@ use willow_node::Service;
 use crate::{
     dial::Stream,
     frame::{FrameReader, Header, Kind, invalid},
-    keepalive::{Life, watch},
+    keepalive::watch,
     outbox::Outbox,
     settings::{MAX_CALLS, MAX_FRAME_BYTES, OWN_REQUEST_BYTES, PATIENCE, Settings},
+    traffic::Traffic,
 };
 
 /// A connection from a peer. Every request is a task of its own, so requests do not wait for each other.
@@ -55,20 +56,20 @@ impl Connection {
     pub(crate) async fn run(self: &Arc<Self>, stream: Stream, settings: &Settings) -> io::Error {
         let _stop = StopOnDrop(self);
         let (from, mut to) = tokio::io::split(stream);
-        let life = Life::default();
+        let traffic = Traffic::default();
         let missed = settings.missed_pings.saturating_mul(PATIENCE);
         let is_busy = || self.count.load(Ordering::Relaxed) > 0;
         tokio::select! {
-            error = self.read(from, &life) => error,
-            error = self.outbox.write_to(&mut to, &life, is_busy) => error,
-            reason = watch(&life, &self.outbox, settings.ping_every, missed, false) => {
+            error = self.read(from, &traffic) => error,
+            error = self.outbox.write_to(&mut to, &traffic, is_busy) => error,
+            reason = watch(&traffic, &self.outbox, settings.ping_every, missed, false) => {
                 io::Error::new(io::ErrorKind::TimedOut, reason)
             }
         }
     }
 
-    async fn read(self: &Arc<Self>, from: impl AsyncRead + Unpin, life: &Life) -> io::Error {
-        let mut frames = FrameReader::new(from, life);
+    async fn read(self: &Arc<Self>, from: impl AsyncRead + Unpin, traffic: &Traffic) -> io::Error {
+        let mut frames = FrameReader::new(from, traffic);
         loop {
             if let Err(error) = self.read_frame(&mut frames).await {
                 return error;

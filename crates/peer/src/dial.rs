@@ -15,8 +15,9 @@ use crate::{
     hello::{self, HelloError},
     peer_tls::InUse,
     resolver::Resolver,
-    security::{Security, io_advice},
+    security::Security,
     settings::Settings,
+    verifier::io_advice,
 };
 
 /// A connection, with or without TLS.

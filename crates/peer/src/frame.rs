@@ -11,7 +11,7 @@ use std::io;
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::{keepalive::Life, settings::MAX_FRAME_BYTES};
+use crate::{settings::MAX_FRAME_BYTES, traffic::Traffic};
 
 /// Length of the header.
 pub(crate) const HEADER_BYTES: usize = 13;
@@ -100,7 +100,7 @@ pub(crate) fn invalid(message: impl Into<String>) -> io::Error {
 #[derive(Debug)]
 pub(crate) struct FrameReader<'a, R> {
     from: R,
-    life: &'a Life,
+    traffic: &'a Traffic,
     buffer: Box<[u8]>,
     /// Start of the bytes that were read but not used yet: `buffer[start..end]`.
     start: usize,
@@ -108,8 +108,8 @@ pub(crate) struct FrameReader<'a, R> {
 }
 
 impl<'a, R: AsyncRead + Unpin> FrameReader<'a, R> {
-    pub(crate) fn new(from: R, life: &'a Life) -> Self {
-        Self { from, life, buffer: vec![0; BUFFER_BYTES].into_boxed_slice(), start: 0, end: 0 }
+    pub(crate) fn new(from: R, traffic: &'a Traffic) -> Self {
+        Self { from, traffic, buffer: vec![0; BUFFER_BYTES].into_boxed_slice(), start: 0, end: 0 }
     }
 
     /// Reads the next header. Before the next call, read the payload with [`Self::payload`] or [`Self::skip`].
@@ -186,7 +186,7 @@ impl<'a, R: AsyncRead + Unpin> FrameReader<'a, R> {
         if read == 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection"));
         }
-        self.life.received(read);
+        self.traffic.received(read);
         Ok(())
     }
 }
@@ -216,9 +216,9 @@ mod tests {
         for piece in [7, 4096, usize::MAX] {
             let chunks: Vec<io::Result<Bytes>> =
                 stream.chunks(piece.min(stream.len())).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
-            let life = Life::default();
+            let traffic = Traffic::default();
             let from = tokio_test_reader(chunks);
-            let mut reader = FrameReader::new(from, &life);
+            let mut reader = FrameReader::new(from, &traffic);
             for (id, payload) in payloads.iter().enumerate() {
                 let header = reader.header().await.expect("header");
                 assert_eq!(header, Header { kind: Kind::Request, id: id as u64, length: payload.len() });
@@ -250,8 +250,8 @@ mod tests {
         let mut unknown = encoded(Kind::Request, 1, b"");
         unknown[4] = 99;
         for (bytes, said) in [(long, "67108865 bytes"), (unknown, "unknown kind 99")] {
-            let life = Life::default();
-            let error = FrameReader::new(&bytes[..], &life).header().await.expect_err("refused");
+            let traffic = Traffic::default();
+            let error = FrameReader::new(&bytes[..], &traffic).header().await.expect_err("refused");
             assert!(error.to_string().contains(said), "{error}");
         }
     }

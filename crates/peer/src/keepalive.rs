@@ -1,46 +1,25 @@
 //! Detects peers that no longer respond.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use crate::outbox::Outbox;
-
-/// Counts the bytes on a connection. Any byte shows that the peer is alive, even one in the middle of a long frame.
-#[derive(Debug, Default)]
-pub(crate) struct Life {
-    received: AtomicU64,
-    written: AtomicU64,
-}
-
-impl Life {
-    pub(crate) fn received(&self, bytes: usize) {
-        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-
-    pub(crate) fn written(&self, bytes: usize) {
-        self.written.fetch_add(bytes as u64, Ordering::Relaxed);
-    }
-}
+use crate::{outbox::Outbox, traffic::Traffic};
 
 /// Returns when, for `missed` checks in a row, the peer has sent nothing, or has not read data that waits for it.
 ///
 /// This counts checks, not time. If this process itself was stopped (SIGSTOP, an overloaded machine), that counts as
 /// one check, and data that arrived meanwhile is read before the next one.
-pub(crate) async fn watch(life: &Life, outbox: &Outbox, every: Duration, missed: u32, ping: bool) -> String {
-    let mut looks = interval_at(Instant::now() + every, every);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn watch(traffic: &Traffic, outbox: &Outbox, every: Duration, missed: u32, ping: bool) -> String {
+    let mut checks = interval_at(Instant::now() + every, every);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut silent, mut stuck) = (0, 0);
     let (mut received, mut written) = (0, 0);
     loop {
-        looks.tick().await;
-        let now_received = life.received.load(Ordering::Relaxed);
+        checks.tick().await;
+        let (now_received, now_written) = traffic.totals();
         silent = if now_received == received { silent + 1 } else { 0 };
         received = now_received;
-        let now_written = life.written.load(Ordering::Relaxed);
         stuck = if now_written == written && outbox.is_writing() { stuck + 1 } else { 0 };
         written = now_written;
         let bound_ms = every.as_millis() * u128::from(missed);
@@ -64,20 +43,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_peer_is_noticed_within_two_seconds() {
-        let (life, outbox, start) = (Life::default(), Outbox::new(), Instant::now());
-        life.received(1);
-        let reason = watch(&life, &outbox, EVERY, 4, true).await;
+        let (traffic, outbox, start) = (Traffic::default(), Outbox::new(), Instant::now());
+        traffic.received(1);
+        let reason = watch(&traffic, &outbox, EVERY, 4, true).await;
         assert_eq!(start.elapsed(), EVERY * 5);
         assert_eq!(reason, "the peer sent nothing for about 1600 ms");
     }
 
     #[tokio::test(start_paused = true)]
     async fn occasional_bytes_and_a_pause_of_this_process_do_not_end_the_connection() {
-        let (life, outbox) = (Life::default(), Outbox::new());
+        let (traffic, outbox) = (Traffic::default(), Outbox::new());
         let bytes = async {
             for _ in 0..10 {
                 tokio::time::sleep(EVERY * 3).await;
-                life.received(1);
+                traffic.received(1);
             }
             // As if the process had been stopped: only one check in all that time.
             tokio::time::advance(EVERY * 100).await;
@@ -85,23 +64,23 @@ mod tests {
         };
         tokio::select! {
             // Nothing is written in this test, so a ping would never be sent.
-            reason = watch(&life, &outbox, EVERY, 4, false) => panic!("{reason}"),
+            reason = watch(&traffic, &outbox, EVERY, 4, false) => panic!("{reason}"),
             () = bytes => {}
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_sends_but_does_not_read_is_noticed() {
-        let (life, outbox) = (Life::default(), Outbox::new());
+        let (traffic, outbox) = (Traffic::default(), Outbox::new());
         outbox.pong();
         let bytes = async {
             loop {
                 tokio::time::sleep(EVERY / 2).await;
-                life.received(1);
+                traffic.received(1);
             }
         };
         tokio::select! {
-            reason = watch(&life, &outbox, EVERY, 4, false) => assert!(reason.contains("read nothing"), "{reason}"),
+            reason = watch(&traffic, &outbox, EVERY, 4, false) => assert!(reason.contains("read nothing"), "{reason}"),
             () = bytes => {}
         }
     }

@@ -19,6 +19,7 @@
 pub mod certs;
 mod connection;
 mod dial;
+mod expiry;
 mod frame;
 mod hello;
 mod keepalive;
@@ -31,7 +32,9 @@ mod resolver;
 mod security;
 mod settings;
 mod throttle;
+mod traffic;
 mod transport;
+mod verifier;
 
 #[cfg(test)]
 mod tests;

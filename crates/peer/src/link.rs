@@ -19,12 +19,14 @@ use willow_node::TransportError;
 use crate::{
     dial::{Stream, dial},
     frame::{FrameReader, Kind, invalid},
-    keepalive::{Life, watch},
+    keepalive::watch,
     outbox::{Outbox, Room},
     peer_tls::CA_HAS_GONE,
-    security::{Security, io_advice},
+    security::Security,
     settings::{MAX_CALLS, Settings},
     throttle::Throttle,
+    traffic::Traffic,
+    verifier::io_advice,
 };
 
 /// Longest reason of a peer that is copied into an error.
@@ -166,19 +168,19 @@ impl Link {
     /// Returns the reason for the end, or `None` if the connection was idle.
     async fn exchange(&self, stream: Stream, end: CancellationToken, settings: &Settings) -> Option<String> {
         let (from, mut to) = tokio::io::split(stream);
-        let life = Life::default();
+        let traffic = Traffic::default();
         let is_busy = || self.count.load(Ordering::Relaxed) > 1;
         tokio::select! {
-            error = self.read(from, &life) => Some(io_advice(&error)),
-            error = self.outbox.write_to(&mut to, &life, is_busy) => Some(io_advice(&error)),
-            reason = watch(&life, &self.outbox, settings.ping_every, settings.missed_pings, true) => Some(reason),
+            error = self.read(from, &traffic) => Some(io_advice(&error)),
+            error = self.outbox.write_to(&mut to, &traffic, is_busy) => Some(io_advice(&error)),
+            reason = watch(&traffic, &self.outbox, settings.ping_every, settings.missed_pings, true) => Some(reason),
             () = end.cancelled() => Some(CA_HAS_GONE.to_owned()),
             () = self.idle(settings.idle_timeout) => None,
         }
     }
 
-    async fn read(&self, from: impl AsyncRead + Unpin, life: &Life) -> io::Error {
-        let mut frames = FrameReader::new(from, life);
+    async fn read(&self, from: impl AsyncRead + Unpin, traffic: &Traffic) -> io::Error {
+        let mut frames = FrameReader::new(from, traffic);
         loop {
             if let Err(error) = self.read_frame(&mut frames).await {
                 return error;

@@ -17,9 +17,10 @@ use crate::{
     dial::{Stream, hello_reason},
     hello,
     peer_tls::{CA_HAS_GONE, InUse},
-    security::{Security, io_advice},
+    security::Security,
     settings::{HANDSHAKE_TIMEOUT, MAX_CONNECTIONS, MAX_HANDSHAKES, MAX_REQUEST_BYTES, Settings},
     throttle::Throttle,
+    verifier::io_advice,
 };
 
 /// Pause after a failed accept. The usual cause is that there are no file descriptors left.

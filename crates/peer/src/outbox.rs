@@ -11,8 +11,8 @@ use tokio::{
 
 use crate::{
     frame::{HEADER_BYTES, Header, Kind},
-    keepalive::Life,
     settings::{MAX_CONTROL_BYTES, MAX_QUEUED_BYTES},
+    traffic::Traffic,
 };
 
 /// Payloads up to this length are copied next to their header. Longer ones are written from their own memory.
@@ -140,7 +140,7 @@ impl Outbox {
     pub(crate) async fn write_to<W: AsyncWrite + Unpin>(
         &self,
         to: &mut W,
-        life: &Life,
+        traffic: &Traffic,
         busy: impl Fn() -> bool,
     ) -> io::Error {
         loop {
@@ -149,7 +149,7 @@ impl Outbox {
                 tokio::task::yield_now().await;
             }
             while let Some(batch) = self.take() {
-                if let Err(error) = self.write(batch, to, life).await {
+                if let Err(error) = self.write(batch, to, traffic).await {
                     return error;
                 }
             }
@@ -177,13 +177,13 @@ impl Outbox {
         Some(Batch { parts: std::mem::take(&mut queue.parts), room: std::mem::take(&mut queue.room) })
     }
 
-    async fn write<W: AsyncWrite + Unpin>(&self, mut batch: Batch, to: &mut W, life: &Life) -> io::Result<()> {
+    async fn write<W: AsyncWrite + Unpin>(&self, mut batch: Batch, to: &mut W, traffic: &Traffic) -> io::Result<()> {
         while batch.has_remaining() {
             let written = to.write_buf(&mut batch).await?;
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
-            life.written(written);
+            traffic.written(written);
         }
         to.flush().await?;
         self.room.add_permits(batch.room);

@@ -18,9 +18,9 @@ use rustls::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    certs::{first_end, last_end},
+    expiry::{first_end, last_end},
     pem::{CHECK_INTERVAL, PemError, PemFile, Renewal},
-    security::{NodeVerifier, advice},
+    verifier::{NodeVerifier, advice},
 };
 
 /// The cluster's CA certificates, in the folder of [`PeerTls::from_dir`].

@@ -209,9 +209,9 @@ async fn a_lane_does_not_wait_for_another() {
     tokio::spawn(async move {
         let (mut second, _) = listener.accept().await.expect("accept");
         crate::hello::welcome(&mut second, &(1..=1)).await.expect("a hello");
-        let life = crate::keepalive::Life::default();
+        let traffic = crate::traffic::Traffic::default();
         let (from, mut to) = second.split();
-        let mut frames = crate::frame::FrameReader::new(from, &life);
+        let mut frames = crate::frame::FrameReader::new(from, &traffic);
         let request = frames.header().await.expect("a request");
         let mut answer = bytes::BytesMut::new();
         crate::frame::Header { kind: crate::frame::Kind::Answer, id: request.id, length: 0 }.write(&mut answer);

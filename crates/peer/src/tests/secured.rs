@@ -121,7 +121,7 @@ fn no_certificate_outlives_its_ca_and_an_expired_ca_is_refused() {
         valid_for: certs::VALIDITY,
     };
     let own = certs::create_at(folder.path(), &node("n1"), now - 2 * hour).expect("a certificate").folder;
-    let end = certs::last_end(&std::fs::read(own.join("node.pem")).expect("a file")).expect("an end");
+    let end = crate::expiry::last_end(&std::fs::read(own.join("node.pem")).expect("a file")).expect("an end");
     assert!(end <= now - hour, "{end:?}");
     let late = certs::create_at(folder.path(), &node("n2"), now);
     assert!(matches!(late, Err(certs::CertError::Expired(_))), "{late:?}");
