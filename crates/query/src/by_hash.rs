@@ -5,7 +5,7 @@
 
 use hashbrown::HashTable;
 
-use crate::index::in_tests;
+use crate::threshold::in_tests;
 
 /// Up to this many entries are in a single part, because most tables are small.
 const ONE_PART_MAX: usize = in_tests(20, 1 << 12);

@@ -18,10 +18,11 @@ use willow_model::{Key, Value, ValueRef, fields::field, visits};
 
 use crate::ast::{Query, TypeSet};
 use crate::by_hash::NumbersByHash;
-use crate::index::{Index, in_tests};
+use crate::index::Index;
 use crate::plan::Bound;
-use crate::sample::Rng;
+use crate::rng::Rng;
 use crate::scan::Candidates;
+use crate::threshold::in_tests;
 use ranking::Ranking;
 
 /// Rows that are read to count all matches, which takes some tens of milliseconds. If there are more, a sample is counted.

@@ -17,11 +17,9 @@
 //! never do.
 
 mod document;
-mod interner;
 mod matched;
 mod posting;
 mod prefetch;
-mod slab;
 mod tree;
 mod values;
 
@@ -31,19 +29,12 @@ use roaring::RoaringBitmap;
 use willow_model::{Id, Key, KeyValues, ValueRef, fields::field, is_reserved, limits, visits};
 
 pub(crate) use document::{Document, IdProbe};
-pub(crate) use interner::Interner;
 pub use matched::Matched;
 pub(crate) use posting::Posting;
-pub(crate) use slab::Slab;
 pub(crate) use tree::{Cursor, Entry, Probe, Tree};
 use values::Values;
 
-use crate::{ast::Query, trie::TermTrie};
-
-/// A threshold that is smaller in unit tests, so that small data can exceed it.
-pub(crate) const fn in_tests(test: usize, otherwise: usize) -> usize {
-    if cfg!(test) { test } else { otherwise }
-}
+use crate::{ast::Query, interner::Interner, slab::Slab, trie::TermTrie};
 
 /// Most keys of a query that [`Index::unknown_keys`] looks up. With a restriction, each may take as long as 20,000
 /// documents.

@@ -8,9 +8,9 @@ use foldhash::SharedSeed;
 use foldhash::quality::SeedableRandomState;
 use std::hash::BuildHasher;
 
-use super::in_tests;
-use super::slab::Slab;
 use crate::by_hash::NumbersByHash;
+use crate::slab::Slab;
+use crate::threshold::in_tests;
 
 /// Fewer terms are mostly in the cache, so prefetching would only add work.
 const PREFETCH_TERMS_MIN: usize = in_tests(4, 1 << 16);

@@ -3,12 +3,14 @@
 
 pub mod ast;
 mod by_hash;
+mod cache_line;
 mod check;
 mod error;
 pub mod eval;
 mod facets;
 mod fields;
 pub mod index;
+mod interner;
 pub mod json;
 #[cfg(any(test, feature = "testing"))]
 pub mod naive;
@@ -17,13 +19,16 @@ mod page_search;
 pub mod page_token;
 pub mod plan;
 mod position;
+mod rng;
 mod sample;
 mod scan;
+mod slab;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
 pub mod text;
+mod threshold;
 mod trie;
 
 pub use ast::{Direction, Filter, KeyCount, Missing, Op, OrderBy, Pick, Query, TypeSet};

@@ -14,12 +14,13 @@ use std::collections::VecDeque;
 use roaring::RoaringBitmap;
 
 use crate::ast::{OrderBy, Pick, Query};
-use crate::index::{Index, in_tests};
+use crate::index::Index;
 use crate::page_token::{PageTokenError, PageTokens};
 use crate::plan::{Bound, Count, Next, Page, Plan, Run, Searched, Task};
 use crate::position::Position;
 use crate::sample::Sampling;
 use crate::scan::Candidates;
+use crate::threshold::in_tests;
 
 /// Most bytes of places that are kept at once. A resource is larger than the values by which it is ordered, so a page
 /// with more would be too large anyway.

@@ -7,8 +7,9 @@ use roaring::RoaringBitmap;
 use willow_model::visits;
 
 use crate::ast::Query;
-use crate::index::{Index, in_tests};
+use crate::index::Index;
 use crate::plan::{Bound, Test};
+use crate::threshold::in_tests;
 
 /// Documents that are collected at once, value by value, if there is no bitmap.
 const GATHERED_AT_ONCE: usize = in_tests(2, 4_000);

@@ -13,10 +13,7 @@
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
-use crate::{
-    by_hash::NumbersByHash,
-    index::{Interner, Slab, in_tests},
-};
+use crate::{by_hash::NumbersByHash, interner::Interner, slab::Slab, threshold::in_tests};
 
 /// Most patterns in a node before it branches.
 const NODE_PATTERNS: usize = in_tests(2, 12);

@@ -7,8 +7,9 @@ use willow_model::{Value, encoding::encoded_type, visits};
 
 use super::{FACETS_SHOWN, Facet, FacetSearch, Pair};
 use crate::ast::TypeSet;
-use crate::index::{Index, in_tests};
+use crate::index::Index;
 use crate::plan::Bound;
+use crate::threshold::in_tests;
 
 /// Different keys that are compared. The frequent ones are found first, so later ones can be left out.
 const KEYS_COMPARED: usize = in_tests(100, 1_000);

@@ -2,9 +2,9 @@
 
 use roaring::RoaringBitmap;
 
-use super::in_tests;
-use super::prefetch::prefetch;
 use super::tree::{Cursor, Descents, Entry, Probe, Tree, lower_bound};
+use crate::cache_line::prefetch;
+use crate::threshold::in_tests;
 
 /// Up to this many documents are in a sorted vector. More are in a tree.
 const FEW_MAX: usize = in_tests(4, 64);

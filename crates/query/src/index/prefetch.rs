@@ -8,18 +8,16 @@
 use std::hint::black_box;
 
 use arrayvec::ArrayVec;
-use prefetch_index::prefetch_index;
 use roaring::RoaringBitmap;
 
 use super::tree::{DESCENTS_MAX, Descents};
-use super::{Document, IdProbe, Index, in_tests};
+use super::{Document, IdProbe, Index};
+use crate::threshold::in_tests;
 
 /// A smaller index is mostly in the cache, so prefetching would only add work.
 const DOCUMENTS_MIN: usize = in_tests(4, 1 << 16);
 /// Most terms whose chains are followed together. One more descent is for the tree of all documents.
 const TERMS_TOGETHER: usize = in_tests(3, DESCENTS_MAX - 1);
-/// Bytes of a cache line.
-pub(super) const LINE: usize = 64;
 
 impl Index {
     /// Prefetches the places of a document in all trees and bitmaps. Its terms must count it among their uses.
@@ -56,23 +54,5 @@ impl Index {
                 black_box(bitmap.contains(doc));
             }
         }
-    }
-}
-
-/// Asks for the first bytes of `item`.
-#[inline]
-pub(super) fn prefetch<T>(item: &T) {
-    prefetch_index(std::slice::from_ref(item), 0);
-}
-
-/// Asks for items that are no larger than a line.
-#[inline]
-pub(super) fn prefetch_all<T>(items: &[T]) {
-    let step = (LINE / size_of::<T>()).max(1);
-    let mut at = 0;
-    // The end of the last item may be in the next line. An address outside of the slice does no harm.
-    while at < items.len() + step {
-        prefetch_index(items, at);
-        at += step;
     }
 }

@@ -2,10 +2,10 @@
 
 use std::cmp::Ordering;
 
-use super::in_tests;
-use super::interner::Term;
-use super::slab::Slab;
 use super::tree::{Cursor, Descents, Entry, Probe, Tree};
+use crate::interner::Term;
+use crate::slab::Slab;
+use crate::threshold::in_tests;
 
 /// Number of values at which their common prefix is first checked again.
 const REVIEW_FIRST: usize = in_tests(4, 64);
@@ -145,7 +145,7 @@ fn word(bytes: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::index::interner::Bytes;
+    use crate::interner::Bytes;
 
     /// Some values have a common prefix and others do not. They must stay in order and be found.
     #[test]

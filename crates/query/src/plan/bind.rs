@@ -8,7 +8,8 @@ use willow_model::{Id, KeyValues, encoding::ENCODED_ANY, visits};
 
 use super::compile::{Compiled, KeyRef, Node, Test};
 use crate::ast::KeyCount;
-use crate::index::{Cursor, Document, IdProbe, Index, Probe, in_tests};
+use crate::index::{Cursor, Document, IdProbe, Index, Probe};
+use crate::threshold::in_tests;
 
 /// If at most this many terms pass a test, they are stored as a list. Then the count is exact, and testing a document
 /// does not need its value.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::bind::Bound;
 use crate::ast::Query;
 use crate::index::Index;
-use crate::sample::Rng;
+use crate::rng::Rng;
 
 /// Number of documents that are tested to estimate a count, if counting would cost too much.
 const SAMPLE: usize = 4_096;

@@ -8,7 +8,8 @@ use willow_model::visits;
 use super::bind::Bound;
 use super::compile::Test;
 use crate::ast::KeyCount;
-use crate::index::{Index, in_tests};
+use crate::index::Index;
+use crate::threshold::in_tests;
 
 /// A bitmap operation on this many documents costs as much as reading one document. Measured: intersecting two sets of
 /// a million among ten million takes 4.8 ms, and reading a document takes 60–100 ns.

@@ -17,9 +17,10 @@ use super::bind::Bound;
 use super::driver::{Driver, Set};
 use super::top::Top;
 use crate::ast::{Direction, Missing, OrderBy};
-use crate::index::{Document, Index, in_tests};
+use crate::index::{Document, Index};
 use crate::plan::compile::Test;
 use crate::position::Position;
+use crate::threshold::in_tests;
 
 /// Documents that are tested together, so that their memory accesses overlap.
 const BATCH: usize = in_tests(3, 128);
