@@ -32,6 +32,13 @@ pub enum AcceptLossError {
          with `willow cluster backup --data-dir` on the node that has the most, and restore it"
     )]
     HasPeers,
+    /// This node has had peers, and its catalogue cannot show that they have left.
+    #[error(
+        "--accept-data-loss is only for a single node. This node may be a member of a cluster, and its catalogue of nodes \
+         cannot be read: {0}. If it is a member, start it with its peer settings and without the flag. Otherwise, restore a \
+         backup"
+    )]
+    UnreadableCatalogue(String),
     /// The data directory cannot be used.
     #[error(transparent)]
     Open(#[from] StartError),
@@ -41,6 +48,14 @@ pub enum AcceptLossError {
     /// What is left cannot be written.
     #[error(transparent)]
     Restore(#[from] RestoreError),
+}
+
+impl AcceptLossError {
+    /// Whether the loss was refused because other nodes may have the data.
+    #[must_use]
+    pub fn may_have_peers(&self) -> bool {
+        matches!(self, Self::HasPeers | Self::UnreadableCatalogue(_))
+    }
 }
 
 /// What is wrong with the data directory of a stopped node, if it has lost acknowledged data. Blocks the thread.
@@ -105,7 +120,7 @@ fn salvage(config: &Config) -> Result<(), AcceptLossError> {
         Ok(log) => {
             // A member keeps an intact log. A rebuild would make all its groups suspect, also those that lost nothing.
             if identity::has_peers(vfs, dir)? {
-                check_alone(config, &stored_nodes(config, &log).unwrap_or_default())?;
+                check_alone(config, &stored_nodes(config, &log).map_err(unreadable_catalogue)?)?;
             }
             last_suspect_group(&log).map_err(StartError::from)? == Some(ALL_GROUPS)
         }
@@ -115,6 +130,15 @@ fn salvage(config: &Config) -> Result<(), AcceptLossError> {
         rebuild_log(config)?;
     }
     check_alone(config, &stored_nodes(config, &open_intact_log(config, true)?)?)
+}
+
+/// Keeps only the cause, because the message of a [`StartError`] may advise the flag that is being refused.
+fn unreadable_catalogue(error: StartError) -> AcceptLossError {
+    AcceptLossError::UnreadableCatalogue(match error {
+        StartError::DataLost(cause) | StartError::Storage(cause) => cause,
+        StartError::Record(cause) => cause.to_string(),
+        error => error.to_string(),
+    })
 }
 
 /// Fails if this node may depend on others. `nodes` are those of its catalogue.

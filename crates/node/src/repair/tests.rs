@@ -7,6 +7,7 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use willow_core::Outcome;
 use willow_model::bugs::Bug;
+use willow_storage::snapshot::{SnapshotStore, SnapshotWriter};
 use willow_storage::vfs::{CrashMode, FaultVfs};
 
 use crate::testing::commands::{holds, take_lock};
@@ -271,6 +272,23 @@ fn a_member_that_is_asked_to_accept_a_loss_keeps_its_intact_log() {
         assert_eq!(files(&computer.disk, ".damaged"), Vec::<PathBuf>::new());
         cluster.start(DAMAGED).await;
         assert_whole(&cluster, &locks).await;
+    });
+}
+
+#[test]
+fn a_refused_loss_names_the_unreadable_catalogue() {
+    SimRuntime::with_seed(4).block_on(async {
+        let mut cluster = three().await;
+        cluster.crash(DAMAGED);
+        let computer = &mut cluster.computers[DAMAGED];
+        let config = computer.config(Start::Bootstrap { others: vec![] });
+        let dir = crate::snapshots::dir(&config, GroupId::CATALOGUE);
+        let store = SnapshotStore::open(config.vfs.clone(), &dir, config.snapshots).expect("the node has stopped");
+        store.create(b"\xff").and_then(SnapshotWriter::finish).expect("the disk works");
+        drop(store);
+        let error = crate::accept_data_loss(&config, "").await.expect_err("other nodes may have the data");
+        assert!(matches!(error, crate::AcceptLossError::UnreadableCatalogue(_)) && error.may_have_peers(), "{error}");
+        assert_eq!(files(&computer.disk, ".damaged"), Vec::<PathBuf>::new());
     });
 }
 

@@ -87,7 +87,7 @@ pub(super) async fn accept_loss(config: Config) -> Result<Option<BackupContents>
     }
     let peer_addr = config.peer_addr.clone().or_else(|| Some(config.peer_listen?.to_string())).unwrap_or_default();
     let accepted = willow_node::accept_data_loss(&node, &peer_addr).await;
-    if matches!(accepted, Err(willow_node::AcceptLossError::HasPeers)) {
+    if accepted.as_ref().is_err_and(willow_node::AcceptLossError::may_have_peers) {
         if needs_token {
             administrator::is_not_needed(&config).map_err(RunError::Token)?;
         }
