@@ -431,7 +431,11 @@ fn a_lost_space_can_be_deleted_and_its_tokens_do_not_return() {
         cluster.node(1).delete_lost_space("lost", None).await.unwrap();
         assert_eq!(record(cluster.node(1), "lost").await, None);
         let new = space(cluster.node(1), "lost").await;
-        assert!(grant(&lock(cluster.node(1), new, "first").await).1 > grant(&last).1);
+        let token = grant(&lock(cluster.node(1), new, "first").await).1;
+        assert!(token > grant(&last).1);
+        // A later restore of the cluster starts at the clock, in µs. So the token must not be ahead of the clock.
+        let clock_us = cluster.node(1).inner.config.clock.now_ms() * 1000;
+        assert!((clock_us - 60_000_000..clock_us).contains(&token.0), "{token:?} at {clock_us}");
         // The node comes back, and forgets the space.
         cluster.start(2).await;
         until("nobody has it", || cluster.hosts(group).is_empty()).await;
