@@ -1,55 +1,85 @@
-//! Tests several nodes in one process, as clients see them. The time is real here. The simulation tests what depends on
-//! the timing, and faults at any moment.
+//! Tests several nodes in one process, as clients see them. Time is virtual, so a busy machine causes no election
+//! and no timeout. The simulation tests faults at any moment.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use willow_core::{LogVersion, Outcome};
 use willow_node::{
-    Caller, Config, GroupId, Health, Lane, Node, NodeId, NodeState, Peer, Peering, ProposeError, Proposed, ReadError,
-    Role, Service, ServiceHandle, Start, Transport, TransportError, Unavailable,
+    Caller, Clock, Config, GroupId, Health, Lane, Node, NodeId, NodeState, Peer, Peering, ProposeError, Proposed,
+    ReadError, Role, Service, ServiceHandle, Sleep, Start, Transport, TransportError, Unavailable,
 };
 use willow_storage::log;
 use willow_storage::snapshot::SnapshotOptions;
 use willow_storage::vfs::{CrashMode, FaultVfs};
 
-use crate::support::{Counted, holds, is_grant, release, renew, request, take_lock, wait_for};
+use crate::support::{Counted, START_MS, holds, is_grant, release, renew, request, take_lock, wait_for};
 
 const MINUTE_MS: u64 = 60_000;
+
+/// The paused clock of tokio. It advances only when all tasks wait and no blocking work runs.
+#[derive(Debug)]
+struct VirtualClock {
+    start: Instant,
+}
+
+impl Default for VirtualClock {
+    fn default() -> Self {
+        Self { start: Instant::now() }
+    }
+}
+
+impl Clock for VirtualClock {
+    fn now_ms(&self) -> u64 {
+        START_MS + self.monotonic_ms()
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        u64::try_from(self.start.elapsed().as_millis()).expect("a test is short")
+    }
+
+    fn sleep(&self, ms: u64) -> Sleep<'_> {
+        Box::pin(tokio::time::sleep(Duration::from_millis(ms)))
+    }
+}
 
 /// The service at an address, and whether it can be reached.
 type End = (ServiceHandle, watch::Sender<bool>);
 
-/// The services by their address.
+/// What all hosts share: the services by their address, and the time.
 #[derive(Clone, Debug, Default)]
-struct Wires(Arc<Mutex<HashMap<String, End>>>);
+struct Wires {
+    ends: Arc<Mutex<HashMap<String, End>>>,
+    clock: Arc<VirtualClock>,
+}
 
 impl Wires {
     fn connect(&self, addr: &str) -> ServiceHandle {
         let service = ServiceHandle::default();
-        self.0.lock().insert(addr.to_owned(), (service.clone(), watch::Sender::new(true)));
+        self.ends.lock().insert(addr.to_owned(), (service.clone(), watch::Sender::new(true)));
         service
     }
 
     fn cut(&self, addr: &str) {
-        if let Some((_, is_up)) = self.0.lock().get(addr) {
+        if let Some((_, is_up)) = self.ends.lock().get(addr) {
             is_up.send_replace(false);
         }
     }
 
     fn mend(&self, addr: &str) {
-        if let Some((_, is_up)) = self.0.lock().get(addr) {
+        if let Some((_, is_up)) = self.ends.lock().get(addr) {
             is_up.send_replace(true);
         }
     }
 
     fn end(&self, addr: &str) -> Option<(ServiceHandle, watch::Receiver<bool>)> {
-        self.0.lock().get(addr).map(|(service, is_up)| (service.clone(), is_up.subscribe()))
+        self.ends.lock().get(addr).map(|(service, is_up)| (service.clone(), is_up.subscribe()))
     }
 }
 
@@ -94,6 +124,7 @@ impl Host {
     fn config(&self, wires: &Wires, start: Start) -> Config {
         let mut config = Config::new("data");
         config.vfs = Arc::new(self.vfs.clone());
+        config.clock = Arc::clone(&wires.clock) as _;
         config.entropy = Arc::clone(&self.entropy) as _;
         config.log = log::Options { retry_interval: Duration::ZERO, ..log::Options::small_inline() };
         config.snapshots = SnapshotOptions { keep: 2, min_free_bytes: 0 };
@@ -156,7 +187,7 @@ impl Cluster {
     }
 }
 
-/// Repeats `done` until it is true, for up to a minute.
+/// Polls `done` until it is true, for up to 50 s of virtual time.
 async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
     let began = Instant::now();
     while !done().await {
@@ -178,7 +209,7 @@ fn voters(node: &Node) -> usize {
     node.report().groups.iter().map(|report| report.voters.len()).min().unwrap_or(0)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn every_node_takes_every_request_and_reads_what_was_answered_anywhere() {
     let cluster = Cluster::of_three().await;
     for (n, node) in cluster.nodes.iter().enumerate() {
@@ -194,7 +225,7 @@ async fn every_node_takes_every_request_and_reads_what_was_answered_anywhere() {
     until("all replicas agree", async || cluster.nodes.iter().all(|node| node.digest() == digests[0])).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_wait_through_a_follower_ends_with_its_grant_and_goes_with_its_caller() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -219,7 +250,7 @@ async fn a_wait_through_a_follower_ends_with_its_grant_and_goes_with_its_caller(
 
 /// The leader fails. Waiting callers keep their place, everything that was answered is still there, and new tokens are
 /// greater.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn when_the_leader_dies_nothing_answered_is_lost_and_waiters_keep_their_place() {
     let mut cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -246,7 +277,7 @@ async fn when_the_leader_dies_nothing_answered_is_lost_and_waiters_keep_their_pl
 
 /// The node with the caller's connection still runs. So it asks the next leader, even without a request id. Waits of
 /// callers of the failed node are skipped.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_wait_outlives_its_leader_if_its_caller_does() {
     let mut cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -268,7 +299,7 @@ async fn a_wait_outlives_its_leader_if_its_caller_does() {
 }
 
 /// The leader fails during a renewal. The holder must not lose its lock because of this.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_renewal_outlives_its_leader_without_a_request_id() {
     let mut cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -288,7 +319,7 @@ async fn a_renewal_outlives_its_leader_without_a_request_id() {
     drop(dead);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_majority_says_so_to_those_who_write() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -306,7 +337,7 @@ async fn a_leader_without_a_majority_says_so_to_those_who_write() {
     until("it serves", async || node.propose(take_lock("somewhere"), request("s")).await.is_ok()).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_cut_off_says_so_and_serves_only_stale_reads() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -323,7 +354,7 @@ async fn a_node_cut_off_says_so_and_serves_only_stale_reads() {
     assert!(cut.read(|machine| holds(machine, &outcome)).await.unwrap());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_was_down_for_long_catches_up_by_a_snapshot() {
     let mut cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -349,7 +380,7 @@ async fn a_node_that_was_down_for_long_catches_up_by_a_snapshot() {
     assert!(back.peek(|machine| outcomes.iter().all(|outcome| holds(machine, outcome))));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_leaves_while_the_cluster_serves_and_a_new_one_takes_its_place() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -367,7 +398,7 @@ async fn a_node_leaves_while_the_cluster_serves_and_a_new_one_takes_its_place() 
     assert!(joined.read(|machine| holds(machine, &outcome)).await.unwrap());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn leadership_moves_where_it_is_asked_to_and_a_leader_that_stops_hands_over() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
@@ -388,7 +419,7 @@ async fn leadership_moves_where_it_is_asked_to_and_a_leader_that_stops_hands_ove
 }
 
 /// With two voters, both are needed for a majority.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_stops_while_the_third_joins_leaves_a_majority() {
     let (wires, hosts) = (Wires::default(), [Host::new(1), Host::new(2), Host::new(3)]);
     let founder = hosts[0].start(&wires, Start::Bootstrap { others: vec![] }).await;
@@ -401,7 +432,7 @@ async fn a_node_that_stops_while_the_third_joins_leaves_a_majority() {
 }
 
 /// All three nodes may be told to create the cluster, but only one does. If it loses its disk, it joins as a new node.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn there_is_never_a_second_cluster() {
     let (wires, hosts) = (Wires::default(), [Host::new(1), Host::new(2), Host::new(3)]);
     let addrs: Vec<String> = hosts.iter().map(|host| host.addr.clone()).collect();
@@ -429,7 +460,7 @@ async fn there_is_never_a_second_cluster() {
 }
 
 /// Both kinds of nodes write the same log.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_ran_alone_becomes_a_cluster_and_the_other_way_round() {
     let (wires, hosts) = (Wires::default(), [Host::new(1), Host::new(2)]);
     let alone = || Config { peering: None, ..hosts[0].config(&wires, Start::Bootstrap { others: vec![] }) };
@@ -459,7 +490,7 @@ async fn a_node_that_ran_alone_becomes_a_cluster_and_the_other_way_round() {
 }
 
 /// During a rolling upgrade, the log keeps its meaning until the last node runs the new build.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_log_gets_its_new_version_when_the_last_node_is_upgraded() {
     let (wires, hosts) = (Wires::default(), [Host::new(1), Host::new(2), Host::new(3)]);
     let newer = LogVersion(LogVersion::NEWEST.0 + 1);

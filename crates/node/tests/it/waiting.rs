@@ -5,7 +5,7 @@ use willow_node::{Caller, Node, PendingOutcome, ProposeError, Proposed};
 use willow_storage::vfs::CrashMode;
 
 use crate::support;
-use crate::support::{World, is_grant, release, request, spawn, take_lock, take_locks, wait_for};
+use crate::support::{World, is_grant, release, request, spawn, take_lock, take_locks, until, wait_for};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -31,17 +31,6 @@ async fn busy(world: &World) -> (Node, Outcome) {
     let node = world.start().await;
     let held = node.propose(take_lock("busy"), None).await.expect("the lock is free");
     (node, held)
-}
-
-/// Lets other tasks run until `done`. The number of steps is limited, so that a broken test ends.
-async fn until(mut done: impl FnMut() -> bool) {
-    for _ in 0..1_000_000 {
-        if done() {
-            return;
-        }
-        tokio::task::yield_now().await;
-    }
-    panic!("this took too many steps");
 }
 
 #[tokio::test]

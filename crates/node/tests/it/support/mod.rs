@@ -4,7 +4,7 @@ mod commands;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) use commands::*;
 use willow_core::{Command, Outcome, RequestId};
@@ -66,21 +66,30 @@ impl World {
         drop(node);
     }
 
-    /// Lets time pass until `done`. The number of steps is limited, so that a broken test ends.
+    /// Lets time pass until `done`.
     pub(crate) async fn pass_until(&self, mut done: impl FnMut() -> bool) {
-        for _ in 0..100_000 {
-            if done() {
-                return;
+        until(|| {
+            let is_done = done();
+            if !is_done {
+                self.clock.advance(50);
             }
-            self.clock.advance(50);
-            tokio::task::yield_now().await;
-        }
-        panic!("this took too many steps");
+            is_done
+        })
+        .await;
     }
 
     /// Lets time pass until the node accepts writes again.
     pub(crate) async fn pass_until_ready(&self, node: &Node) {
         self.pass_until(|| node.health() == Health::Ready).await;
+    }
+}
+
+/// Lets other tasks run until `done`. The deadline only ends a broken test: it is far longer than a busy machine needs.
+pub(crate) async fn until(mut done: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !done() {
+        assert!(start.elapsed() < Duration::from_secs(120), "the condition never became true");
+        tokio::task::yield_now().await;
     }
 }
 
