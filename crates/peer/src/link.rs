@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     io,
     sync::atomic::{AtomicUsize, Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::{
     io::AsyncRead,
     sync::{Notify, oneshot},
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 use willow_node::TransportError;

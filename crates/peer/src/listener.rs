@@ -18,7 +18,7 @@ use crate::{
     hello,
     peer_tls::{CA_HAS_GONE, InUse},
     security::Security,
-    settings::{HANDSHAKE_TIMEOUT, MAX_CONNECTIONS, MAX_HANDSHAKES, MAX_REQUEST_BYTES, Settings},
+    settings::{MAX_CONNECTIONS, MAX_HANDSHAKES, MAX_REQUEST_BYTES, Settings},
     throttle::Throttle,
     verifier::io_advice,
 };
@@ -165,9 +165,9 @@ impl Shared {
     }
 
     async fn keep(&self, tcp: TcpStream, from: SocketAddr, handshake: OwnedSemaphorePermit) {
-        let admitted = timeout(HANDSHAKE_TIMEOUT, self.admit(tcp)).await;
+        let admitted = timeout(self.settings.handshake_timeout, self.admit(tcp)).await;
         drop(handshake);
-        let too_late = || Err(format!("no handshake within {} ms", HANDSHAKE_TIMEOUT.as_millis()));
+        let too_late = || Err(format!("no handshake within {} ms", self.settings.handshake_timeout.as_millis()));
         let (stream, end) = match admitted.unwrap_or_else(|_| too_late()) {
             Ok(Some(admitted)) => admitted,
             Ok(None) => return,

@@ -33,9 +33,6 @@ pub(crate) const MAX_CONNECTIONS: usize = 1024;
 /// Most connections that have not completed the handshake.
 pub(crate) const MAX_HANDSHAKES: usize = 128;
 
-/// Time limit for TLS and the hello.
-pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// The answering side waits this many times longer than the calling side, so that the calling side decides.
 pub(crate) const PATIENCE: u32 = 3;
 
@@ -50,6 +47,8 @@ pub(crate) const REOPEN_AFTER: Duration = Duration::from_secs(1);
 pub struct Settings {
     /// Time limit for DNS, TCP, TLS and the hello together. After that, the peer counts as unreachable.
     pub connect_timeout: Duration,
+    /// Time limit for TLS and the hello on an accepted connection.
+    pub handshake_timeout: Duration,
     /// How often each side checks whether the connection is alive.
     pub ping_every: Duration,
     /// The connection ends after this many checks without a byte from the peer.
@@ -66,6 +65,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             connect_timeout: Duration::from_secs(1),
+            handshake_timeout: Duration::from_secs(3),
             ping_every: Duration::from_millis(400),
             missed_pings: 4,
             idle_timeout: Duration::from_secs(300),

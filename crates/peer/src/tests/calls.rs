@@ -1,7 +1,7 @@
 //! Calls between nodes that keep to the protocol.
 
 use futures_util::future::join_all;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 use super::*;
 
@@ -76,18 +76,25 @@ async fn calls_break_when_the_peer_goes_and_the_next_one_connects_again() {
     let folder = tempfile::tempdir().expect("a folder");
     for security in [Security::Insecure, certificate(folder.path(), "n1", &[])] {
         let mut node = Node::start(security.clone()).await;
-        let addr: SocketAddr = node.peer.addr.parse().expect("an address");
-        let transport = PeerTransport::with_settings(security.clone(), patient());
-        let waits = tokio::spawn(transport.call(&node.peer, Lane::Client, "hold!".into()));
+        // The port of a stopped listener may be given to another test, so the peer's name moves instead.
+        let addr_of = |node: &Node| node.peer.addr.parse::<SocketAddr>().expect("an address");
+        let (moves, addr) = watch::channel(addr_of(&node));
+        let resolver = Resolver::new(move |_| Ok(vec![*addr.borrow()]));
+        let transport = PeerTransport::with_settings(security.clone(), Settings { resolver, ..patient() });
+        let peer = Peer { node: None, addr: "n1.example:7171".to_owned() };
+        let waits = tokio::spawn(transport.call(&peer, Lane::Client, "hold!".into()));
         node.holds(1).await;
-        let (peer, mut held) = (node.peer.clone(), node.held.clone());
+        let mut held = node.held.clone();
+        let (_socket, closed) = closed_port();
+        moves.send_replace(closed);
         node.stop().await;
         assert!(is_broken(&waits.await.expect("no panic")));
         // The running requests have been dropped, or the whole service with them.
         let _dropped = held.wait_for(|held| *held == 0).await;
         let gone = call(&transport, &peer, "gone").await;
         assert!(is_unreachable(&gone), "{gone:?}");
-        let _again = Node::start_at(addr, security, patient()).await;
+        let again = Node::start(security).await;
+        moves.send_replace(addr_of(&again));
         assert_eq!(call(&transport, &peer, "back").await, Ok(Bytes::from("back")));
     }
 }
@@ -128,7 +135,9 @@ async fn a_host_name_is_looked_up_for_each_connection() {
     // The open connection is still used, until somebody notices that another node is there now.
     let second = call();
     comes_to(old.come.clone(), 2).await;
-    tokio::time::sleep(crate::settings::REOPEN_AFTER).await;
+    tokio::time::pause();
+    tokio::time::advance(crate::settings::REOPEN_AFTER).await;
+    tokio::time::resume();
     transport.reconnect(&name);
     assert!(is_broken(&first.await.expect("no panic")) && is_broken(&second.await.expect("no panic")));
     let third = call();
@@ -147,11 +156,23 @@ async fn a_host_name_is_looked_up_for_each_connection() {
     fourth.abort();
 }
 
+/// An address that refuses connections. The socket keeps other tests from getting its port.
+fn closed_port() -> (TcpSocket, SocketAddr) {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.bind(loopback()).expect("bind");
+    let addr = socket.local_addr().expect("an address");
+    (socket, addr)
+}
+
 #[tokio::test]
 async fn a_closed_port_is_unreachable() {
-    let free = TcpListener::bind(loopback()).await.expect("bind").local_addr().expect("an address");
-    for addr in [free.to_string(), "no-such-host.invalid:7071".to_owned(), "no port".to_owned()] {
-        let answer = call(&insecure(), &Peer { node: None, addr }, "x").await;
+    let (_socket, closed) = closed_port();
+    let resolver = Resolver::new(|_| Err(std::io::ErrorKind::NotFound.into()));
+    let no_hosts = PeerTransport::with_settings(Security::Insecure, Settings { resolver, ..patient() });
+    for (transport, addr) in
+        [(insecure(), &*closed.to_string()), (no_hosts, "n1.example:7171"), (insecure(), "no port")]
+    {
+        let answer = call(&transport, &Peer { node: None, addr: addr.to_owned() }, "x").await;
         assert!(is_unreachable(&answer), "{answer:?}");
     }
 }

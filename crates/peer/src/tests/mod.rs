@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// A test that waits this long has failed. Even a busy machine is faster.
-const LONG: Duration = Duration::from_secs(15);
+const LONG: Duration = Duration::from_secs(120);
 
 /// A service whose answer depends on the first word of the request.
 #[derive(Debug)]
@@ -118,9 +118,9 @@ fn peer(addr: SocketAddr) -> Peer {
     Peer { node: None, addr: addr.to_string() }
 }
 
-/// Settings for a machine that may stop for a while.
+/// Settings for a machine that may stall. A test fails before the listener or the keepalive would end a connection.
 fn patient() -> Settings {
-    Settings { connect_timeout: LONG, missed_pings: 40, ..Settings::default() }
+    Settings { connect_timeout: LONG, handshake_timeout: LONG * 2, missed_pings: 600, ..Settings::default() }
 }
 
 fn insecure() -> PeerTransport {
