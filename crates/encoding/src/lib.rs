@@ -8,7 +8,7 @@
 //! In the growing layout, a reader skips the fields that it does not know. Fields at the end of a struct whose bytes are all
 //! zero are left out, and what is missing reads as zero: `None`, 0, an empty list or text, the first variant.
 //!
-//! **A new field** stands at the end of its struct, and its name begins with the version of the log that brings it:
+//! **A new field** goes at the end of its struct, and its name begins with the version of the log that brings it:
 //! `#[serde(rename = "+4 trace")]`. The fixed layout leaves such fields out. [`write()`] tells from which version on everything
 //! in the value can be read, so a node can hold back a value that others do not know.
 
@@ -20,7 +20,7 @@ mod write;
 
 use serde::{Deserialize, Serialize};
 
-/// Where the fields of structs stand.
+/// How the fields of structs are laid out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// A struct is its fields.
@@ -45,7 +45,7 @@ pub enum Error {
     /// A number is too large for its field.
     #[error("a number is too large")]
     TooLarge,
-    /// A byte is none of those that can stand in its place.
+    /// A byte is not valid at its position.
     #[error("byte {0} cannot stand here")]
     Unexpected(u8),
     /// Values are nested too deeply.
@@ -125,7 +125,7 @@ pub fn read_marked<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u
 /// Reads a value that has all the bytes.
 ///
 /// # Errors
-/// If they are no such value.
+/// If they are not such a value.
 pub fn from_bytes<'a, T: Deserialize<'a>>(layout: Layout, bytes: &'a [u8]) -> Result<T, Error> {
     whole(read_first(layout, bytes)?)
 }
@@ -133,7 +133,7 @@ pub fn from_bytes<'a, T: Deserialize<'a>>(layout: Layout, bytes: &'a [u8]) -> Re
 /// Reads a value that [`write_marked`] has written, and that has all the bytes.
 ///
 /// # Errors
-/// If they are no such value.
+/// If they are not such a value.
 pub fn from_marked_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
     whole(read_marked(bytes)?)
 }

@@ -203,7 +203,7 @@ impl<'de> de::MapAccess<'de> for Elements<'_, 'de> {
     }
 }
 
-/// Numbers with a sign stand as 0, −1, 1, −2, …
+/// Signed numbers are zigzag-encoded: 0, −1, 1, −2, …
 macro_rules! signed {
     ($number:expr, $type:ty) => {{
         let number = $number;

@@ -64,7 +64,7 @@ pub struct BackupContents {
     pub offline: Option<MadeOffline>,
 }
 
-/// Marks a backup that was made without a majority of the nodes. Nobody could say what the cluster had acknowledged.
+/// Marks a backup that was made without a majority of the nodes. It is unknown what the cluster had acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MadeOffline {
     /// The node whose data it has.

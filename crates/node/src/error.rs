@@ -14,7 +14,7 @@ pub enum Unavailable {
     #[error("the disk is full; free some space, and writes resume automatically")]
     DiskFull,
     /// The log could not be written or synced. After a failed sync, it is unknown what is on disk. So it is not
-    /// repeated, and only a restart ends this state.
+    /// retried, and only a restart ends this state.
     #[error("the log cannot be written ({0}); check the disk and restart this node")]
     Storage(String),
     /// Consensus has stopped.
@@ -68,13 +68,13 @@ pub enum ProposeError {
     /// Too many commands are waiting. Nothing was done.
     #[error("the node is overloaded; retry in {} ms", retry_after.as_millis())]
     Overloaded {
-        /// After this time, there may be room.
+        /// After this time, there may be capacity.
         retry_after: Duration,
     },
     /// The node refuses writes. Nothing was done.
     #[error("the node refuses writes: {0}")]
     Unavailable(Unavailable),
-    /// The command was given to the log, but its outcome is unknown. It can safely be repeated with the same request
+    /// The command was given to the log, but its outcome is unknown. It can safely be retried with the same request
     /// id. Without one, it may be executed twice.
     #[error("the outcome is unknown ({reason}); retry with the same request_id")]
     OutcomeUnknown {
@@ -207,7 +207,7 @@ pub enum StartError {
 /// Why no snapshot was written or read. The node continues without it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// The disk has no room for it.
+    /// The disk has no free space for it.
     #[error("snapshot: {0}")]
     DiskFull(String),
     /// Anything else.

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use willow_core::command::Initialize;
 use willow_core::{Command, Machine, Refusal};
-use willow_storage::log::{Log, Room};
+use willow_storage::log::{Capacity, Log};
 
 use crate::cluster::{GroupReport, Role};
 use crate::disk::group_log::{GroupLog, LogEvents};
@@ -93,7 +93,7 @@ struct LogEventHandler {
     proposer: Arc<Proposer>,
     waiting_callers: Arc<WaitingCallers>,
     health: Arc<HealthCell>,
-    /// Wakes the task that repeats failed writes.
+    /// Wakes the task that retries failed writes.
     stalled: Notify,
 }
 
@@ -110,12 +110,12 @@ impl LogEvents for LogEventHandler {
         self.stalled.notify_one();
     }
 
-    fn log_limited(&self, room: Room, reason: Unavailable) {
+    fn log_limited(&self, capacity: Capacity, reason: Unavailable) {
         if self.health.get() != Health::ReadOnly(reason.clone()) {
             tracing::error!(%reason, "this node refuses new data");
         }
         self.health.set_log_problem(Some(reason.clone()));
-        self.proposer.limit(room, ProposeError::Unavailable(reason));
+        self.proposer.limit(capacity, ProposeError::Unavailable(reason));
         self.stalled.notify_one();
     }
 
@@ -297,7 +297,7 @@ impl Group {
         self.replica.go_live();
         self.health.recovered();
         // If the disk is nearly full, this reports it now.
-        self.log.room(0);
+        self.log.capacity(0);
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The node may have voted in the group, and may have acknowledged entries that were committed because of this. Some old
 //! members may not know yet that it has left, and still ask for its vote. If it had forgotten everything, it could elect
-//! one that lacks these entries. So it keeps its vote and the id of its last entry for ever, and votes for nobody who has
+//! one that lacks these entries. So it keeps its vote and the id of its last entry forever, and votes for no candidate that has
 //! less, not even for itself if it comes back. It also never writes the first snapshot of this group again.
 
 use bytes::Bytes;

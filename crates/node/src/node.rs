@@ -82,7 +82,7 @@ struct Inner {
     facts: NodeFacts,
     config: Config,
     catalogue: Arc<Group>,
-    /// The group that every node has, with the data of everybody who does not ask for another one.
+    /// The group that every node has, with all spaces that are not isolated in another one.
     data: Arc<Group>,
     /// All other groups.
     listed: ListedGroups,
@@ -228,7 +228,7 @@ impl Node {
         self.route(space, command, request_id, caller)
     }
 
-    /// Whether [`Node::propose_in`] puts this command in line when its future is first polled, and answers it without a wait. Then
+    /// Whether [`Node::propose_in`] queues this command when its future is first polled, and answers it without a wait. Then
     /// later commands of the same caller are applied after it. A cluster cannot promise this: a command may have to find a new leader.
     /// And only small commands keep their order, so the encoding of this one must have less than 8 KiB.
     #[must_use]
@@ -349,7 +349,7 @@ impl Node {
         self.inner.health()
     }
 
-    /// Why this node serves nobody, if it does not: see [`Unavailable::is_outage`].
+    /// Why this node serves no requests, if it does not: see [`Unavailable::is_outage`].
     #[must_use]
     pub fn outage(&self) -> Option<Unavailable> {
         self.inner.peers.outage.get()

@@ -150,8 +150,8 @@ pub(crate) fn load<T: DeserializeOwned>(log: &Log, group: GroupId, key: StateKey
 /// Encodes a log entry.
 pub(crate) fn encode_entry(id: EntryId, body: &EntryBody<'_>) -> Result<Vec<u8>, RecordError> {
     // 40 bytes hold the version, three varints and the kind.
-    let room = 40 + if let EntryBody::Batch(batch) = body { batch.len() } else { 0 };
-    let mut bytes = Vec::with_capacity(room);
+    let capacity = 40 + if let EntryBody::Batch(batch) = body { batch.len() } else { 0 };
+    let mut bytes = Vec::with_capacity(capacity);
     bytes.push(VERSION);
     let mut bytes = append(bytes, &id)?;
     match body {
@@ -207,7 +207,7 @@ pub(crate) fn decode_batch(bytes: &[u8]) -> Result<Batch, RecordError> {
     if rest.is_empty() { Ok(Batch { time_ms, envelopes }) } else { Err(trailing(rest)) }
 }
 
-/// Encodes an envelope. Also returns the first version of the log that has a place for everything in it.
+/// Encodes an envelope. Also returns the first version of the log that can represent everything in it.
 pub(crate) fn encode_envelope(layout: Layout, envelope: &Envelope) -> Result<(Bytes, LogVersion), RecordError> {
     // A small command has about this many bytes.
     let written = willow_encoding::write_marked(layout, Vec::with_capacity(128), envelope)?;

@@ -10,7 +10,7 @@
 //! committed by a majority without it, after the damage. So no election in which it took part earlier can still succeed, and
 //! each entry that was committed with its help comes before the barrier.
 //!
-//! A node without peers has nobody to ask. It refuses to start until the operator accepts the loss.
+//! A node without peers cannot be repaired. It refuses to start until the operator accepts the loss.
 
 mod rebuild;
 #[cfg(all(test, feature = "sim"))]
@@ -91,7 +91,7 @@ pub(crate) fn needs_peers(me: NodeId, nodes: &[NodeRecord], votes_alone: bool) -
     nodes.iter().filter(|record| record.node != me.0).map(is_needed).max()
 }
 
-/// The error of a node that has nobody to finish its repair.
+/// The error of a node that has no peer to finish its repair.
 pub(crate) fn rebuilt_before() -> StartError {
     StartError::DataLost("the log was damaged at an earlier start".to_owned())
 }

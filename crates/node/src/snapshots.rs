@@ -83,7 +83,7 @@ pub(crate) struct Snapshots {
     /// See [`Snapshots::lock`].
     busy: Arc<tokio::sync::Mutex<()>>,
     incoming: Incoming,
-    /// The node stops. The current snapshot is given up, and no others are written.
+    /// The node stops. The current snapshot is aborted, and no others are written.
     is_stopped: AtomicBool,
 }
 
@@ -219,7 +219,7 @@ impl Snapshots {
         self.is_damaged.load(Ordering::Relaxed)
     }
 
-    /// Gives up the current snapshot, and writes no others.
+    /// Aborts the current snapshot, and writes no others.
     pub(crate) fn stop(&self) {
         self.is_stopped.store(true, Ordering::Relaxed);
     }
@@ -418,7 +418,7 @@ impl SnapshotJob {
     }
 }
 
-/// An unfinished snapshot is given up.
+/// An unfinished snapshot is aborted.
 impl Drop for SnapshotJob {
     fn drop(&mut self) {
         if let Some((StartedSnapshot { reader, .. }, _writer)) = self.started_snapshot.take() {

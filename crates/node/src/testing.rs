@@ -169,7 +169,7 @@ impl Writes {
 impl log::Pace for Writes {
     fn turn(&self, turn: Box<dyn FnOnce() + Send>) {
         if self.is_stopped.load(Ordering::Relaxed) {
-            // Only a crash ends this, so nobody needs the turn any more.
+            // Only a crash ends this, so no task needs the turn any more.
             std::mem::forget(turn);
         } else {
             turn();

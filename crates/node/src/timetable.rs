@@ -12,12 +12,12 @@ use willow_core::{
 /// Why a timetable cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimetableError {
-    /// This is no time zone.
+    /// This is not a time zone.
     #[error(
         "there is no time zone {0:?}; use a name of the IANA time zone database, such as \"Europe/Berlin\" or \"UTC\""
     )]
     NoSuchTimeZone(String),
-    /// This is no time.
+    /// This is not a timestamp.
     #[error("{0:?} is not a timestamp with a UTC offset; write it like \"2026-12-24T08:00:00+01:00\"")]
     NoTime(String),
     /// This is not a cron expression.
@@ -171,7 +171,7 @@ pub fn on_the_clock(time_ms: u64, zone: &str) -> String {
 /// Reads such a time, in ms since the Unix epoch. It can also have the name of its time zone: `2026-12-24T08:00[Europe/Berlin]`.
 ///
 /// # Errors
-/// If the text is no time, or if it could be in any time zone.
+/// If the text is not a timestamp, or if it could be in any time zone.
 pub fn read_time(text: &str) -> Result<u64, TimetableError> {
     let with_zone = || text.parse::<ZonedDateTime>().map(|time| time.timestamp());
     let time = text.parse::<Timestamp>().or_else(|_| with_zone());

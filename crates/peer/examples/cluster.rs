@@ -136,9 +136,9 @@ async fn measure(
     callers: usize,
     duration: Duration,
 ) -> Result<()> {
-    let (before, began) = (stats(nodes), Instant::now());
+    let (before, started) = (stats(nodes), Instant::now());
     let times = load(&nodes[index], callers, duration).await?;
-    let (took, after) = (began.elapsed().as_secs_f64(), stats(nodes));
+    let (took, after) = (started.elapsed().as_secs_f64(), stats(nodes));
     let batches = (after[leader].batches - before[leader].batches) as f64;
     let durable: Vec<String> = before
         .iter()

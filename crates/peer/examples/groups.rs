@@ -87,9 +87,9 @@ async fn open(dir: &Path, groups: usize) -> Result<Vec<Groups>> {
 async fn measure(nodes: &[Groups], groups: usize, callers: usize, duration: Duration) -> Result<()> {
     let batches =
         || -> u64 { (0..groups).map(|group| leader(nodes, group).map_or(0, |node| node.stats(group).batches)).sum() };
-    let (before, began) = (batches(), Instant::now());
+    let (before, started) = (batches(), Instant::now());
     let times = load(nodes, groups, callers, duration).await?;
-    let took = began.elapsed().as_secs_f64();
+    let took = started.elapsed().as_secs_f64();
     let batches = batches().saturating_sub(before) as f64;
     println!("{groups:>3} groups {callers:>4} callers {}", support::figures(&times, took, batches));
     Ok(())

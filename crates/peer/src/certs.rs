@@ -273,7 +273,7 @@ pub(crate) fn create_at(folder: &Path, new: &NewCertificate, now: SystemTime) ->
 
 fn params_for(new: &NewCertificate) -> Result<CertificateParams, CertError> {
     for host in &new.hosts {
-        // Certificates would accept more names (`a b`, the empty name), but nobody could be reached at them.
+        // Certificates would accept more names (`a b`, the empty name), but no host could be reached at them.
         let name = host.strip_prefix("*.").unwrap_or(host);
         if rustls::pki_types::ServerName::try_from(name).is_err() {
             return Err(CertError::Host(host.clone()));

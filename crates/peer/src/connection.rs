@@ -23,7 +23,7 @@ use crate::{
     frame::{FrameReader, Header, Kind, invalid},
     keepalive::watch,
     outbox::Outbox,
-    settings::{MAX_CALLS, MAX_FRAME_BYTES, OWN_REQUEST_BYTES, PATIENCE, Settings},
+    settings::{LISTENER_TIMEOUT_FACTOR, MAX_CALLS, MAX_FRAME_BYTES, OWN_REQUEST_BYTES, Settings},
     traffic::Traffic,
 };
 
@@ -57,7 +57,7 @@ impl Connection {
         let _stop = StopOnDrop(self);
         let (from, mut to) = tokio::io::split(stream);
         let traffic = Traffic::default();
-        let missed = settings.missed_pings.saturating_mul(PATIENCE);
+        let missed = settings.missed_pings.saturating_mul(LISTENER_TIMEOUT_FACTOR);
         let is_busy = || self.count.load(Ordering::Relaxed) > 0;
         tokio::select! {
             error = self.read(from, &traffic) => error,
@@ -170,7 +170,7 @@ impl Drop for FailOnPanic<'_> {
     }
 }
 
-/// Stops all running requests when the connection ends, because nobody waits for their answers.
+/// Stops all running requests when the connection ends, because no caller waits for their responses.
 struct StopOnDrop<'a>(&'a Connection);
 
 impl Drop for StopOnDrop<'_> {

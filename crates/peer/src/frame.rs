@@ -165,7 +165,7 @@ impl<'a, R: AsyncRead + Unpin> FrameReader<'a, R> {
         self.end - self.start
     }
 
-    /// Reads more bytes into the buffer. There is always room, because callers never ask for more than fits.
+    /// Reads more bytes into the buffer. There is always space, because callers never ask for more than fits.
     async fn fill(&mut self) -> io::Result<()> {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);

@@ -21,7 +21,7 @@ use crate::{
     dial::{Stream, dial},
     frame::{FrameReader, Kind, invalid},
     keepalive::watch,
-    outbox::{Outbox, Room},
+    outbox::{Outbox, Reservation},
     peer_tls::CA_HAS_GONE,
     security::Security,
     settings::{MAX_CALLS, Settings},
@@ -39,7 +39,7 @@ type Answer = Result<Bytes, TransportError>;
 #[derive(Debug)]
 pub(crate) struct Link {
     addr: String,
-    begun: Instant,
+    started: Instant,
     calls: Mutex<Calls>,
     outbox: Outbox,
     /// Number of running calls, readable without the lock.
@@ -83,7 +83,7 @@ impl Link {
         let calls = Calls { by_id: HashMap::new(), next_id: 1, last_used: Instant::now(), closed: None };
         Self {
             addr,
-            begun: Instant::now(),
+            started: Instant::now(),
             calls: Mutex::new(calls),
             outbox: Outbox::new(),
             count: AtomicUsize::new(0),
@@ -92,7 +92,7 @@ impl Link {
     }
 
     pub(crate) fn age(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -110,7 +110,7 @@ impl Link {
         }
     }
 
-    fn start(&self, request: Bytes, room: Room) -> Result<(u64, oneshot::Receiver<Answer>), CallError> {
+    fn start(&self, request: Bytes, room: Reservation) -> Result<(u64, oneshot::Receiver<Answer>), CallError> {
         let mut calls = self.calls.lock();
         if calls.by_id.len() >= MAX_CALLS {
             drop(calls);

@@ -122,7 +122,7 @@ impl PeerListener {
             match accepted {
                 Ok((tcp, from)) => shared.open(tcp, from, &tasks, &stop),
                 Err(error) => {
-                    shared.warn("accept", from_nobody(), &format!("a connection was not accepted: {error}"));
+                    shared.warn("accept", unknown_sender(), &format!("a connection was not accepted: {error}"));
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -133,7 +133,7 @@ impl PeerListener {
     }
 }
 
-fn from_nobody() -> SocketAddr {
+fn unknown_sender() -> SocketAddr {
     SocketAddr::from(([0, 0, 0, 0], 0))
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Closed;
 
 /// Reserved space in the queue for one frame.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct Reservation {
     bytes: u32,
 }
 
@@ -68,20 +68,20 @@ impl Outbox {
     }
 
     /// Waits until there is space for a payload of `length` bytes.
-    pub(crate) async fn room(&self, length: usize) -> Result<Room, Closed> {
+    pub(crate) async fn room(&self, length: usize) -> Result<Reservation, Closed> {
         let bytes = (length + HEADER_BYTES).min(MAX_QUEUED_BYTES);
         let bytes = u32::try_from(bytes).map_err(|_| Closed)?;
         self.room.acquire_many(bytes).await.map_err(|_| Closed)?.forget();
-        Ok(Room { bytes })
+        Ok(Reservation { bytes })
     }
 
     /// Returns space that was not used.
-    pub(crate) fn give_back(&self, room: Room) {
+    pub(crate) fn give_back(&self, room: Reservation) {
         self.room.add_permits(room.bytes as usize);
     }
 
     /// Queues a frame, and returns the number of its batch.
-    pub(crate) fn push(&self, kind: Kind, id: u64, payload: Bytes, room: Room) -> Result<u64, Closed> {
+    pub(crate) fn push(&self, kind: Kind, id: u64, payload: Bytes, room: Reservation) -> Result<u64, Closed> {
         let mut queue = self.queue.lock();
         if queue.closed {
             return Err(Closed);

@@ -188,7 +188,7 @@ impl Files {
         Ok(InUse { client, server, cas: roots, end: CancellationToken::new(), ends, ca_ends })
     }
 
-    /// Says what somebody should do soon.
+    /// Says what the operator should do soon.
     fn warn(&self, &InUse { ends, ca_ends, .. }: &InUse) {
         let (soon, file) = (SystemTime::now() + WARN_BEFORE, |file: &PemFile| file.path().display().to_string());
         if ends < soon {
@@ -203,7 +203,7 @@ impl Files {
                 "the cluster's CA expires within 30 days; make a new CA, and new certificates for all nodes"
             );
         }
-        // This is no error, because some mounts set their own file modes.
+        // This is not an error, because some mounts set their own file modes.
         #[cfg(unix)]
         if let Ok(data) = std::fs::metadata(self.key.path())
             && std::os::unix::fs::MetadataExt::mode(&data) & 0o077 != 0

@@ -1,4 +1,4 @@
-//! Files with certificates and keys. Somebody may replace them while they are in use.
+//! Files with certificates and keys. An operator may replace them while they are in use.
 
 use std::{
     fmt,
@@ -107,7 +107,7 @@ impl<F: Clone + PartialEq> Renewal<F> {
         Self { last: Ok(in_use.clone()), in_use, fault: None }
     }
 
-    /// Returns what `load` makes of the files that were found now, if they are new. Somebody may just be replacing them one by
+    /// Returns what `load` makes of the files that were found now, if they are new. An operator may just be replacing them one by
     /// one, so they count only if they were the same at the last look. If they cannot be used, the log says so once. They may
     /// be valid later, so the next look tries them again.
     pub fn look<T>(&mut self, found: Result<F, PemError>, load: impl FnOnce(&F) -> Result<T, PemError>) -> Option<T> {

@@ -12,7 +12,7 @@ pub const MAX_FRAME_BYTES: usize = 64 << 20;
 /// largest size fits.
 pub(crate) const MAX_QUEUED_BYTES: usize = MAX_FRAME_BYTES;
 
-/// Most bytes of small frames that nobody waits for (cancellations, refusals). If more pile up, the peer does not read,
+/// Most bytes of small frames that no caller waits for (cancellations, refusals). If more pile up, the peer does not read,
 /// and the connection ends.
 pub(crate) const MAX_CONTROL_BYTES: usize = 1 << 20;
 
@@ -34,7 +34,7 @@ pub(crate) const MAX_CONNECTIONS: usize = 1024;
 pub(crate) const MAX_HANDSHAKES: usize = 128;
 
 /// The answering side waits this many times longer than the calling side, so that the calling side decides.
-pub(crate) const PATIENCE: u32 = 3;
+pub(crate) const LISTENER_TIMEOUT_FACTOR: u32 = 3;
 
 /// The protocol versions that this build speaks.
 pub(crate) const VERSIONS: RangeInclusive<u16> = 1..=1;

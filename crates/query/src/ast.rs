@@ -104,7 +104,7 @@ pub struct OrderBy {
     pub key: Key,
     /// Ascending or descending.
     pub direction: Direction,
-    /// The place of documents without the key.
+    /// The position of documents without the key.
     pub missing: Missing,
 }
 

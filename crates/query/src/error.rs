@@ -5,7 +5,7 @@ use std::fmt;
 /// Characters of one field or key that a path shows: any valid key.
 const PATH_PART_CHARS: usize = 140;
 
-/// An error in a query, and its place.
+/// An error in a query, and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
     /// The path of the field, such as `or[1].where.cpu.gte`. Empty if the error is about the whole query.

@@ -33,7 +33,7 @@ const ROWS_SAMPLED: usize = in_tests(1_500, 200_000);
 const PAIRS_COUNTED: usize = in_tests(1_000, 400_000);
 /// Different values of a field that are counted. Others are left out.
 const FIELD_VALUES_COUNTED: usize = in_tests(50, 10_000);
-/// The most keys in an answer. With more, nobody would read them.
+/// The most keys in an answer. More would be too many to read.
 pub const FACETS_SHOWN: usize = 50;
 
 /// What to count.
@@ -116,7 +116,7 @@ struct Sample {
 #[derive(Debug, Default)]
 struct Pairs {
     counted: Vec<Pair>,
-    /// Places in `counted` by the number of the pair's term.
+    /// Positions in `counted` by the number of the pair's term.
     places: NumbersByHash,
 }
 

@@ -82,7 +82,7 @@ fn no_field(unknown: &str, Fields { of, all }: &Fields) -> String {
 
 impl Filter {
     /// Checks that fields are compared with values that they can have. Otherwise, the query would find nothing, and
-    /// nobody would know why.
+    /// the user would not know why.
     fn check_values(&self, fields: &Fields) -> Result<(), Error> {
         let (key, op) = match self {
             Self::And(parts) | Self::Or(parts) => return parts.iter().try_for_each(|part| part.check_values(fields)),

@@ -156,7 +156,7 @@ impl Index {
                 terms.push(self.names.intern_term(key, &self.scratch));
             }
         }
-        self.prefetch_places(doc, &document, &terms);
+        self.prefetch_positions(doc, &document, &terms);
         for &term in &terms {
             self.add_pair(doc, document.id, term);
         }
@@ -183,7 +183,7 @@ impl Index {
         };
         let terms: Vec<u32> = self.terms_of(&document).to_vec();
         visits::note(1 + terms.len());
-        self.prefetch_places(doc, &document, &terms);
+        self.prefetch_positions(doc, &document, &terms);
         if let Some(patterns) = &mut self.patterns {
             patterns.remove(doc);
         }
@@ -236,7 +236,7 @@ impl Index {
         self.scratch = bytes;
     }
 
-    /// The keys that the query tests or orders by, but that no document has. Fields are no keys. Looks up only the first few
+    /// The keys that the query tests or orders by, but that no document has. Fields are not keys. Looks up only the first few
     /// keys, because a query with more was not written by hand. With `restrict`, only these documents count.
     #[must_use]
     pub fn unknown_keys(&self, query: &Query, restrict: Option<&RoaringBitmap>) -> Vec<Key> {

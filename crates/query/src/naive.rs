@@ -49,7 +49,7 @@ impl Doc {
         query.selects_with(self.id, &self.key_values, &|key: &str| self.get(key))
     }
 
-    /// The document's place in the order of the query. `None` if the order excludes it.
+    /// The document's position in the order of the query. `None` if the order excludes it.
     #[must_use]
     pub fn position(&self, query: &Query) -> Option<Position> {
         let values: BTreeMap<&str, Vec<u8>> = query

@@ -18,7 +18,7 @@ pub fn other(value: &Value) -> Option<Value> {
     }
 }
 
-/// Finds something that somebody may have meant whose query finds nothing.
+/// Finds what the user may have meant by a query that finds nothing.
 #[derive(Debug)]
 pub struct Search {
     /// Finds only what the first query does not find.
@@ -39,7 +39,7 @@ impl Search {
         Some(Self { query: Query { filter, limit: 1, key_count: query.key_count, ..Query::default() }, others: noted })
     }
 
-    /// The other values that somebody has who was found.
+    /// The other values that matching documents have.
     #[must_use]
     pub fn found(&self, found: &KeyValues) -> Option<KeyValues> {
         let mut pairs: Vec<(&str, Value)> = Vec::new();

@@ -6,7 +6,7 @@
 //!           Pick: a random pick ──────────────────────┘
 //! ```
 //! A [`PageSearch`] contains no references to the index. It remembers documents that were found but not returned yet by
-//! their place in the order, and tests them again. So every resource on a page matched when it was returned. A resource
+//! their position in the order, and tests them again. So every resource on a page matched when it was returned. A resource
 //! that exists and does not change during the search is returned exactly once, in order.
 
 use std::collections::VecDeque;
@@ -22,12 +22,12 @@ use crate::sample::Sampling;
 use crate::scan::Candidates;
 use crate::threshold::in_tests;
 
-/// Most bytes of places that are kept at once. A resource is larger than the values by which it is ordered, so a page
+/// Most bytes of positions that are kept at once. A resource is larger than the values by which it is ordered, so a page
 /// with more would be too large anyway.
-const PLACES_BYTES: usize = in_tests(64, 1024 * 1024);
+const POSITIONS_BYTES: usize = in_tests(64, 1024 * 1024);
 
 /// Most documents per step that were found earlier and are tested again. The caller may give some of them back.
-const LOOKED_AT_AGAIN: usize = in_tests(3, 64);
+const RECHECKED: usize = in_tests(3, 64);
 
 /// A search for one page; see the module.
 #[derive(Debug, Clone)]
@@ -41,13 +41,13 @@ pub struct PageSearch {
     /// Found but not returned yet, in order.
     ahead: VecDeque<Position>,
     handed_out: usize,
-    /// The place of the last returned document.
+    /// The position of the last returned document.
     last: Option<Position>,
     /// There are more matches than fit on the page.
     has_more: bool,
-    /// The place where the budget ended the page.
+    /// The position where the budget ended the page.
     spent_at: Option<Position>,
-    /// The page ends at this place, even if it is not full.
+    /// The page ends at this position, even if it is not full.
     until: Option<Position>,
     /// Everything up to `until` was found, and there may be more after it.
     is_past: bool,
@@ -60,7 +60,7 @@ pub struct PageSearch {
 
 #[derive(Debug, Clone)]
 enum Stage {
-    /// Reads an index that has the requested order, from this place on.
+    /// Reads an index that has the requested order, from this position on.
     Walk {
         after: Option<Position>,
         rows_before_sort: Option<usize>,
@@ -109,7 +109,7 @@ impl PageSearch {
         }
     }
 
-    /// Ends the page at this place, even if it is not full. Then [`PageSearch::next`] returns this place.
+    /// Ends the page at this position, even if it is not full. Then [`PageSearch::next`] returns this position.
     #[must_use]
     pub fn until(self, until: Option<Position>) -> Self {
         Self { until, ..self }
@@ -202,14 +202,14 @@ impl Index {
         Ok(PageSearch { order_by, stage, wraps, ..PageSearch::new(query, run.budget) })
     }
 
-    /// Starts a search for the page after this place.
+    /// Starts a search for the page after this position.
     #[must_use]
     pub fn search_after(&self, query: &Query, after: Option<Position>, budget: usize) -> PageSearch {
         let stage = Stage::Walk { after, rows_before_sort: None };
         PageSearch { order_by: query.order_by.clone(), stage, ..PageSearch::new(query.clone(), budget) }
     }
 
-    /// The matches after a place, and where to continue if there may be more. It stops at the query's limit, or after
+    /// The matches after a position, and where to continue if there may be more. It stops at the query's limit, or after
     /// testing about `budget` documents. With `restrict`, only these documents can match.
     #[must_use]
     pub fn matches_after(
@@ -245,7 +245,7 @@ impl Index {
         }
         let mut docs = match search.ahead.is_empty() {
             true => self.find_more(search, &bound, rows),
-            false => self.look_again(search, &bound, rows),
+            false => self.recheck(search, &bound, rows),
         };
         let room = search.query.page_limit() - search.handed_out;
         if docs.len() > room {
@@ -267,13 +267,13 @@ impl Index {
         (docs, (search.searched.examined - before) * cost)
     }
 
-    /// Ends the search if it has come to the place where the page ends. Removes the documents after this place.
+    /// Ends the search if it has come to the position where the page ends. Removes the documents after this position.
     fn end_at_until(&self, search: &mut PageSearch, docs: &mut Vec<u32>) {
         let PageSearch { until: Some(until), order_by, stage, ahead, .. } = &*search else { return };
         let is_in = |&doc: &u32| self.position(doc, order_by).compare(until, order_by).is_le();
         let count = docs.partition_point(is_in);
         let walked = match stage {
-            // What was found but not returned yet comes before the place where the walk goes on.
+            // What was found but not returned yet comes before the position where the walk goes on.
             Stage::Walk { after: Some(after), .. } => ahead.is_empty() && after.compare(until, order_by).is_ge(),
             _ => false,
         };
@@ -295,9 +295,9 @@ impl Index {
         *last = used.last().map(|&doc| self.position(doc, order_by));
     }
 
-    /// The documents found earlier that still match and are still in the same place.
-    fn look_again(&self, search: &mut PageSearch, bound: &Bound<'_>, rows: usize) -> Vec<u32> {
-        let count = search.ahead.len().min(search.wanted()).min(rows).min(LOOKED_AT_AGAIN);
+    /// The documents found earlier that still match and are still in the same position.
+    fn recheck(&self, search: &mut PageSearch, bound: &Bound<'_>, rows: usize) -> Vec<u32> {
+        let count = search.ahead.len().min(search.wanted()).min(rows).min(RECHECKED);
         search.searched.examined += count;
         let order_by = &search.order_by;
         let still = |place: Position| {
@@ -383,7 +383,7 @@ impl Index {
         least.sort_by(|one, other| one.compare(other, order_by));
         let mut bytes = 0;
         let kept = least.iter().take(want).take_while(|place| {
-            let fits = bytes < PLACES_BYTES;
+            let fits = bytes < POSITIONS_BYTES;
             bytes += place.values.iter().flatten().map(|value| value.len()).sum::<usize>();
             fits
         });

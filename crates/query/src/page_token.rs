@@ -65,7 +65,7 @@ impl<'a> PageTokens<'a> {
         self.seal_with(position, &())
     }
 
-    /// The token for a page that ended at `position`, with something else that belongs to the place.
+    /// The token for a page that ended at `position`, with something else that belongs to the position.
     #[must_use]
     pub fn seal_with<T: Serialize>(&self, position: &Position, more: &T) -> String {
         let mut bytes = vec![VERSION];

@@ -76,7 +76,7 @@ pub struct Page {
     pub count: Option<Count>,
     /// How the query was answered, if requested.
     pub plan: Option<Plan>,
-    /// After `pick: round_robin`: the new place of the cursor.
+    /// After `pick: round_robin`: the new position of the cursor.
     pub next_cursor: Option<Id>,
 }
 

@@ -7,7 +7,7 @@ use willow_model::Id;
 
 use crate::ast::{Direction, Missing, OrderBy};
 
-/// The place of a document in the order of a query: its values of the keys in `order_by`, and its id. The next page
+/// The position of a document in the order of a query: its values of the keys in `order_by`, and its id. The next page
 /// starts after the position of the last document on the previous page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
@@ -42,7 +42,7 @@ impl Position {
 }
 
 impl OrderBy {
-    /// Compares two encoded values of this key. `None` means that the key is absent; `missing` decides its place, in
+    /// Compares two encoded values of this key. `None` means that the key is absent; `missing` decides its position, in
     /// both directions.
     #[must_use]
     pub fn compare(&self, a: Option<&[u8]>, b: Option<&[u8]>) -> Ordering {

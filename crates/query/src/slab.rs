@@ -32,7 +32,7 @@ enum Chunk<T> {
     Full { items: Box<[T]>, used: Box<Used> },
 }
 
-/// The items of a chunk, ordered by their place in it.
+/// The items of a chunk, ordered by their position in it.
 #[derive(Debug)]
 struct Few<T> {
     places: Vec<u16>,
@@ -71,15 +71,15 @@ impl<T: Default> Slab<T> {
     /// Puts `item` into the lowest free slot.
     pub(crate) fn add(&mut self, item: T) -> u32 {
         let chunk = self.open.min().unwrap_or(self.chunks.len() as u32) as usize;
-        let place = self.chunks.get(chunk).map_or(0, Chunk::vacant);
-        let slot = (chunk * CHUNK + place) as u32;
+        let offset = self.chunks.get(chunk).map_or(0, Chunk::vacant);
+        let slot = (chunk * CHUNK + offset) as u32;
         self.put(slot, item);
         slot
     }
 
     /// Puts `item` into `slot`. If the slot is in use, returns false and changes nothing.
     pub(crate) fn put(&mut self, slot: u32, item: T) -> bool {
-        let (chunk, place) = split(slot);
+        let (chunk, offset) = split(slot);
         while self.chunks.len() <= chunk {
             self.open.insert(self.chunks.len() as u32);
             self.chunks.push(Chunk::Few(None));
@@ -88,10 +88,10 @@ impl<T: Default> Slab<T> {
         match into {
             Chunk::Few(few) => {
                 let few = few.get_or_insert_with(|| Box::new(Few { places: Vec::new(), items: Vec::new() }));
-                let Err(at) = few.places.binary_search(&(place as u16)) else {
+                let Err(at) = few.places.binary_search(&(offset as u16)) else {
                     return false;
                 };
-                few.places.insert(at, place as u16);
+                few.places.insert(at, offset as u16);
                 few.items.insert(at, item);
                 self.few_items += 1;
                 if few.places.len() > FEW_MAX {
@@ -101,10 +101,10 @@ impl<T: Default> Slab<T> {
                 }
             }
             Chunk::Full { items, used } => {
-                if !used.set(place) {
+                if !used.set(offset) {
                     return false;
                 }
-                items[place] = item;
+                items[offset] = item;
                 if used.len == CHUNK {
                     self.open.remove(chunk as u32);
                 }
@@ -116,12 +116,12 @@ impl<T: Default> Slab<T> {
 
     /// Empties a slot, and returns its item.
     pub(crate) fn take(&mut self, slot: u32) -> Option<T> {
-        let (chunk, place) = split(slot);
+        let (chunk, offset) = split(slot);
         let from = self.chunks.get_mut(chunk)?;
         let item = match from {
             Chunk::Few(few) => {
                 let list = few.as_deref_mut()?;
-                let at = list.places.binary_search(&(place as u16)).ok()?;
+                let at = list.places.binary_search(&(offset as u16)).ok()?;
                 list.places.remove(at);
                 let item = list.items.remove(at);
                 self.few_items -= 1;
@@ -132,10 +132,10 @@ impl<T: Default> Slab<T> {
                 item
             }
             Chunk::Full { items, used } => {
-                if !used.clear(place) {
+                if !used.clear(offset) {
                     return None;
                 }
-                let item = std::mem::take(&mut items[place]);
+                let item = std::mem::take(&mut items[offset]);
                 if used.len + 1 == CHUNK {
                     self.open.insert(chunk as u32);
                 }
@@ -162,31 +162,31 @@ impl<T: Default> Slab<T> {
     /// Asks for the memory of a slot, which may be free.
     #[inline]
     pub(crate) fn prefetch(&self, slot: u32) {
-        let (chunk, place) = split(slot);
+        let (chunk, offset) = split(slot);
         if let Some(Chunk::Full { items, .. }) = self.chunks.get(chunk) {
             // An item that is not aligned may lie across two lines.
-            if align_of::<T>() == LINE { prefetch(&items[place]) } else { prefetch_all(&items[place..=place]) }
+            if align_of::<T>() == LINE { prefetch(&items[offset]) } else { prefetch_all(&items[offset..=offset]) }
         }
     }
 
     /// The item in a slot. `None` if the slot is free.
     #[inline]
     pub(crate) fn get(&self, slot: u32) -> Option<&T> {
-        let (chunk, place) = split(slot);
+        let (chunk, offset) = split(slot);
         match self.chunks.get(chunk)? {
-            Chunk::Full { items, used } => used.has(place).then(|| &items[place]),
-            Chunk::Few(few) => few.as_ref()?.get(place),
+            Chunk::Full { items, used } => used.has(offset).then(|| &items[offset]),
+            Chunk::Few(few) => few.as_ref()?.get(offset),
         }
     }
 }
 
 impl<T: Default> Chunk<T> {
-    /// The lowest free place. 0 if there is none.
+    /// The lowest free position. 0 if there is none.
     fn vacant(&self) -> usize {
         match self {
             Self::Few(None) => 0,
             Self::Few(Some(few)) => {
-                let gap = few.places.iter().enumerate().position(|(at, &place)| at != usize::from(place));
+                let gap = few.places.iter().enumerate().position(|(at, &offset)| at != usize::from(offset));
                 gap.unwrap_or(few.places.len())
             }
             Self::Full { used, .. } => {
@@ -201,9 +201,9 @@ impl<T: Default> Chunk<T> {
         let Self::Few(Some(few)) = self else { return };
         let mut items: Box<[T]> = std::iter::repeat_with(T::default).take(CHUNK).collect();
         let mut used = Box::new(Used { bits: [0; WORDS], len: 0 });
-        for (place, item) in few.places.drain(..).zip(few.items.drain(..)) {
-            used.set(usize::from(place));
-            items[usize::from(place)] = item;
+        for (offset, item) in few.places.drain(..).zip(few.items.drain(..)) {
+            used.set(usize::from(offset));
+            items[usize::from(offset)] = item;
         }
         *self = Self::Full { items, used };
     }
@@ -213,35 +213,35 @@ impl<T: Default> Chunk<T> {
         let Self::Full { items, used } = self else {
             return;
         };
-        let places: Vec<u16> = (0..CHUNK).filter(|&place| used.has(place)).map(|place| place as u16).collect();
-        let items = places.iter().map(|&place| std::mem::take(&mut items[usize::from(place)])).collect();
+        let places: Vec<u16> = (0..CHUNK).filter(|&offset| used.has(offset)).map(|offset| offset as u16).collect();
+        let items = places.iter().map(|&offset| std::mem::take(&mut items[usize::from(offset)])).collect();
         *self = Self::Few(Some(Box::new(Few { places, items })));
     }
 }
 
 impl<T> Few<T> {
-    fn get(&self, place: usize) -> Option<&T> {
-        let at = self.places.binary_search(&(place as u16)).ok()?;
+    fn get(&self, offset: usize) -> Option<&T> {
+        let at = self.places.binary_search(&(offset as u16)).ok()?;
         self.items.get(at)
     }
 }
 
 impl Used {
     #[inline]
-    const fn has(&self, place: usize) -> bool {
-        self.bits[place / 64] & (1 << (place % 64)) != 0
+    const fn has(&self, offset: usize) -> bool {
+        self.bits[offset / 64] & (1 << (offset % 64)) != 0
     }
 
-    const fn set(&mut self, place: usize) -> bool {
-        let vacant = !self.has(place);
-        self.bits[place / 64] |= 1 << (place % 64);
+    const fn set(&mut self, offset: usize) -> bool {
+        let vacant = !self.has(offset);
+        self.bits[offset / 64] |= 1 << (offset % 64);
         self.len += vacant as usize;
         vacant
     }
 
-    const fn clear(&mut self, place: usize) -> bool {
-        let taken = self.has(place);
-        self.bits[place / 64] &= !(1 << (place % 64));
+    const fn clear(&mut self, offset: usize) -> bool {
+        let taken = self.has(offset);
+        self.bits[offset / 64] &= !(1 << (offset % 64));
         self.len -= taken as usize;
         taken
     }
@@ -253,10 +253,10 @@ impl<T> std::ops::Index<u32> for Slab<T> {
 
     #[inline]
     fn index(&self, slot: u32) -> &T {
-        let (chunk, place) = split(slot);
+        let (chunk, offset) = split(slot);
         match &self.chunks[chunk] {
-            Chunk::Full { items, .. } => &items[place],
-            Chunk::Few(few) => few.as_ref().and_then(|few| few.get(place)).expect("only numbers in use are kept"),
+            Chunk::Full { items, .. } => &items[offset],
+            Chunk::Few(few) => few.as_ref().and_then(|few| few.get(offset)).expect("only numbers in use are kept"),
         }
     }
 }
@@ -264,12 +264,12 @@ impl<T> std::ops::Index<u32> for Slab<T> {
 impl<T> std::ops::IndexMut<u32> for Slab<T> {
     #[inline]
     fn index_mut(&mut self, slot: u32) -> &mut T {
-        let (chunk, place) = split(slot);
+        let (chunk, offset) = split(slot);
         match &mut self.chunks[chunk] {
-            Chunk::Full { items, .. } => &mut items[place],
+            Chunk::Full { items, .. } => &mut items[offset],
             Chunk::Few(few) => {
                 let few = few.as_mut().expect("only numbers in use are kept");
-                let at = few.places.binary_search(&(place as u16));
+                let at = few.places.binary_search(&(offset as u16));
                 &mut few.items[at.expect("only numbers in use are kept")]
             }
         }

@@ -8,7 +8,7 @@
 //! This is a trie of terms. A term is a pair of key and value, where the value may be `any`. The path to a pattern
 //! starts with its rarest terms. A node with more than a few patterns branches by their next term. A search follows
 //! only terms that the probe has. So it visits only prefixes that the probe contains, and never a pattern whose rare
-//! pair is missing. Each pattern is in one place only, so subsets of the probe's keys are not enumerated. Every node
+//! pair is missing. Each pattern is in one node only, so subsets of the probe's keys are not enumerated. Every node
 //! also knows keys that *all* patterns below it need, and is skipped if the probe lacks one of them.
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};

@@ -86,7 +86,7 @@ pub fn find_data_loss(config: &Config) -> Result<Option<String>, StartError> {
 /// as for [`crate::restore`]. Returns what is left.
 ///
 /// # Errors
-/// See [`AcceptLossError`]. The call can be repeated.
+/// See [`AcceptLossError`]. The call can be retried.
 pub async fn accept_data_loss(config: &Config, peer_addr: &str) -> Result<BackupContents, AcceptLossError> {
     let (tasks, file) = (config.runtime.tasks(), config.data_dir.join(BACKUP));
     let interrupted = || failed("the data could not be salvaged");

@@ -65,7 +65,7 @@ pub enum OfflineBackupError {
 }
 
 /// What is in a data directory.
-struct Found {
+struct StoredData {
     identity: Identity,
     catalogue: Box<Machine>,
     groups: BTreeMap<GroupId, Box<Machine>>,
@@ -103,14 +103,14 @@ pub(crate) async fn salvaged_backup(config: Config) -> Result<Backup, OfflineBac
     Ok(backup)
 }
 
-async fn read(mut config: Config) -> Result<Found, OfflineBackupError> {
+async fn read(mut config: Config) -> Result<StoredData, OfflineBackupError> {
     config.vfs = Arc::new(ReadOnly(config.vfs));
     let tasks = config.runtime.tasks();
     blocking(tasks.as_ref(), move || read_all(&config)).await.ok_or_else(|| failed("the data could not be read"))?
 }
 
-async fn back_up(found: Found, spaces: Vec<SpaceRecord>, only: &[String]) -> Result<Backup, OfflineBackupError> {
-    let Found { identity, catalogue, groups } = found;
+async fn back_up(found: StoredData, spaces: Vec<SpaceRecord>, only: &[String]) -> Result<Backup, OfflineBackupError> {
+    let StoredData { identity, catalogue, groups } = found;
     let access = catalogue.access();
     let access = if only.is_empty() && access.is_on() { access.save() } else { Vec::new() };
     let mut backup = Backup::new(identity.cluster, catalogue.space_list(), &spaces, access);
@@ -150,7 +150,7 @@ fn find(
 }
 
 /// Blocks the thread.
-fn read_all(config: &Config) -> Result<Found, OfflineBackupError> {
+fn read_all(config: &Config) -> Result<StoredData, OfflineBackupError> {
     let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
     // Reading the identity would create the directory.
     if vfs.list(dir).map_err(failed)?.is_empty() {
@@ -172,7 +172,7 @@ fn read_all(config: &Config) -> Result<Found, OfflineBackupError> {
     log.close();
     let mut groups = groups?;
     let catalogue = groups.remove(&GroupId::CATALOGUE).unwrap_or_default();
-    Ok(Found { identity, catalogue, groups })
+    Ok(StoredData { identity, catalogue, groups })
 }
 
 /// The nodes in the catalogue on this disk, also those of entries that may not be committed. Blocks the thread.
@@ -243,7 +243,7 @@ impl<'a> Replay<'a> {
                 let (space, command) = (SpaceNumber::DEFAULT, Command::NewLeader);
                 let envelope = Envelope { space, request_id: None, entropy: 0, command };
                 self.machine.begin_entry(self.group.0, index);
-                let _nobody_waits = self.machine.apply(Batch { time_ms: 0, envelopes: vec![envelope] });
+                let _unused = self.machine.apply(Batch { time_ms: 0, envelopes: vec![envelope] });
                 if !self.machine.is_changing_leader() {
                     break;
                 }
@@ -252,7 +252,7 @@ impl<'a> Replay<'a> {
                 let batch = record::decode_batch(batch)?;
                 self.config.log_version.check(&batch).map_err(record::RecordError::from)?;
                 self.machine.begin_entry(self.group.0, index);
-                let _nobody_waits = self.machine.apply(batch);
+                let _unused = self.machine.apply(batch);
             }
         }
         self.take_detached()?;

@@ -48,7 +48,7 @@ impl Vfs for ReadOnly {
         Ok(u64::MAX)
     }
 
-    /// Nobody can change a directory that does not exist, or has no file to lock on a disk that takes no writes.
+    /// No process can change a directory that does not exist, or has no file to lock on a disk that takes no writes.
     fn lock_dir(&self, dir: &Path) -> io::Result<Box<dyn LockGuard>> {
         match self.0.lock_dir(dir) {
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ReadOnlyFilesystem) => {

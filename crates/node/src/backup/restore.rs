@@ -25,7 +25,7 @@ use crate::runtime::clock::secret;
 use crate::runtime::tasks::let_others_run;
 use crate::{Config, GroupId, ProposeError, ReadError, small_file, snapshots};
 
-/// How much greater than the last known revision new ones must be, if there may have been others since. Nobody has made four
+/// How much greater than the last known revision new ones must be, if there may have been others since. No cluster has made four
 /// billion changes.
 const UNKNOWN_REVISIONS: u64 = 1 << 32;
 /// The last entry before the log of a restored group begins.
@@ -278,7 +278,7 @@ pub enum RestoreSpaceError {
     /// There is no leader.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// Somebody has deleted the space before it was complete.
+    /// A client has deleted the space before it was complete.
     #[error("the space was deleted before it was complete")]
     Deleted,
     /// The other nodes did not get the data in time, or this node stops.

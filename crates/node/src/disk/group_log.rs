@@ -3,13 +3,13 @@
 //! ```text
 //!  write ──► storage ──durable──► done()
 //!     │         │
-//!     └─────────┴─ no room ─► waiting ──(room again: retry, oldest first)──► storage
+//!     └─────────┴─ no space ► waiting ──(space again: retry, oldest first)──► storage
 //! ```
 //! The consensus library stops the node after any failed write. This is not necessary if the disk is full. So the write
-//! waits here, without an acknowledgement, until there is room. This is rare: before the disk is full, the node refuses new
-//! commands, except those that make room.
+//! waits here, without an acknowledgement, until there is capacity. This is rare: before the disk is full, the node refuses new
+//! commands, except those that free space.
 //!
-//! A failed sync is different, because nobody knows what is on disk. It is never repeated, and `done` is never called. So
+//! A failed sync is different, because it is unknown what is on disk. It is never retried, and `done` is never called. So
 //! nothing that depends on this write is acknowledged, but the node can still serve reads.
 
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use willow_storage::WriteError;
-use willow_storage::log::{Bounds, Entry, Log, Record, Room};
+use willow_storage::log::{Bounds, Capacity, Entry, Log, Record};
 
 use crate::record::{self, RecordError};
 use crate::status::stats::Counters;
@@ -48,15 +48,15 @@ pub(crate) mod key {
     pub(crate) const LAST_SUSPECT_GROUP: u16 = 9;
 }
 
-/// A log that has no room for so many bytes counts as full.
+/// A log that has no capacity for so many bytes counts as full.
 pub(crate) const SMALL_ENTRY: u64 = 4096;
 
 /// Hears when the log stops and starts to take writes.
 pub(crate) trait LogEvents: Send + Sync {
     /// The log takes no writes now. After a failed sync, this stays so until a restart. May be called repeatedly.
     fn log_stalled(&self, reason: Unavailable);
-    /// The log has room only for some new work. Everything that is under way goes on. May be called repeatedly.
-    fn log_limited(&self, room: Room, reason: Unavailable);
+    /// The log has capacity only for some new work. Writes in flight continue. May be called repeatedly.
+    fn log_limited(&self, capacity: Capacity, reason: Unavailable);
     /// The log takes everything again, and all writes that waited are durable.
     fn log_resumed(&self);
 }
@@ -74,7 +74,7 @@ struct Write {
 /// Whether new writes go to storage.
 ///
 /// ```text
-///  Writable             ── storage has no room ─────────────────────────────► Stalled
+///  Writable             ── storage has no space ────────────────────────────► Stalled
 ///  Writable             ── storage got a write without the one before it ───► EarlierWriteMissing
 ///  EarlierWriteMissing  ── the result of the earlier write came ────────────► Stalled
 ///  Stalled              ── all writes that waited are durable ──────────────► Writable
@@ -88,7 +88,7 @@ enum LogState {
     /// No. Storage has refused a write because an earlier one is missing. The result of the earlier one will say why, so
     /// [`LogEvents`] has not been called yet.
     EarlierWriteMissing,
-    /// No, writes wait until there is room. [`LogEvents`] has been called.
+    /// No, writes wait until there is capacity. [`LogEvents`] has been called.
     Stalled,
     /// No, because a write is lost. Only a restart ends this. [`LogEvents`] has been called.
     Failed,
@@ -98,9 +98,9 @@ enum LogState {
 enum FailedWrite {
     /// It waits for an earlier write, which has failed.
     WaitsForEarlier,
-    /// It waits for room.
-    WaitsForRoom,
-    /// It is never repeated, and its callback must be dropped.
+    /// It waits for capacity.
+    WaitsForCapacity,
+    /// It is never retried, and its callback must be dropped.
     Lost(#[expect(dead_code, reason = "kept only to be dropped")] Write),
 }
 
@@ -116,7 +116,7 @@ enum Event {
 #[derive(Default)]
 struct PendingWrites {
     state: LogState,
-    /// Whether [`LogEvents::log_limited`] was called since there was room for everything.
+    /// Whether [`LogEvents::log_limited`] was called since there was capacity for everything.
     is_limited: bool,
     /// The disk has not finished a write for some time.
     is_hanging: bool,
@@ -142,14 +142,14 @@ impl PendingWrites {
         }
     }
 
-    /// There is no room. New writes wait from now on.
+    /// There is no capacity. New writes wait from now on.
     fn stall(&mut self) {
         if self.state != LogState::Failed {
             self.state = LogState::Stalled;
         }
     }
 
-    /// There is room only for some new work. Returns false if new writes wait anyway.
+    /// There is capacity only for some new work. Returns false if new writes wait anyway.
     fn limit(&mut self) -> bool {
         self.is_limited = true;
         self.state == LogState::Writable
@@ -185,7 +185,7 @@ impl PendingWrites {
         }
         self.stall();
         self.waiting.insert(number, write);
-        FailedWrite::WaitsForRoom
+        FailedWrite::WaitsForCapacity
     }
 
     /// Returns all writes that wait, to be given to storage again. There are none while storage has others, because those
@@ -280,21 +280,21 @@ impl GroupLog {
         }
     }
 
-    /// What the log has room for, if the next entry has so many bytes. If there is no room even for small entries,
+    /// What the log has capacity for, if the next entry has so many bytes. If there is no capacity even for small entries,
     /// [`LogEvents`] heard it before this returns.
-    pub(crate) fn room(&self, bytes: usize) -> Room {
-        let (room, cause) = self.log.room(SMALL_ENTRY.max(bytes as u64));
-        let Some(error) = cause.filter(|_| room < Room::LastSegment) else { return room };
+    pub(crate) fn capacity(&self, bytes: usize) -> Capacity {
+        let (capacity, cause) = self.log.capacity(SMALL_ENTRY.max(bytes as u64));
+        let Some(error) = cause.filter(|_| capacity < Capacity::LastSegment) else { return capacity };
         if is_final(&error) {
             self.writes.lock().stall();
             self.events.log_stalled(unavailable(&error));
-            return Room::Nothing;
+            return Capacity::Nothing;
         }
-        let (for_small_entries, _) = self.log.room(SMALL_ENTRY);
-        if for_small_entries < Room::LastSegment && self.writes.lock().limit() {
+        let (for_small_entries, _) = self.log.capacity(SMALL_ENTRY);
+        if for_small_entries < Capacity::LastSegment && self.writes.lock().limit() {
             self.events.log_limited(for_small_entries, unavailable(&error));
         }
-        room
+        capacity
     }
 
     /// Whether the log refuses some new work, or all of it.
@@ -384,19 +384,19 @@ impl GroupLog {
         });
     }
 
-    /// If there is room again, repeats the writes that wait, oldest first.
+    /// If there is capacity again, retries the writes that wait, oldest first.
     pub(crate) fn retry(self: &Arc<Self>) {
         // If all writes wait, the events have said so.
-        let has_room =
-            if self.takes_writes() { self.room(0) >= Room::LastSegment } else { self.log.writable().is_ok() };
-        if !has_room {
+        let has_capacity =
+            if self.takes_writes() { self.capacity(0) >= Capacity::LastSegment } else { self.log.writable().is_ok() };
+        if !has_capacity {
             return;
         }
         let (writes, is_resumed) = {
             let mut pending = self.writes.lock();
             let was_limited = std::mem::take(&mut pending.is_limited);
             let writes = pending.start_retry();
-            // If no write was refused, there is nothing to repeat, and the log takes everything at once.
+            // If no write was refused, there is nothing to retry, and the log takes everything at once.
             let is_resumed = pending.resume_if_empty() || was_limited && pending.state == LogState::Writable;
             (writes, is_resumed)
         };

@@ -1,4 +1,4 @@
-//! The tasks of a group: they propose batches, repeat failed writes, write snapshots, and report callers that are gone.
+//! The tasks of a group: they propose batches, retry failed writes, write snapshots, and report callers that are gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::write::receipt::GoneCaller;
 use crate::write::timer::QuietTicks;
 use crate::{ProposeError, SnapshotError, Unavailable};
 
-/// How often failed writes to the log are repeated, in ms.
+/// How often failed writes to the log are retried, in ms.
 const LOG_RETRY_MS: u64 = 200;
-/// The pause between two snapshots that are to make room on a full disk, in ms.
-const ROOM_PAUSE_MS: u64 = 2_000;
+/// The pause between two snapshots that are to free space on a full disk, in ms.
+const FREE_SPACE_PAUSE_MS: u64 = 2_000;
 /// The pause after a snapshot that could not be written, in ms. Each try reads the whole state.
 const SNAPSHOT_RETRY_MS: u64 = 10_000;
 /// How often a snapshot tries to begin while a space leaves the group.
@@ -99,7 +99,7 @@ impl ProposedBatch {
             ProposalResult::Unknown { reason } => Some(ProposeError::OutcomeUnknown { reason }),
         };
         if let Some(error) = error {
-            proposer.repeat_gone_callers(id);
+            proposer.resend_gone_callers(id);
             proposal.fail(&error);
         }
         proposer.finished(id);
@@ -116,7 +116,7 @@ async fn propose_batches(
     loop {
         // The log is checked before each batch. So callers get a refusal, and not an unknown outcome, if the disk is nearly
         // full.
-        let next = proposer.next(|bytes| log.room(bytes)).await;
+        let next = proposer.next(|bytes| log.capacity(bytes)).await;
         if let Err(stopped) = propose_batch(&proposer, consensus.as_ref(), next).await {
             log_events.log_stalled(Unavailable::Stopped(stopped.to_string()));
             return;
@@ -124,7 +124,7 @@ async fn propose_batches(
     }
 }
 
-/// Repeats failed writes to the log until they succeed, and makes room on a full disk.
+/// Retries failed writes to the log until they succeed, and frees space on a full disk.
 async fn retry_log(log: Arc<GroupLog>, log_events: Arc<LogEventHandler>, replica: Arc<Replica>, clock: Arc<LogClock>) {
     loop {
         log_events.stalled.notified().await;
@@ -134,7 +134,7 @@ async fn retry_log(log: Arc<GroupLog>, log_events: Arc<LogEventHandler>, replica
             // nothing has changed, none is written, but the log that was kept for the older snapshot is removed.
             let now_ms = clock.monotonic_ms();
             if now_ms >= next_snapshot_ms && log_events.health.get() == Health::ReadOnly(Unavailable::DiskFull) {
-                next_snapshot_ms = now_ms.saturating_add(ROOM_PAUSE_MS);
+                next_snapshot_ms = now_ms.saturating_add(FREE_SPACE_PAUSE_MS);
                 replica.snapshot_due.notify_one();
             }
             clock.sleep(LOG_RETRY_MS).await;

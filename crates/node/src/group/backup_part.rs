@@ -31,7 +31,7 @@ pub(crate) struct SnapshotPart {
 /// Where the chunks of a snapshot come from.
 enum Source {
     Disk(OutgoingSnapshot),
-    /// A machine that nobody else uses.
+    /// A machine that nothing else uses.
     Memory(Box<Machine>, Reader),
 }
 
@@ -82,7 +82,7 @@ impl Group {
 }
 
 impl SnapshotPart {
-    /// The chosen spaces of a machine that nobody else uses.
+    /// The chosen spaces of a machine that nothing else uses.
     pub(crate) async fn of_machine(
         mut machine: Box<Machine>,
         chosen: BTreeSet<SpaceNumber>,

@@ -112,7 +112,7 @@ impl Destination {
         // The next answer may come from another member, and must not show an older state. So each is the newest one.
         let read = SpaceRead { is_stale: false, ..read };
         let Group { clock, peers, .. } = &*group.catalogue;
-        let give_up_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        let deadline_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         loop {
             if group.is_removed() {
                 return Ok(Err(Refusal::NoSuchSpace));
@@ -127,7 +127,7 @@ impl Destination {
                 }
                 group.is_not_led_by(node, None);
             }
-            if clock.monotonic_ms() >= give_up_ms || group.catalogue.is_stopping() {
+            if clock.monotonic_ms() >= deadline_ms || group.catalogue.is_stopping() {
                 return Err(error);
             }
             group.pause().await;
@@ -158,12 +158,12 @@ impl Destination {
         }
     }
 
-    /// Whether most disks are full, so that another leader would help nobody.
+    /// Whether most disks are full, so that another leader would not help.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Here(group) if group.is_cluster_full())
     }
 
-    /// Whether the group was removed, and with it the space that it had. Then nobody will ever answer.
+    /// Whether the group was removed, and with it the space that it had. Then no member will ever respond.
     pub(crate) fn is_removed(&self) -> bool {
         matches!(self, Self::Elsewhere(group) if group.is_removed())
     }

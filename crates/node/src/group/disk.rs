@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use willow_core::{ReadReply, Refusal};
-use willow_storage::log::Room;
+use willow_storage::log::Capacity;
 
 use super::Group;
 use super::leader::LEADER_TIMEOUT_MS;
@@ -21,16 +21,16 @@ impl Group {
     /// Adapts to the disks of all voters. `own` is that of this node. If another node should lead instead of this one, this
     /// returns how well this node can write for the group.
     pub(crate) fn follow_disks(&self, own: DiskState, is_hanging: bool) -> Option<DiskState> {
-        // If there is little room, the callers hear it, also at a follower.
-        self.log.room(0);
+        // If there is little free space, the callers hear it, also at a follower.
+        self.log.capacity(0);
         self.log.set_hanging(is_hanging);
         self.health.set_slow(!own.is_fast);
-        let own = if self.log.is_stuck() { DiskState { room: Room::Nothing, ..own } } else { own };
+        let own = if self.log.is_stuck() { DiskState { capacity: Capacity::Nothing, ..own } } else { own };
         let now_ms = self.clock.monotonic_ms();
         let (disks, voters) = (&self.peers.disks, self.consensus.membership().voters);
-        let (of_most, room) = (disks.of_most(&voters, now_ms), disks.room_of_most(&voters, now_ms));
-        self.proposer.limit_cluster(if room < own.room { room } else { Room::Enough });
-        // If nobody else can be elected, this node may be the only one that has all entries.
+        let (of_most, capacity) = (disks.of_most(&voters, now_ms), disks.capacity_of_most(&voters, now_ms));
+        self.proposer.limit_cluster(if capacity < own.capacity { capacity } else { Capacity::Enough });
+        // If no other node can be elected, this node may be the only one that has all entries.
         self.consensus.allow_elections(own >= of_most || self.has_no_leader());
         (own < of_most && self.leader.is_this_node()).then_some(own)
     }
@@ -41,7 +41,7 @@ impl Group {
         if self.peers.disks.are_good(now_ms) {
             return false;
         }
-        self.peers.disks.room_of_most(&self.consensus.membership().voters, now_ms) < Room::LastSegment
+        self.peers.disks.capacity_of_most(&self.consensus.membership().voters, now_ms) < Capacity::LastSegment
     }
 
     /// Whether this node cannot follow the leader in time, because of its disk.
@@ -56,12 +56,12 @@ impl Group {
         self: &Arc<Self>,
         read: SpaceRead,
     ) -> Result<Result<ReadReply, Refusal>, ReadError> {
-        let give_up_ms = self.clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        let deadline_ms = self.clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         if !self.lags() || read.is_stale {
             let answer = self.answer_read(read.clone()).await;
             // The disk may have failed meanwhile, or stood still for a moment.
             let is_for_leader = matches!(answer, Err(ReadError::NotLeader { leader: Some(_) }));
-            let is_late = self.clock.monotonic_ms() >= give_up_ms;
+            let is_late = self.clock.monotonic_ms() >= deadline_ms;
             if answer.is_ok() || is_late || !(is_for_leader || self.lags()) {
                 return answer;
             }
@@ -84,7 +84,7 @@ impl Group {
                 }
                 Leader::Unknown => ReadError::NoLeader,
             };
-            if self.clock.monotonic_ms() >= give_up_ms || self.is_stopping() {
+            if self.clock.monotonic_ms() >= deadline_ms || self.is_stopping() {
                 return Err(error);
             }
             self.pause_before_retry(leader).await;

@@ -4,10 +4,10 @@
 //!  propose ─► this node leads? ──yes──► batcher ► log ► apply ► answer
 //!     ▲         │ no                       leadership lost: the outcome is unknown
 //!     │         └──► one call to the leader, until the answer ── connection lost ─┐
-//!     └── it had no effect, or can be repeated: again, at the next leader ◄───────┘
+//!     └── it had no effect, or can be retried: again, at the next leader ◄────────┘
 //! ```
 //! If the leader fails, the node that has the client's connection tries again. So clients notice only a pause. If a
-//! command may have had an effect, it is repeated only if it has a request id or is idempotent.
+//! command may have had an effect, it is retried only if it has a request id or is idempotent.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,7 +44,7 @@ const RETRY_PAUSE_MS: u64 = 50;
 enum Attempt {
     /// The caller gets this.
     Final(Result<Outcome, ProposeError>),
-    /// The command can be tried again: it had no effect, or it can safely be repeated.
+    /// The command can be tried again: it had no effect, or it can safely be retried.
     Retry(ProposeError),
 }
 
@@ -52,7 +52,7 @@ enum Attempt {
 struct NewCommand {
     encoded: EncodedCommand,
     /// Whether the command may be executed twice: it has a request id or is idempotent.
-    is_repeatable: bool,
+    is_retryable: bool,
     may_wait: bool,
 }
 
@@ -66,13 +66,13 @@ impl NewCommand {
     ) -> Result<Self, ProposeError> {
         let may_wait = command.may_wait();
         let call = CallId::first(entropy);
-        // A command that may grant something always gets a request. Nodes need it to repeat the command, and to report
+        // A command that may grant something always gets a request. Nodes need it to retry the command, and to report
         // that the caller is gone.
         let unnamed = command.may_grant().then(|| Request::unnamed(entropy, call, command.identity()));
         let request = request_id.map(|id| Request::new(id, &command, call)).or(unnamed);
-        let is_repeatable = request.is_some() || command.is_idempotent();
+        let is_retryable = request.is_some() || command.is_idempotent();
         let encoded = EncodedCommand::new(Envelope { space, request_id: request, entropy, command }, version)?;
-        Ok(Self { encoded, is_repeatable, may_wait })
+        Ok(Self { encoded, is_retryable, may_wait })
     }
 
     /// Stands for the caller. For a command that cannot grant anything, it does nothing.
@@ -94,14 +94,14 @@ struct RoutedCommand {
     /// The encoded command.
     envelope: Bytes,
     /// Whether the command may be executed twice: it has a request id or is idempotent.
-    is_repeatable: bool,
+    is_retryable: bool,
     /// The group that has the space now, after the last one has refused the command.
     moved_to: Option<GroupId>,
     /// Whether there was an attempt before.
-    was_tried: bool,
+    was_attempted: bool,
     receipt: Receipt,
     caller: Caller,
-    /// The caller repeats the request by itself, so this command must not be tried again. It may have been refused since.
+    /// The caller retries the request by itself, so this command must not be tried again. It may have been refused since.
     is_left: Arc<AtomicBool>,
 }
 
@@ -132,7 +132,7 @@ impl Group {
         let stays = self.peers.is_single_node()
             && space == SpaceNumber::DEFAULT
             && !matches!(command.itself(), Command::Queue(_));
-        // The command is encoded before there is a future, so that the future needs no room for it.
+        // The command is encoded before there is a future, so that the future needs no memory for it.
         let new = |command| NewCommand::new(self.entropy.draw(), self.version(), space, command, request_id);
         match self.readable(command).and_then(new) {
             Ok(command) if stays => Box::pin(self.propose_alone(command.encoded, request_id.is_none(), caller)),
@@ -162,20 +162,20 @@ impl Group {
     /// Proposes a command here if this node leads, and otherwise sends it on.
     async fn propose_anywhere(
         self: &Arc<Self>,
-        NewCommand { encoded, is_repeatable, may_wait }: NewCommand,
+        NewCommand { encoded, is_retryable, may_wait }: NewCommand,
         is_unnamed: bool,
         caller: Caller,
     ) -> Result<Proposed, ProposeError> {
         let receipt = self.receipt(&encoded, CallId::whole, is_unnamed);
         let (envelope, is_leader) = (encoded.bytes().clone(), self.leader.is_this_node());
         let to = Destination::Here(Arc::clone(self));
-        let was_tried = is_leader;
+        let was_attempted = is_leader;
         let mut command = RoutedCommand {
             to,
             envelope,
-            is_repeatable,
+            is_retryable,
             moved_to: None,
-            was_tried,
+            was_attempted,
             receipt,
             caller,
             is_left: Arc::default(),
@@ -262,7 +262,7 @@ impl Group {
         let (proposer, consensus, log) =
             (Arc::clone(&self.proposer), Arc::clone(&self.consensus), Arc::clone(&self.log));
         drop(self.tasks.spawn(Box::pin(async move {
-            if let Some(batch) = claimed.take(|bytes| log.room(bytes)).await {
+            if let Some(batch) = claimed.take(|bytes| log.capacity(bytes)).await {
                 // If consensus has stopped, the callers of the batch get an error.
                 let _stopped = propose_batch(&proposer, consensus.as_ref(), batch).await;
             }
@@ -332,18 +332,18 @@ impl Destination {
             Self::Elsewhere(group) => Arc::clone(group),
         };
         let command = group.readable(command)?;
-        let NewCommand { encoded, is_repeatable, may_wait } =
+        let NewCommand { encoded, is_retryable, may_wait } =
             NewCommand::new(self.entropy().draw(), group.version(), space, command, request_id)?;
         let reporter = || Arc::new(RemoteReporter(group)) as _;
         let receipt = NewCommand::receipt(&encoded, CallId::whole, request_id.is_none(), reporter);
         let envelope = encoded.bytes().clone();
-        let (moved_to, was_tried) = (None, false);
+        let (moved_to, was_attempted) = (None, false);
         let command = RoutedCommand {
             to: self,
             envelope,
-            is_repeatable,
+            is_retryable,
             moved_to,
-            was_tried,
+            was_attempted,
             receipt,
             caller,
             is_left: Arc::default(),
@@ -373,7 +373,7 @@ impl RoutedCommand {
 
     /// Tries one leader after the other, until an attempt is final or no leader was found in time.
     async fn execute(mut self) -> Result<(Outcome, Receipt), ProposeError> {
-        let mut give_up_ms = self.to.clock().monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        let mut deadline_ms = self.to.clock().monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         loop {
             if self.is_left.load(Ordering::Relaxed) {
                 let reason = "the caller repeats the request".to_owned();
@@ -399,9 +399,9 @@ impl RoutedCommand {
             let now_ms = self.to.clock().monotonic_ms();
             // A long attempt means that a leader had the command, and that it waited there. So the time starts again.
             if now_ms.saturating_sub(started_ms) > LEADER_TIMEOUT_MS {
-                give_up_ms = now_ms.saturating_add(LEADER_TIMEOUT_MS);
+                deadline_ms = now_ms.saturating_add(LEADER_TIMEOUT_MS);
             }
-            if now_ms >= give_up_ms || self.to.is_stopping() {
+            if now_ms >= deadline_ms || self.to.is_stopping() {
                 return self.receipt.attach(Err(match error {
                     // In all this time, no other node led either.
                     ProposeError::NotLeader { .. } => ProposeError::Unavailable(Unavailable::NoLeader),
@@ -415,7 +415,7 @@ impl RoutedCommand {
     }
 
     async fn try_leader(&mut self, leader: Leader) -> Attempt {
-        if leader != Leader::Unknown && std::mem::replace(&mut self.was_tried, true) {
+        if leader != Leader::Unknown && std::mem::replace(&mut self.was_attempted, true) {
             // A report that the caller of the last attempt is gone must not end this attempt.
             match EncodedCommand::from_bytes(self.envelope.clone()).and_then(EncodedCommand::next_attempt) {
                 Ok(next) => self.envelope = next.bytes().clone(),
@@ -446,7 +446,7 @@ impl RoutedCommand {
     fn check_answer(&mut self, answer: Result<wire::Answer, CallError>) -> Attempt {
         match answer {
             Ok(wire::Answer::Proposed(Ok(reply))) => self.check(reply.map_err(ProposeError::Refused)),
-            // A leader that stops has cancelled the command, or keeps its place for the next attempt.
+            // A leader that stops has cancelled the command, or keeps its position for the next attempt.
             Ok(wire::Answer::Proposed(Err(error @ ProposeError::ShuttingDown))) => {
                 self.receipt.set_may_have_effect();
                 Attempt::Retry(error)
@@ -484,14 +484,14 @@ impl RoutedCommand {
                 self.moved_to = Some(self.to.group_of_new_space(space));
                 Attempt::Retry(error)
             }
-            // There is nobody else to ask.
+            // There is no other node to ask.
             outcome if self.to.peers().is_single_node() => Attempt::Final(outcome),
             Err(error @ ProposeError::Unavailable(Unavailable::DiskFull)) if self.to.is_full() => {
                 Attempt::Final(Err(error))
             }
             // A leader that cannot write hands over the leadership.
             Err(error @ (ProposeError::NotLeader { .. } | ProposeError::Unavailable(_))) => Attempt::Retry(error),
-            Err(error @ ProposeError::OutcomeUnknown { .. }) if self.is_repeatable || bugs::is_on(Bug::UnsafeRetry) => {
+            Err(error @ ProposeError::OutcomeUnknown { .. }) if self.is_retryable || bugs::is_on(Bug::UnsafeRetry) => {
                 Attempt::Retry(error)
             }
             outcome => Attempt::Final(outcome),

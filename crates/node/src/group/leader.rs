@@ -28,7 +28,7 @@ impl Leader {
     }
 }
 
-/// Hears when this node starts and stops to lead. Nobody else sees the change before these calls return.
+/// Hears when this node starts and stops to lead. No other task sees the change before these calls return.
 pub(crate) trait LeaderEvents: Send + Sync {
     /// This node leads now, and has applied all earlier entries.
     fn started_leading(&self);
@@ -130,7 +130,7 @@ impl LeaderCell {
             let was_this_node = state.leader() == Leader::ThisNode;
             change(&mut state);
             let is_this_node = state.leader() == Leader::ThisNode;
-            // The state stays locked, so that nobody else sees the change earlier.
+            // The state stays locked, so that no other task sees the change earlier.
             match (was_this_node, is_this_node) {
                 (false, true) => self.events.started_leading(),
                 (true, false) => self.events.stopped_leading(),
@@ -179,9 +179,9 @@ mod tests {
         Leadership { term, leader: Some(NodeId(node)), role, is_only_voter: false }
     }
 
-    /// A node with a full disk cannot save the new term. So consensus never tells it that somebody else leads.
+    /// A node with a full disk cannot save the new term. So consensus never tells it that another node leads.
     #[test]
-    fn a_leader_gives_up_when_it_hears_of_a_newer_one() {
+    fn a_leader_stops_when_it_hears_of_a_newer_one() {
         let events = Events::default();
         let seen = Arc::clone(&events.0);
         let cell = LeaderCell::new(NodeId(1), Box::new(events));

@@ -19,7 +19,7 @@ use crate::runtime::tasks::timeout;
 /// How long the leader may take to answer.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a read that waits for this node looks whether the node can still follow the leader, in ms.
-const LAG_LOOK_MS: u64 = 200;
+const LAG_CHECK_MS: u64 = 200;
 
 /// What the leader answered.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ struct ReadIndex {
 #[derive(Debug, Default)]
 pub(crate) struct ReadIndexRequests {
     waiting: Vec<oneshot::Sender<ReadIndex>>,
-    /// A task asks the leader, and goes on until nobody waits.
+    /// A task asks the leader, and goes on until no read waits.
     is_running: bool,
 }
 
@@ -45,36 +45,36 @@ impl Group {
         if self.leader.is_this_node_alone() {
             return Ok(());
         }
-        let give_up_ms = self.clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        let deadline_ms = self.clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         loop {
             let ReadIndex { leader, index } = self.read_index().await;
             let error = match index {
                 Ok(None) => return Ok(()),
-                Ok(Some(index)) => return self.catch_up(index, give_up_ms).await,
+                Ok(Some(index)) => return self.catch_up(index, deadline_ms).await,
                 Err(error) => error,
             };
             if self.peers.is_removed() {
                 return Err(ReadError::Removed);
             }
-            if self.clock.monotonic_ms() >= give_up_ms || self.is_stopping() {
+            if self.clock.monotonic_ms() >= deadline_ms || self.is_stopping() {
                 return Err(error);
             }
             self.pause_before_retry(leader).await;
         }
     }
 
-    /// Waits until the entry is applied. Gives up early if this node cannot follow, because the leader can read then.
-    async fn catch_up(&self, index: u64, give_up_ms: u64) -> Result<(), ReadError> {
+    /// Waits until the entry is applied. Returns early if this node cannot follow, because the leader can read then.
+    async fn catch_up(&self, index: u64, deadline_ms: u64) -> Result<(), ReadError> {
         loop {
-            let rest_ms = give_up_ms.saturating_sub(self.clock.monotonic_ms());
-            let limit = Duration::from_millis(rest_ms.min(LAG_LOOK_MS));
+            let rest_ms = deadline_ms.saturating_sub(self.clock.monotonic_ms());
+            let limit = Duration::from_millis(rest_ms.min(LAG_CHECK_MS));
             if timeout(self.tasks.as_ref(), limit, self.replica.wait_applied(index)).await.is_some() {
                 return Ok(());
             }
             if self.lags() {
                 return Err(ReadError::NotLeader { leader: self.leader.get().other_node() });
             }
-            if rest_ms <= LAG_LOOK_MS {
+            if rest_ms <= LAG_CHECK_MS {
                 return Err(ReadError::NoQuorum);
             }
         }

@@ -45,7 +45,7 @@ struct OpenPart {
     part: Option<SnapshotPart>,
     /// The number of the next call for chunks.
     next: u64,
-    /// Whether there was a call since the last look.
+    /// Whether there was a call since the last check.
     is_used: bool,
 }
 
@@ -63,7 +63,7 @@ impl OpenParts {
         Ok(work(part))
     }
 
-    /// Closes a part if there was no call since the last look. Returns whether it is still open.
+    /// Closes a part if there was no call since the last check. Returns whether it is still open.
     fn keep_if_used(&self, reader: u64) -> bool {
         let mut parts = self.0.lock();
         let is_used = parts.get_mut(&reader).is_some_and(|part| std::mem::take(&mut part.is_used));

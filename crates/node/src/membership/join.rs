@@ -27,7 +27,7 @@ const ROUNDS_QUIET: u64 = 30;
 const BEFORE_ALL: u128 = 1;
 
 /// Waits until all other nodes have answered, or one of them belongs to a cluster. Returns whether one does. Then a node with an
-/// empty data directory has lost its disk, and must join that cluster in place of creating another one from a backup.
+/// empty data directory has lost its disk, and must join that cluster instead of creating another one from a backup.
 pub async fn finds_cluster(config: &Config) -> bool {
     let Some(peering) = &config.peering else { return false };
     peering.service.set_bootstraps(BEFORE_ALL);

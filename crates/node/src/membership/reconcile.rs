@@ -1,5 +1,5 @@
 //! The leader of each group adds and removes members until they match the catalogue. It takes one step at a time. Each
-//! step can be repeated. So if the leader fails, the next one can continue.
+//! step can be retried. So if the leader fails, the next one can continue.
 //!
 //! No step may leave the group without a majority that works. For example, a group on nodes 1, 2 and 3 has to move to 1 and
 //! 3, while 3 is down. If its leader removed node 2, nothing could be written until 3 is back. So it waits for 3.
@@ -14,7 +14,7 @@ use crate::raft::{MemberChange, Membership};
 /// A learner that has caught up, and lacks at most this many newer entries, can become a voter.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// Most voters of a group that all nodes have. More would only make its writes slower. The others follow without a vote,
-/// and take the place of a voter that leaves.
+/// and replace a voter that leaves.
 const VOTERS: usize = 5;
 
 /// The next step.

@@ -97,7 +97,7 @@ struct Whereabouts {
     claimed: Option<(u64, String)>,
     /// What the catalogue says, or the members of a group. An old version of Willow changes only this.
     listed: Option<String>,
-    /// Whether the listed address is tried next, because nobody was at the other one.
+    /// Whether the listed address is tried next, because no node was at the other one.
     tries_listed: bool,
 }
 
@@ -225,7 +225,7 @@ mod tests {
 
     /// For example, the node has run with an old version of Willow for some time, which only changes the catalogue.
     #[test]
-    fn if_nobody_is_at_one_address_the_other_is_tried() {
+    fn if_no_node_is_at_one_address_the_other_is_tried() {
         let mut book = AddressBook::default();
         let node = NodeId(3);
         book.list_if_unknown(node, "first:1");

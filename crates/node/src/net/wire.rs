@@ -173,7 +173,7 @@ pub(crate) struct SnapshotBegin {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct SnapshotChunks {
     pub(crate) transfer: u64,
-    /// The number of the first chunk. It shows whether chunks are missing or repeated.
+    /// The number of the first chunk. It shows whether chunks are missing or duplicated.
     pub(crate) first: u64,
     pub(crate) chunks: Vec<Bytes>,
 }
@@ -310,7 +310,7 @@ pub(crate) fn encode<T: Serialize>(layout: Layout, message: &T) -> Bytes {
     written.map_or_else(|_unsupported| Bytes::new(), |written| written.bytes.into())
 }
 
-/// The layout of a message. Whoever does not know its version gets an answer in the fixed layout.
+/// The layout of a message. A message of an unknown version gets a response in the fixed layout.
 pub(crate) fn layout_of(message: &[u8]) -> Layout {
     if message.first() == Some(&VERSION_GROWING) { Layout::Growing } else { Layout::Fixed }
 }

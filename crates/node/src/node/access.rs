@@ -107,7 +107,7 @@ impl Node {
             let Outcome::Identity(identity) = changed else {
                 return Ok(AccessChanged { identity: None, pending: pending.into_iter().collect() });
             };
-            // If the request was repeated, the node that had it first may not have got this far.
+            // If the request was retried, the node that had it first may not have got this far.
             let right = if is_deleted { identity.right.deleted() } else { identity.right };
             if right.epoch > 0 {
                 pending.extend(inner.fence_everywhere(right).await);
@@ -131,10 +131,10 @@ impl Inner {
     /// The version of a log rises when all nodes can follow. Returns at once if a node of the cluster cannot follow this version.
     pub(super) async fn wait_for_version(&self, version: LogVersion) {
         let clock = &self.catalogue.clock;
-        let give_up_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
-        // Everybody uses the data, so its log must be ready, too.
+        let deadline_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        // Every node uses the data, so its log must be ready, too.
         let is_old = || !self.catalogue.has_version(version) || !self.data.has_version(version);
-        while is_old() && clock.monotonic_ms() < give_up_ms {
+        while is_old() && clock.monotonic_ms() < deadline_ms {
             // The catalogue must have the nodes first, because they all have to follow.
             self.announce().await;
             self.raise_log_versions().await;
@@ -167,7 +167,7 @@ impl Inner {
         }
     }
 
-    /// The same for many people. If a group does not answer, the leaders do the rest, so that nobody waits for it again and again.
+    /// The same for many people. If a group does not answer, the leaders do the rest, so that no caller waits for it again and again.
     async fn fence_people(&self, rights: &[Right]) -> BTreeSet<GroupId> {
         for some in rights.chunks(PEOPLE_AT_ONCE) {
             let fenced = join_all(some.iter().map(|right| self.fence_everywhere(*right))).await;

@@ -1,6 +1,6 @@
 //! Tells the other nodes where this node is, and learns where they are: see [`crate::net::addresses`].
 //!
-//! A node asks everybody when it starts, and as long as it has no leader. Once it has one, it only goes on to tell those who
+//! A node asks all peers when it starts, and as long as it has no leader. Once it has one, it only goes on to tell those who
 //! have not heard of its address yet.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,7 +124,7 @@ impl Inner {
         places
     }
 
-    /// Tells whoever is at this address, and learns from the answer. If nodes have moved, it may be another one than expected.
+    /// Tells the node at this address, and learns from the answer. If nodes have moved, it may be another one than expected.
     async fn exchange_with(
         &self,
         addr: &str,

@@ -12,10 +12,10 @@ use willow_model::bugs::{self, Bug};
 use super::access::NOTE_USES_MS;
 use super::addresses::EXCHANGE_MS;
 use super::balancing::BALANCE_MS;
-use super::digests::DIGEST_LOOK_MS;
-use super::disk::DISK_LOOK_MS;
+use super::digests::DIGEST_CHECK_MS;
+use super::disk::DISK_CHECK_MS;
 use super::repair::REPAIR_MS;
-use super::schedules::LOOK_MS;
+use super::schedules::CHECK_MS;
 use super::sleeping::WATCH_MS;
 use super::{FIRST_NODE, Inner, TRANSFER_MS};
 use crate::group::Group;
@@ -62,8 +62,8 @@ impl Inner {
         self.every(CONTACT_MS, |node| Box::pin(async move { node.check_contact() }));
         self.every(REPAIR_MS, |node| Box::pin(async move { node.follow_own_repair().await }));
         self.every(REPAIR_MS, |node| Box::pin(async move { node.repair_members().await }));
-        self.every(DIGEST_LOOK_MS, |node| Box::pin(async move { node.compare_digests().await }));
-        self.every(DISK_LOOK_MS, |node| Box::pin(async move { node.watch_disk().await }));
+        self.every(DIGEST_CHECK_MS, |node| Box::pin(async move { node.compare_digests().await }));
+        self.every(DISK_CHECK_MS, |node| Box::pin(async move { node.watch_disk().await }));
         self.every(EXCHANGE_MS, |node| Box::pin(async move { node.exchange_addresses().await }));
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.reconcile(&node.catalogue).await }));
         self.spawn_group_tasks();
@@ -80,12 +80,12 @@ impl Inner {
         });
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.settle_spaces().await }));
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.remove_unfinished_restores().await }));
-        self.every(LOOK_MS, |node| Box::pin(async move { node.add_due_items().await }));
+        self.every(CHECK_MS, |node| Box::pin(async move { node.add_due_items().await }));
         self.every(NOTE_CLOCKS_MS, |node| Box::pin(async move { node.note_clock_offsets().await }));
         self.every(NOTE_USES_MS, |node| Box::pin(async move { node.note_uses().await }));
     }
 
-    /// Some changes of groups cannot wait for the next regular look at the catalogue, because callers wait for them.
+    /// Some changes of groups cannot wait for the next regular check of the catalogue, because callers wait for them.
     fn spawn_group_tasks(self: &Arc<Self>) {
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         let moves_wanted = Arc::clone(&self.moves_wanted);
@@ -138,7 +138,7 @@ impl Inner {
         let (vfs, dir, new) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone(), offsets.clone());
         match blocking(self.tasks.as_ref(), move || new.write(vfs.as_ref(), &dir)).await {
             Some(Ok(())) => *self.clock_offsets.lock() = offsets,
-            // The next look tries it again.
+            // The next check retries it.
             Some(Err(error)) => tracing::debug!(%error, "could not persist the offsets of the clocks"),
             None => {}
         }
@@ -201,7 +201,7 @@ impl Inner {
                 still_following: &still_following,
             };
             match view.next(|node| group.consensus.matched_index(node)) {
-                // While a group sleeps, nobody knows which of its members work.
+                // While a group sleeps, it is unknown which of its members work.
                 Some(_) if is_asleep => return group.consensus.wake(),
                 Some(Step::Change(change)) => {
                     if !self.change_members(group, change).await {
@@ -236,7 +236,7 @@ impl Inner {
 
     /// Returns whether the members were changed.
     async fn change_members(&self, group: &Group, change: MemberChange) -> bool {
-        // The change is repeated until it succeeds, but logged only once.
+        // The change is retried until it succeeds, but logged only once.
         let is_new = group.pending_change.lock().replace(change.clone()).as_ref() != Some(&change);
         if is_new {
             tracing::info!(group = %group.id, %change, "changing the members of the group");

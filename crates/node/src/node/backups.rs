@@ -61,7 +61,7 @@ impl Node {
         }
         for (group, of_group) in groups {
             let (head, part) = inner.open_part(group, of_group).await?;
-            // Nobody was told yet that a space exists which is still being created.
+            // No client was told yet that a space exists which is still being created.
             let is_needed =
                 |space: &SpaceRecord| !only.is_empty() || space.state == SpaceState::Active || space.made_for.is_some();
             if spaces.iter().any(|space| head.missing.contains(&space.space) && is_needed(space)) {
@@ -82,7 +82,7 @@ impl Inner {
     /// Opens the part of a group, on this node if possible. Otherwise, asks one member after the other.
     async fn open_part(&self, id: GroupId, chosen: BTreeSet<SpaceNumber>) -> Result<(PartHead, Part), BackupError> {
         let clock = &self.catalogue.clock;
-        let give_up_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
+        let deadline_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         let mut reason = "the catalogue does not list it".to_owned();
         loop {
             let mut own_disk = None;
@@ -97,7 +97,7 @@ impl Inner {
                 } else if let Some(group) = self.group(id) {
                     match group.open_part(chosen).await {
                         Ok((head, part)) => return Ok((head, Part::Here(part))),
-                        // Each member writes a snapshot of its own, and another disk may have room.
+                        // Each member writes a snapshot of its own, and another disk may have free space.
                         Err(error @ BackupError::Snapshot(SnapshotError::DiskFull(_))) => own_disk = Some(error),
                         Err(error) if group.lags() => own_disk = Some(error),
                         // Every node has this group.
@@ -109,7 +109,7 @@ impl Inner {
             if let Some(error) = own_disk {
                 return Err(error);
             }
-            if clock.monotonic_ms() >= give_up_ms || self.catalogue.is_stopping() {
+            if clock.monotonic_ms() >= deadline_ms || self.catalogue.is_stopping() {
                 return Err(BackupError::Group { group: id, reason });
             }
             self.tasks.sleep(PAUSE).await;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  leader: entry `Digest` ──► each replica hashes its state at this entry, in steps ──► leader: collects and compares
-//!                                                                                       └─► whoever differs from a majority stops
+//!                                                                                       └─► a replica that differs from a majority stops
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,7 @@ use crate::write::caller::Caller;
 use crate::{GroupId, NodeId};
 
 /// How often a node looks for groups whose check is due, in ms.
-pub(super) const DIGEST_LOOK_MS: u64 = 500;
+pub(super) const DIGEST_CHECK_MS: u64 = 500;
 /// The pause after a check is at least this many times as long as the digest took. So digests take at most 2% of a core.
 const PAUSE_PER_DIGEST: u64 = 50;
 /// How often the leader looks at its own digest, in ms.
@@ -82,7 +82,7 @@ impl Inner {
             let mut last = self.digest_checks.groups.lock().entry(group.id).or_insert(first).clone();
             // A listed group in which nothing has happened may go on sleeping.
             let is_idle = group.id > GroupId::DATA && load(&group.replica.stats.applied_index) == last.equal_at;
-            // On a full disk, the last room of the log is for work that frees space.
+            // On a full disk, the last capacity of the log is for work that frees space.
             if clock.monotonic_ms() < last.due_ms || is_idle || group.log.is_limited() || group.is_cluster_full() {
                 continue;
             }
@@ -98,7 +98,7 @@ impl Inner {
         let before = load(&group.replica.stats.applied_index);
         // This is refused as long as a node of the cluster is too old for it.
         group.propose(command, None, Caller::default()).await.ok()?.outcome().await.ok()?;
-        let began_ms = clock.monotonic_ms();
+        let started_ms = clock.monotonic_ms();
         let index = loop {
             match group.snapshots.last_digest().filter(|own| own.index > before) {
                 Some(own) if own.result != DigestResult::Pending => break own.index,
@@ -106,14 +106,14 @@ impl Inner {
                 _ => clock.sleep(OWN_POLL_MS).await,
             }
         };
-        let took_ms = clock.monotonic_ms() - began_ms;
-        let give_up_ms = clock.monotonic_ms().saturating_add(took_ms + PATIENCE_MS);
+        let took_ms = clock.monotonic_ms() - started_ms;
+        let deadline_ms = clock.monotonic_ms().saturating_add(took_ms + PATIENCE_MS);
         let members = group.consensus.membership();
         let asking = members
             .voters
             .iter()
             .chain(&members.learners)
-            .map(|&node| async move { Some((node, self.digest_of(group, node, index, give_up_ms).await?)) });
+            .map(|&node| async move { Some((node, self.digest_of(group, node, index, deadline_ms).await?)) });
         let digests: BTreeMap<_, _> = join_all(asking).await.into_iter().flatten().collect();
         if digests.len() < 2 {
             return Some(took_ms);
@@ -127,7 +127,7 @@ impl Inner {
         Some(took_ms)
     }
 
-    async fn digest_of(&self, group: &Group, node: NodeId, index: u64, give_up_ms: u64) -> Option<[u8; 32]> {
+    async fn digest_of(&self, group: &Group, node: NodeId, index: u64, deadline_ms: u64) -> Option<[u8; 32]> {
         let clock = &self.catalogue.clock;
         loop {
             let result = if node == self.id {
@@ -140,7 +140,7 @@ impl Inner {
             };
             match result {
                 DigestResult::Done(digest) => return Some(digest),
-                DigestResult::Pending if clock.monotonic_ms() < give_up_ms => clock.sleep(POLL_MS).await,
+                DigestResult::Pending if clock.monotonic_ms() < deadline_ms => clock.sleep(POLL_MS).await,
                 DigestResult::Pending | DigestResult::Skipped => return None,
             }
         }

@@ -1,7 +1,7 @@
 //! Watches the disk of this node. If it is full, broken or slow, others lead, if they can.
 //!
 //! ```text
-//!  every 100 ms: what has the log room for, and is the disk working on the same write for long?
+//!  every 100 ms: what does the log have capacity for, and is the disk working on the same write for long?
 //!        │ not good
 //!        ├──► all other nodes hear it
 //!        ├──► this node does not stand for election, unless most disks are as bad
@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use willow_core::catalogue::NodeState;
 use willow_model::bugs::{self, Bug};
-use willow_storage::log::Room;
+use willow_storage::log::Capacity;
 
 use super::Inner;
 use crate::disk::group_log::SMALL_ENTRY;
@@ -29,20 +29,20 @@ use crate::status::disks::DiskState;
 use crate::{GroupId, NodeId};
 
 /// How often a node looks at its disk, in ms.
-pub(super) const DISK_LOOK_MS: u64 = 100;
-/// While there is no room for a further segment, the node looks this often, in ms.
-const QUICK_LOOK_MS: u64 = 10;
+pub(super) const DISK_CHECK_MS: u64 = 100;
+/// While there is no disk space for a further segment, the node checks this often, in ms.
+const QUICK_CHECK_MS: u64 = 10;
 /// The number of these looks, one after the other.
-const QUICK_LOOKS: u64 = 100;
+const QUICK_CHECKS: u64 = 100;
 /// A disk that works on the same write for this time is slow, in ms.
 const SLOW_MS: u64 = 1_000;
 /// A disk that was slow counts as fast again after this time without a slow write, in ms.
 const FAST_AGAIN_MS: u64 = 10_000;
-/// How often a node repeats that its disk is not good, in ms.
+/// How often a node reports again that its disk is not good, in ms.
 const REPEAT_MS: u64 = 1_000;
 /// How long others believe it without a repetition, in ms.
 const VALID_MS: u64 = 5_000;
-/// The next leader may lack so many entries. It gets them before it leads, and meanwhile, nobody does.
+/// The next leader may lack so many entries. It gets them before it leads, and meanwhile, the group has no leader.
 const CLOSE: u64 = 1_000;
 /// How long another node may take to listen, or to become the leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -87,27 +87,27 @@ impl Watched {
 impl Inner {
     /// See the module.
     pub(super) async fn watch_disk(&self) {
-        for look in 0..QUICK_LOOKS {
-            let (state, is_hanging) = self.look_at_disk();
-            if look.is_multiple_of(DISK_LOOK_MS / QUICK_LOOK_MS) {
+        for look in 0..QUICK_CHECKS {
+            let (state, is_hanging) = self.check_disk();
+            if look.is_multiple_of(DISK_CHECK_MS / QUICK_CHECK_MS) {
                 self.adapt_groups(state, is_hanging).await;
             }
-            if state.room == Room::Enough || self.data.is_stopping() {
+            if state.capacity == Capacity::Enough || self.data.is_stopping() {
                 return;
             }
-            // A busy leader fills the last segments of all others in a moment. It must hear in time how much room they have left.
-            self.tasks.sleep(Duration::from_millis(QUICK_LOOK_MS)).await;
+            // A busy leader fills the last segments of all others in a moment. It must hear in time how much disk space they have left.
+            self.tasks.sleep(Duration::from_millis(QUICK_CHECK_MS)).await;
         }
     }
 
     /// Notes how well this node can write, and tells the others. Also returns whether a write hangs.
-    fn look_at_disk(&self) -> (DiskState, bool) {
+    fn check_disk(&self) -> (DiskState, bool) {
         let now_ms = self.catalogue.clock.monotonic_ms();
-        let ((room, _), batch) = (self.log.room(SMALL_ENTRY), self.log.unfinished_batch());
+        let ((capacity, _), batch) = (self.log.capacity(SMALL_ENTRY), self.log.unfinished_batch());
         let (state, is_hanging) = {
             let mut watched = self.disk_watch.0.lock();
             let is_hanging = watched.is_hanging(batch, now_ms);
-            (DiskState { room, is_fast: now_ms >= watched.slow_until_ms }, is_hanging)
+            (DiskState { capacity, is_fast: now_ms >= watched.slow_until_ms }, is_hanging)
         };
         self.peers.disks.set(self.id, state, u64::MAX);
         self.tell_others(state, now_ms);
@@ -144,7 +144,7 @@ impl Inner {
             self.records().into_iter().filter(|node| node.state == NodeState::Active && node.node != self.id.0);
         for node in others {
             let (peers, tasks) = (Arc::clone(&self.peers), Arc::clone(&self.tasks));
-            let call = Call::Disk { room: state.room as u8, is_fast: state.is_fast };
+            let call = Call::Disk { room: state.capacity as u8, is_fast: state.is_fast };
             drop(tasks.spawn(Box::pin(async move {
                 // If this is lost, the next one comes soon.
                 let told = peers.call_within(ANSWER_TIMEOUT, NodeId(node.node), GroupId::DATA, Lane::Urgent, call);
@@ -154,11 +154,11 @@ impl Inner {
     }
 
     /// Another node has told how well it can write.
-    pub(super) fn note_disk(&self, node: NodeId, room: u8, is_fast: bool) {
-        let rooms = [Room::Nothing, Room::Freeing, Room::Upkeep, Room::LastSegment];
-        let room = rooms.into_iter().find(|known| *known as u8 == room).unwrap_or(Room::Enough);
+    pub(super) fn note_disk(&self, node: NodeId, capacity: u8, is_fast: bool) {
+        let capacities = [Capacity::Nothing, Capacity::Freeing, Capacity::Upkeep, Capacity::LastSegment];
+        let capacity = capacities.into_iter().find(|known| *known as u8 == capacity).unwrap_or(Capacity::Enough);
         let until_ms = self.catalogue.clock.monotonic_ms().saturating_add(VALID_MS);
-        self.peers.disks.set(node, DiskState { room, is_fast }, until_ms);
+        self.peers.disks.set(node, DiskState { capacity, is_fast }, until_ms);
     }
 
     /// Hands over the leadership to the voter that can write best, if it can write better than this node.

@@ -297,7 +297,7 @@ impl Inner {
     }
 }
 
-/// The node that led the space until now asks for the votes of the others, so that nobody has to wait for a timeout.
+/// The node that led the space until now asks for the votes of the others, so that the election does not wait for a timeout.
 async fn win_election(group: Arc<Group>) {
     let asking = async {
         while group.leader.get() == Leader::Unknown {

@@ -26,7 +26,7 @@ impl Inner {
         self.raise_log_version_of(&self.data).await;
     }
 
-    /// Proposes the first commands of a group. Nobody could follow an older version of its log, so it begins with the newest one.
+    /// Proposes the first commands of a group. No node could follow an older version of its log, so it begins with the newest one.
     pub(super) async fn initialize(&self, group: &Arc<Group>) -> Result<(), ProposeError> {
         if group.id == GroupId::CATALOGUE {
             // No other node has joined yet.
@@ -37,7 +37,7 @@ impl Inner {
         group.initialize(self.peers.cluster()).await
     }
 
-    /// Raises the versions before anybody uses this node, unless the cluster has other nodes. A backup, or a data directory of an
+    /// Raises the versions before any client uses this node, unless the cluster has other nodes. A backup, or a data directory of an
     /// older build, can have an older version.
     pub(super) async fn raise_log_versions_of_single_node(&self) {
         if self.records().iter().all(|record| record.node == self.id.0) && !self.data.log.is_limited() {
@@ -90,7 +90,7 @@ mod tests {
         })
     }
 
-    /// Otherwise, whoever uses a new server at once would get the old rules, or would have to wait.
+    /// Otherwise, a client that uses a new server at once would get the old rules, or would have to wait.
     #[test]
     fn a_new_cluster_has_the_newest_version_when_it_is_ready() {
         SimRuntime::with_seed(1).block_on(async {

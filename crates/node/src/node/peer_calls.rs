@@ -24,7 +24,7 @@ impl Inner {
             Call::Join { identity, facts } => return Ok(Answer::Joined(self.add_node(identity, facts).await)),
             _ => {}
         }
-        // A node that looks for the members of its cluster may ask anybody.
+        // A node that looks for the members of its cluster may ask any node.
         let is_for_any = to == 0 && matches!(call, Call::Addresses(_));
         if is_for_any && cluster != self.peers.cluster() {
             return Err(Refused::OtherCluster(self.peers.cluster()));
@@ -62,12 +62,12 @@ impl Inner {
             _ if self.has_diverged() => return Err(Refused::NotRunning),
             Call::Sleep(groups) => return Ok(Answer::Groups(self.sleep(from, &groups))),
             Call::StillLeads(groups) => return Ok(Answer::Groups(self.still_leads(&groups))),
-            Call::Disk { room, is_fast } => {
-                self.note_disk(NodeId(from), room, is_fast);
+            Call::Disk { room: capacity, is_fast } => {
+                self.note_disk(NodeId(from), capacity, is_fast);
                 return Ok(Answer::Noted);
             }
             Call::Addresses(claims) => {
-                // A node that has just failed calls nobody.
+                // A node that has just failed calls no peer.
                 if self.peers.why_unreached(NodeId(from)).is_some() {
                     self.seen.is_lost(NodeId(from), self.catalogue.clock.monotonic_ms());
                 }

@@ -1,11 +1,11 @@
 //! Brings a space of a backup back into the cluster that runs.
 //!
 //! ```text
-//!  catalogue     a new group, only on this node ─► the space, which nobody can use yet ─────────────────► it can be used
+//!  catalogue     a new group, only on this node ─► the space, which is not usable yet ──────────────────► it can be used
 //!  this node     checks the backup                  reads it ─► first snapshot of the group ─► leads it
 //!  other nodes                                                        get the group from this one ─► vote ─┘
 //! ```
-//! The space has a group of its own. So its size delays nobody else, neither while it is read nor while it is copied.
+//! The space has a group of its own. So its size delays no other space, neither while it is read nor while it is copied.
 //!
 //! Before the last step, nothing can be seen of it. If this node stops before that, it removes what is there when it is back.
 
@@ -19,7 +19,7 @@ use willow_core::Machine;
 use willow_core::catalogue::{CreateGroup, GroupCommand, GroupOrigin, GroupRecord, GroupState, NodeState};
 use willow_core::space_list::{self, SpaceRecord};
 use willow_model::Revision;
-use willow_storage::log::Room;
+use willow_storage::log::Capacity;
 
 use super::isolate::FoundingGroup;
 use super::{Inner, Node};
@@ -50,7 +50,7 @@ impl Drop for Mark<'_> {
 
 impl Node {
     /// Brings the space `from` of a backup back, as a space with the name `name`, which must be free. This returns when
-    /// everybody can use it. It has a Raft group of its own.
+    /// clients can use it. It has a Raft group of its own.
     ///
     /// Its fencing tokens are greater than all that were ever given out in a space of this cluster or of the backup. Leases
     /// of the backup go on until they end.
@@ -103,8 +103,8 @@ impl Node {
         let now_ms = inner.catalogue.clock.monotonic_ms();
         let nodes = inner.group_record(group)?.nodes.into_iter().map(NodeId);
         let late =
-            nodes.filter(|node| !voters.contains(node)).map(|node| match inner.peers.disks.of(node, now_ms).room {
-                Room::Enough => format!("node {node} does not have all data of the space yet"),
+            nodes.filter(|node| !voters.contains(node)).map(|node| match inner.peers.disks.of(node, now_ms).capacity {
+                Capacity::Enough => format!("node {node} does not have all data of the space yet"),
                 _ => format!("node {node} does not have enough free disk for the space"),
             });
         Some(late.collect::<Vec<_>>().join("; ")).filter(|late| !late.is_empty())
@@ -174,12 +174,12 @@ impl Inner {
 
     /// Waits until the group has got this far.
     async fn until(&self, group: GroupId, is_so: impl Fn() -> bool) -> Result<(), RestoreSpaceError> {
-        let give_up_ms = self.catalogue.clock.monotonic_ms().saturating_add(PATIENCE_MS);
+        let deadline_ms = self.catalogue.clock.monotonic_ms().saturating_add(PATIENCE_MS);
         while !is_so() {
             if self.group_record(group).is_some_and(|record| record.state == GroupState::Removed) {
                 return Err(RestoreSpaceError::Deleted);
             }
-            if self.catalogue.clock.monotonic_ms() >= give_up_ms || self.catalogue.is_stopping() {
+            if self.catalogue.clock.monotonic_ms() >= deadline_ms || self.catalogue.is_stopping() {
                 return Err(RestoreSpaceError::Slow);
             }
             self.tasks.sleep(PAUSE).await;

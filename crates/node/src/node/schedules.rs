@@ -13,7 +13,7 @@ use crate::timetable::Calendar;
 use crate::write::caller::Caller;
 
 /// How often a leader looks for due items, in ms.
-pub(super) const LOOK_MS: u64 = 500;
+pub(super) const CHECK_MS: u64 = 500;
 /// Due items that are added in one step.
 const AT_ONCE: usize = 100;
 /// A due time that is later than this was missed, in ms. Elections and restarts take less.

@@ -100,7 +100,7 @@ impl Node {
         })
     }
 
-    /// Like [`Node::delete_space`], but also works if the nodes of the space are lost, so that nobody can remove it there. If
+    /// Like [`Node::delete_space`], but also works if the nodes of the space are lost, so that it cannot be removed there. If
     /// one of them comes back, it deletes what it has.
     ///
     /// If these nodes work, and only cannot be reached, they may serve callers of the deleted space until they hear of this.
@@ -127,7 +127,7 @@ impl Node {
 }
 
 impl Inner {
-    /// Nobody knows the last revision of the space. So those of new spaces begin far above.
+    /// The last revision of the space is unknown. So those of new spaces start far above.
     async fn forget_lost_space(&self, record: &SpaceRecord) -> Result<(), ProposeError> {
         tracing::warn!(
             space = &*record.name,
@@ -242,7 +242,7 @@ impl Inner {
         }
     }
 
-    /// Spaces that the data still has, although they were deleted. A late repeat of `AddSpace` can bring one back. `listed`
+    /// Spaces that the data still has, although they were deleted. A late retry of `AddSpace` can bring one back. `listed`
     /// is the number of spaces that it should have.
     fn forgotten_spaces(&self, listed: usize) -> Vec<SpaceNumber> {
         let spaces: BTreeSet<SpaceNumber> = self.data.replica.blocking_read(|state| {

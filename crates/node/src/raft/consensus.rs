@@ -104,7 +104,7 @@ impl Membership {
     }
 }
 
-/// A change of the members. Each one is safe at any time, and can be repeated.
+/// A change of the members. Each one is safe at any time, and can be retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberChange {
     AddLearner(NodeId, String),

@@ -1,7 +1,7 @@
 //! Finds out whether this node can write, before it stands for election.
 //!
 //! An idle node does not know that its disk is broken. If it stood for election, it could not save its own vote, and would
-//! keep the others from electing somebody else.
+//! keep the others from electing another node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use crate::disk::group_log::{GroupLog, key};
 use crate::runtime::clock::Clock;
 use crate::runtime::tasks::{Tasks, timeout};
 
-/// How long a node waits for its disk. The others elect somebody else meanwhile.
+/// How long a node waits for its disk. The others elect another node meanwhile.
 const DISK_TIMEOUT: Duration = Duration::from_secs(1);
 /// For this time after a write, the disk counts as good, in ms. So a slow disk delays an election only once.
 const VALID_MS: u64 = 5_000;

@@ -14,7 +14,7 @@ use crate::repair::RepairRecord;
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Eligibility {
-    /// The last entry that the member had when it left the group. It votes for nobody who has less.
+    /// The last entry that the member had when it left the group. It votes for no candidate that has less.
     pub(super) last_at_leave: Option<EntryId>,
     state: Mutex<State>,
 }

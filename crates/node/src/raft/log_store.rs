@@ -92,7 +92,7 @@ impl LogStore {
     /// Removes the entries that [`LogStore::remove_until`] has kept, as far as the snapshots allow it now.
     pub(super) fn remove_unneeded(&self) {
         let Some(unneeded) = *self.unneeded.lock() else { return };
-        // A snapshot from the leader may replace the whole log. And on a full disk, room is worth more than a fallback.
+        // A snapshot from the leader may replace the whole log. And on a full disk, free space is worth more than a fallback.
         let keeps_fallback = self.log.term(unneeded.index) == Some(unneeded.term)
             && !self.log.is_limited()
             && !bugs::is_on(Bug::PurgedPastOlderSnapshot);

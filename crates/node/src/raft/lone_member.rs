@@ -1,6 +1,6 @@
 //! Implements [`Consensus`] for a node that runs alone.
 //!
-//! Nobody else has to agree, so an entry is committed as soon as it is on the disk of this node. A small batch goes from
+//! No other node has to agree, so an entry is committed as soon as it is on the disk of this node. A small batch goes from
 //! the caller to the disk and to the machine on one thread. The consensus library would need several tasks for this.
 //!
 //! The log is the same as that of a cluster. So a node can run alone today, and in a cluster after its next start.
@@ -375,7 +375,7 @@ impl Consensus for LoneMember {
 const RUNS_ALONE: &str = "this node runs alone";
 const NO_DATA: &str = "this node has no data of the group, and runs alone, so no other node can send it";
 
-/// The answer to other nodes. There are none, so nobody gets it.
+/// The answer to other nodes. There are none, so it is never sent.
 fn refuse<T: Send + 'static>() -> BoxFuture<'static, Result<T, Refused>> {
     Box::pin(std::future::ready(Err(Refused::Failed(RUNS_ALONE.to_owned()))))
 }

@@ -158,7 +158,7 @@ impl MemberConnection {
             *known = Acknowledged { term, ..Acknowledged::default() };
         }
         match appended {
-            // A heartbeat is no proof that the entries are on the disk of the member.
+            // A heartbeat does not prove that the entries are on the disk of the member.
             Appended::All | Appended::UpTo(_) if self.lane != Lane::Log => {}
             Appended::All => known.index = known.index.max(previous.saturating_add(sent)),
             Appended::UpTo(Some(last)) => known.index = known.index.max(last.index),

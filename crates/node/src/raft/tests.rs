@@ -11,7 +11,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, RaftLogReader, StorageError};
 use willow_core::Batch;
-use willow_storage::log::{Log, Options, Room};
+use willow_storage::log::{Capacity, Log, Options};
 use willow_storage::snapshot::SnapshotOptions;
 use willow_storage::vfs::FaultVfs;
 
@@ -38,7 +38,7 @@ impl LogEvents for NoEvents {
         panic!("{why}");
     }
 
-    fn log_limited(&self, _room: Room, why: Unavailable) {
+    fn log_limited(&self, _capacity: Capacity, why: Unavailable) {
         panic!("{why}");
     }
 

@@ -94,14 +94,14 @@ fn write_log(config: &Config, groups: BTreeMap<GroupId, SalvagedGroup>) -> Resul
         let head = snapshots::newest_snapshot(config, id)?.map(|reader| record::decode::<SnapshotHead>(reader.meta()));
         let mut records = group.into_records(id, head.transpose()?.and_then(|head| head.last))?.into_iter().peekable();
         while records.peek().is_some() {
-            let mut room = config.log.max_batch_bytes;
-            let mut has_room = |record: &Record| {
+            let mut capacity = config.log.max_batch_bytes;
+            let mut has_capacity = |record: &Record| {
                 let bytes = if let Record::Entry { payload, .. } = record { payload.len() as u64 } else { 0 };
-                let had_room = room > 0;
-                room = room.saturating_sub(bytes);
-                had_room
+                let had_capacity = capacity > 0;
+                capacity = capacity.saturating_sub(bytes);
+                had_capacity
             };
-            log.append(std::iter::from_fn(|| records.next_if(&mut has_room)).collect()).map_err(failed)?;
+            log.append(std::iter::from_fn(|| records.next_if(&mut has_capacity)).collect()).map_err(failed)?;
         }
     }
     log.close();

@@ -14,7 +14,7 @@ use crate::testing::commands::{holds, take_lock};
 use crate::testing::{Cluster, Computer, Network, catches, sleep_ms, until, within};
 use crate::{Config, GroupId, Health, Node, NodeId, ReadError, Start, StartError, Unavailable};
 
-/// The places of the nodes: one leads both groups, one gets a damaged disk, and one lags.
+/// The positions of the nodes: one leads both groups, one gets a damaged disk, and one lags.
 const LEADER: usize = 0;
 const DAMAGED: usize = 1;
 const LAGGING: usize = 2;

@@ -40,7 +40,7 @@ pub trait Clock: Debug + Send + Sync + 'static {
     /// The wall clock, in ms since the Unix epoch. It may be wrong, and may be changed at any time.
     fn now_ms(&self) -> u64;
 
-    /// The time since some moment, in ms. It never goes back, and nobody can change it. Time in which the computer slept counts,
+    /// The time since some moment, in ms. It never goes back, and it cannot be set. Time in which the computer slept counts,
     /// because the leases of others go on.
     fn monotonic_ms(&self) -> u64;
 
@@ -125,7 +125,7 @@ impl Clock for ManualClock {
 /// last a little longer, but never shorter, even if the new leader's wall clock is wrong. Without a leader, the time
 /// stands still. A leader lets it run slightly faster until it reaches its wall clock.
 ///
-/// Nobody needs a steady time for the calendar. Schedules and signed tokens go by the wall clock.
+/// The calendar does not need a steady time. Schedules and signed tokens go by the wall clock.
 ///
 /// If this node is the only voter of a group, the time does not stand still while the node is down. After a restart, the
 /// clocks of the computer say how much has passed: see [`Offset`].

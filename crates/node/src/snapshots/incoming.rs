@@ -24,7 +24,7 @@ use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::Replica;
 use crate::runtime::clock::{Entropy, unique_number};
 
-/// A transfer is given up if it has been idle for this long, in ms.
+/// A transfer is aborted if it has been idle for this long, in ms.
 const IDLE_MS: u64 = 60_000;
 
 /// The snapshots that are on their way.
@@ -65,7 +65,7 @@ pub(crate) struct ReceivedSnapshot {
 }
 
 impl Snapshots {
-    /// Starts a transfer from the leader, and returns its id. An earlier transfer is given up. Blocks the thread. The
+    /// Starts a transfer from the leader, and returns its id. An earlier transfer is aborted. Blocks the thread. The
     /// caller must hold [`Snapshots::lock`].
     pub(crate) fn start_receiving(&self, head: &[u8], now_ms: u64) -> Result<u64, SnapshotError> {
         let parsed: SnapshotHead = record::decode(head).map_err(failed)?;
@@ -133,7 +133,7 @@ impl Snapshots {
             false => info.id,
         };
         self.restore(id, replica)?;
-        // This comes last, because whoever sees the newest snapshot expects that the state includes it.
+        // This comes last, because a task that sees the newest snapshot expects that the state includes it.
         self.set_latest(SnapshotInfo { id: info.id, head });
         self.stats.snapshot_bytes.store(info.bytes, Ordering::Relaxed);
         tracing::info!(group = %self.group, bytes = info.bytes, "installed a snapshot from the leader");

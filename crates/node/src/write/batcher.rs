@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use willow_core::{Batch, Command, Envelope, LogVersion};
-use willow_storage::log::Room;
+use willow_storage::log::Capacity;
 
 use super::caller::Caller;
 use super::command_answer::AnswerSender;
@@ -67,8 +67,8 @@ impl BatchBuilder {
         Self { envelopes, encoded, callers: Vec::with_capacity(commands), work: 0 }
     }
 
-    /// A batch always has room for one command, even a large one.
-    fn has_room(&self, command: &EncodedCommand, limits: &BatchLimits) -> bool {
+    /// A batch always has capacity for one command, even a large one.
+    fn has_capacity(&self, command: &EncodedCommand, limits: &BatchLimits) -> bool {
         let fits = self.envelopes.len() < limits.batch_commands && self.work + command.work() <= limits.batch_work;
         fits || self.envelopes.is_empty()
     }
@@ -80,10 +80,10 @@ impl BatchBuilder {
         self.callers.push(caller);
     }
 
-    /// The room that the log must have for all commands. An empty batch only lets time pass.
-    pub(crate) fn needs(&self) -> Room {
+    /// The capacity that the log must have for all commands. An empty batch only lets time pass.
+    pub(crate) fn needs(&self) -> Capacity {
         let needs = self.envelopes.iter().map(|envelope| encoded_command::needs(&envelope.command));
-        needs.max().unwrap_or(Room::Upkeep)
+        needs.max().unwrap_or(Capacity::Upkeep)
     }
 
     /// A batch that reports callers that are gone.
@@ -150,12 +150,12 @@ enum Admission {
 pub(crate) struct Batcher {
     limits: BatchLimits,
     admission: Admission,
-    /// What the log of this node has room for.
-    log_room: Room,
-    /// What the logs of most members have room for.
-    cluster_room: Room,
-    /// The answer to commands that need more room.
-    no_room: ProposeError,
+    /// The work that the log of this node has capacity for.
+    log_capacity: Capacity,
+    /// What the logs of most members have capacity for.
+    cluster_capacity: Capacity,
+    /// The answer to commands that need more capacity.
+    no_capacity: ProposeError,
     /// Only the leader proposes batches.
     is_leading: bool,
     commands: FairQueue,
@@ -180,9 +180,9 @@ impl Batcher {
         Self {
             limits,
             admission: Admission::Open,
-            log_room: Room::Enough,
-            cluster_room: Room::Enough,
-            no_room: ProposeError::Unavailable(Unavailable::DiskFull),
+            log_capacity: Capacity::Enough,
+            cluster_capacity: Capacity::Enough,
+            no_capacity: ProposeError::Unavailable(Unavailable::DiskFull),
             is_leading: true,
             commands: FairQueue::new(limits.batch_commands.min(limits.batch_work)),
             gone_callers: VecDeque::new(),
@@ -212,11 +212,11 @@ impl Batcher {
 
     /// Whether this node cannot propose anything now.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.is_stalled() || !self.is_leading || self.room() == Room::Nothing
+        self.is_stalled() || !self.is_leading || self.capacity() == Capacity::Nothing
     }
 
-    fn room(&self) -> Room {
-        self.log_room.min(self.cluster_room)
+    fn capacity(&self) -> Capacity {
+        self.log_capacity.min(self.cluster_capacity)
     }
 
     /// Adds a command. Returns the callers that are refused because of this: the caller of this command, or those that
@@ -226,8 +226,8 @@ impl Batcher {
         let refusal = match &self.admission {
             Admission::Refusing(error) | Admission::Stalled(error) => Some(error.clone()),
             Admission::Open if !self.is_leading => Some(ProposeError::NotLeader { leader: None }),
-            Admission::Open if self.room() < Room::LastSegment && command.needs() > self.room() => {
-                Some(self.no_room.clone())
+            Admission::Open if self.capacity() < Capacity::LastSegment && command.needs() > self.capacity() => {
+                Some(self.no_capacity.clone())
             }
             Admission::Open => None,
         };
@@ -244,7 +244,7 @@ impl Batcher {
         failed
     }
 
-    /// There is always room for one command, even a large one.
+    /// There is always capacity for one command, even a large one.
     fn is_full(&self) -> bool {
         let BatchLimits { queue_commands, queue_bytes, .. } = self.limits;
         self.commands.len() > 1 && (self.commands.len() > queue_commands || self.commands.bytes() > queue_bytes)
@@ -263,9 +263,9 @@ impl Batcher {
     /// Whether a batch can be proposed now.
     pub(crate) fn is_ready(&self) -> bool {
         let may_start = |command: &EncodedCommand| !(command.is_long_write() && self.has_long_write());
-        let room = self.room();
-        let is_needed = self.is_tick_requested && room >= Room::Upkeep
-            || !self.gone_callers.is_empty() && room >= Room::Freeing
+        let capacity = self.capacity();
+        let is_needed = self.is_tick_requested && capacity >= Capacity::Upkeep
+            || !self.gone_callers.is_empty() && capacity >= Capacity::Freeing
             || self.commands.has_next(may_start);
         is_needed
             && self.claimed_by.is_none()
@@ -281,7 +281,7 @@ impl Batcher {
 
     /// Reserves the next batch for the thread that has just added a command, if nothing else is on its way. Every caller asks for this.
     /// Further commands of this thread join the batch. If they are too much work, or if another thread adds one, the claim ends, and
-    /// the proposing task takes them all. So nobody waits for a thread that may be busy with long calls.
+    /// the proposing task takes them all. So no caller waits for a thread that may be busy with long calls.
     pub(crate) fn claim(&mut self, thread: ThreadId) -> bool {
         if self.claimed_by == Some(thread) && self.commands.work() <= CLAIMED_WORK {
             return false;
@@ -311,15 +311,14 @@ impl Batcher {
         let mut builder = BatchBuilder::with_capacity(self.commands.len().min(self.limits.batch_commands));
         let has_long_write = self.has_long_write();
         let mut is_long_write = false;
-        while let Some(next) = self
-            .commands
-            .next_if(|command| builder.has_room(command, &self.limits) && !(has_long_write && command.is_long_write()))
-        {
+        while let Some(next) = self.commands.next_if(|command| {
+            builder.has_capacity(command, &self.limits) && !(has_long_write && command.is_long_write())
+        }) {
             is_long_write |= next.command.is_long_write();
             builder.push(next.command, Some(next.answer));
         }
-        let room = self.limits.batch_commands.saturating_sub(builder.envelopes.len());
-        let count = room.max(self.limits.batch_commands / 2).min(self.gone_callers.len());
+        let capacity = self.limits.batch_commands.saturating_sub(builder.envelopes.len());
+        let count = capacity.max(self.limits.batch_commands / 2).min(self.gone_callers.len());
         let gone_callers: Vec<GoneCaller> = self.gone_callers.drain(..count).collect();
         if !gone_callers.is_empty() {
             // They come first, so that the other commands can get what they leave behind.
@@ -361,7 +360,7 @@ impl Batcher {
             _ => None,
         };
         if let Some(error) = refusal {
-            self.repeat_gone_callers(id);
+            self.resend_gone_callers(id);
             self.finish(id);
             return Err(error);
         }
@@ -371,15 +370,15 @@ impl Batcher {
         Ok(())
     }
 
-    /// The log has no room for a batch. Returns the error for its callers.
+    /// The log has no capacity for a batch. Returns the error for its callers.
     pub(crate) fn give_up(&mut self, id: BatchId) -> ProposeError {
-        self.repeat_gone_callers(id);
+        self.resend_gone_callers(id);
         self.finish(id);
-        self.no_room.clone()
+        self.no_capacity.clone()
     }
 
     /// The outcome of a batch is unknown. So the gone callers in it will be reported again.
-    pub(crate) fn repeat_gone_callers(&mut self, id: BatchId) {
+    pub(crate) fn resend_gone_callers(&mut self, id: BatchId) {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.id == id) {
             self.unconfirmed_gone_callers.append(&mut batch.gone_callers);
         }
@@ -410,23 +409,23 @@ impl Batcher {
         failed
     }
 
-    /// The log has room only for some work. Commands that need more are refused, and had no effect.
-    pub(crate) fn limit(&mut self, room: Room, refusal: ProposeError) -> FailedCallers {
-        (self.log_room, self.no_room) = (room, refusal);
+    /// The log has capacity only for some work. Commands that need more are refused, and had no effect.
+    pub(crate) fn limit(&mut self, capacity: Capacity, refusal: ProposeError) -> FailedCallers {
+        (self.log_capacity, self.no_capacity) = (capacity, refusal);
         self.refuse_what_needs_more()
     }
 
-    /// Most members have room for this. With more, their logs would be full, and nothing could be committed.
-    pub(crate) fn limit_cluster(&mut self, room: Room) -> FailedCallers {
-        let is_same = std::mem::replace(&mut self.cluster_room, room) == room;
+    /// Most members have capacity for this. With more, their logs would be full, and nothing could be committed.
+    pub(crate) fn limit_cluster(&mut self, capacity: Capacity) -> FailedCallers {
+        let is_same = std::mem::replace(&mut self.cluster_capacity, capacity) == capacity;
         if is_same { FailedCallers::default() } else { self.refuse_what_needs_more() }
     }
 
     fn refuse_what_needs_more(&mut self) -> FailedCallers {
-        let (room, mut failed) = (self.room(), FailedCallers::default());
-        if room < Room::LastSegment {
-            let refused = self.commands.remove_all(|command| command.needs() > room);
-            refused.into_iter().for_each(|caller| failed.add(caller, self.no_room.clone()));
+        let (capacity, mut failed) = (self.capacity(), FailedCallers::default());
+        if capacity < Capacity::LastSegment {
+            let refused = self.commands.remove_all(|command| command.needs() > capacity);
+            refused.into_iter().for_each(|caller| failed.add(caller, self.no_capacity.clone()));
         }
         failed
     }
@@ -465,7 +464,7 @@ impl Batcher {
 
     /// The log can be written again.
     pub(crate) fn resume(&mut self) {
-        self.log_room = Room::Enough;
+        self.log_capacity = Capacity::Enough;
         if self.is_stalled() {
             self.admission = Admission::Open;
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use willow_core::{Command, Envelope, LogVersion, Refusal, Request, SpaceNumber};
 use willow_model::bugs::{self, Bug};
-use willow_storage::log::Room;
+use willow_storage::log::Capacity;
 
 use crate::ProposeError;
 use crate::config::COMMAND_BYTES;
@@ -26,7 +26,7 @@ pub(crate) struct EncodedCommand {
 }
 
 impl EncodedCommand {
-    /// Encodes a command for a log of this version. It is refused if such a log has no place for the value of a new field.
+    /// Encodes a command for a log of this version. It is refused if such a log cannot represent the value of a new field.
     pub(crate) fn new(envelope: Envelope, version: LogVersion) -> Result<Self, ProposeError> {
         let envelope = Box::new(envelope);
         let (bytes, since) = record::encode_envelope(version.layout(), &envelope).map_err(encoding_error)?;
@@ -75,7 +75,7 @@ impl EncodedCommand {
     }
 
     /// See [`needs`].
-    pub(crate) fn needs(&self) -> Room {
+    pub(crate) fn needs(&self) -> Capacity {
         needs(&self.envelope.command)
     }
 
@@ -101,14 +101,14 @@ impl EncodedCommand {
     }
 }
 
-/// The room that the log must have for a command. So on a full disk, people can still make room.
-pub(crate) fn needs(command: &Command) -> Room {
+/// The capacity that the log must have for a command. So on a full disk, operators can still free space.
+pub(crate) fn needs(command: &Command) -> Capacity {
     if command.stores_more() {
-        Room::LastSegment
+        Capacity::LastSegment
     } else if command.frees_space() && !bugs::is_on(Bug::FullDiskRefusesAll) {
-        Room::Freeing
+        Capacity::Freeing
     } else {
-        Room::Upkeep
+        Capacity::Upkeep
     }
 }
 

@@ -1,4 +1,4 @@
-//! Commands that wait for a place in a log entry. Callers take turns, so that one of them cannot delay the others.
+//! Commands that wait for a slot in a log entry. Callers take turns, so that one of them cannot delay the others.
 //!
 //! ```text
 //!          by size          callers take turns                         the class that has had the least work goes first
@@ -32,7 +32,7 @@ const CREDIT_WORK: u64 = 1000;
 /// What each command costs its class in addition to its work.
 const COMMAND_COST: u64 = 8;
 
-/// A command that waits for a place in a batch.
+/// A command that waits for a slot in a batch.
 #[derive(Debug)]
 pub(crate) struct QueuedCommand {
     pub(crate) command: EncodedCommand,
@@ -73,7 +73,7 @@ struct SizeClass {
 /// The commands of one user. There is at least one.
 #[derive(Debug, Default)]
 struct UserCommands {
-    /// Its place in [`SizeClass::order`].
+    /// Its position in [`SizeClass::order`].
     next: (u64, u64),
     /// By turn, then in the order in which they came.
     commands: BTreeMap<(u64, u64), QueuedCommand>,
@@ -188,7 +188,7 @@ impl SizeClass {
 }
 
 impl FairQueue {
-    /// An entry of the log has room for at least `fits` commands, and as much work.
+    /// An entry of the log has capacity for at least `fits` commands, and as much work.
     pub(crate) fn new(fits: usize) -> Self {
         Self { fits, ..Self::default() }
     }

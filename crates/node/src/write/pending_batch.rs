@@ -15,7 +15,7 @@ use crate::record::{self, RecordError};
 /// On the node that made the batch, the proposer, the log and the machine share it, so that nothing has to be decoded
 /// before it is applied. A proposal that was read from disk or came from another node has only the bytes, and no callers.
 ///
-/// If the log cannot answer, the proposer tells the callers. Whoever takes the callers first answers them, so each caller
+/// If the log cannot answer, the proposer tells the callers. The side that takes the callers first answers them, so each caller
 /// gets one answer.
 #[derive(Clone)]
 pub(crate) struct Proposal(Arc<Inner>);

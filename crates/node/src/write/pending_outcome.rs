@@ -48,13 +48,13 @@ impl Proposed {
 pub struct PendingOutcome {
     pub(crate) outcome: BoxFuture<'static, Result<(Outcome, Receipt), ProposeError>>,
     pub(crate) tasks: Arc<dyn Tasks>,
-    /// Tells the command that its caller repeats the request by itself.
+    /// Tells the command that its caller retries the request by itself.
     pub(crate) is_left: Arc<AtomicBool>,
 }
 
 impl PendingOutcome {
-    /// Waits for the outcome, but not longer than `patience`. After that, this returns `None`, and the caller can repeat its
-    /// request. Until it does, but only for [`CALLER_AWAY_MS`], it keeps its place in line and whatever it is granted.
+    /// Waits for the outcome, but not longer than `patience`. After that, this returns `None`, and the caller can retry its
+    /// request. Until it does, but only for [`CALLER_AWAY_MS`], it keeps its position in the wait queue and whatever it is granted.
     pub async fn within(mut self, patience: Duration) -> Option<Result<(Outcome, Receipt), ProposeError>> {
         let tasks = Arc::clone(&self.tasks);
         if let Some(outcome) = timeout(tasks.as_ref(), patience, &mut self).await {

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use willow_storage::log::Room;
+use willow_storage::log::Capacity;
 
 use super::batcher::{BatchId, BatchLimits, Batcher};
 use super::caller::Caller;
@@ -130,12 +130,12 @@ impl Proposer {
         changed
     }
 
-    /// Waits until a batch can be proposed, and returns it. Before each batch, this asks what the log has `room` for, if the
+    /// Waits until a batch can be proposed, and returns it. Before each batch, this asks what the log has `capacity` for, if the
     /// next entry has so many bytes. If it is not enough, [`Proposer::stall`] or [`Proposer::limit`] was called before the
     /// answer.
-    pub(crate) async fn next(&self, mut room: impl FnMut(usize) -> Room) -> (BatchId, Proposal) {
+    pub(crate) async fn next(&self, mut capacity: impl FnMut(usize) -> Capacity) -> (BatchId, Proposal) {
         loop {
-            if let Some(next) = self.try_next(&mut room, false) {
+            if let Some(next) = self.try_next(&mut capacity, false) {
                 return next;
             }
             self.batch_ready.notified().await;
@@ -143,9 +143,9 @@ impl Proposer {
         }
     }
 
-    fn try_next(&self, room: &mut impl FnMut(usize) -> Room, is_only_one: bool) -> Option<(BatchId, Proposal)> {
+    fn try_next(&self, capacity: &mut impl FnMut(usize) -> Capacity, is_only_one: bool) -> Option<(BatchId, Proposal)> {
         loop {
-            if !self.batcher.lock().is_ready() || room(0) == Room::Nothing {
+            if !self.batcher.lock().is_ready() || capacity(0) == Capacity::Nothing {
                 return None;
             }
             let entropy = || self.entropy.draw();
@@ -156,12 +156,12 @@ impl Proposer {
             let needs = builder.needs();
             match builder.build(self.stamp()) {
                 Ok(proposal) => {
-                    // There may be room for a small batch, but not for this one.
-                    let has_room = room(proposal.encoded().len()) >= needs;
+                    // There may be capacity for a small batch, but not for this one.
+                    let has_capacity = capacity(proposal.encoded().len()) >= needs;
                     let attached = {
                         let mut batcher = self.batcher.lock();
                         let attached = batcher.attach_proposal(batch_id, &proposal);
-                        if has_room { attached } else { attached.and_then(|()| Err(batcher.give_up(batch_id))) }
+                        if has_capacity { attached } else { attached.and_then(|()| Err(batcher.give_up(batch_id))) }
                     };
                     match attached {
                         Ok(()) => return Some((batch_id, proposal)),
@@ -188,9 +188,9 @@ impl Proposer {
         *last_stamp_ms
     }
 
-    /// See [`Batcher::repeat_gone_callers`].
-    pub(crate) fn repeat_gone_callers(&self, batch_id: BatchId) {
-        self.batcher.lock().repeat_gone_callers(batch_id);
+    /// See [`Batcher::resend_gone_callers`].
+    pub(crate) fn resend_gone_callers(&self, batch_id: BatchId) {
+        self.batcher.lock().resend_gone_callers(batch_id);
         self.caller_gone.notify_one();
     }
 
@@ -219,13 +219,13 @@ impl Proposer {
     }
 
     /// See [`Batcher::limit`].
-    pub(crate) fn limit(&self, room: Room, refusal: ProposeError) {
-        self.update(|batcher| batcher.limit(room, refusal)).notify();
+    pub(crate) fn limit(&self, capacity: Capacity, refusal: ProposeError) {
+        self.update(|batcher| batcher.limit(capacity, refusal)).notify();
     }
 
     /// See [`Batcher::limit_cluster`].
-    pub(crate) fn limit_cluster(&self, room: Room) {
-        self.update(|batcher| batcher.limit_cluster(room)).notify();
+    pub(crate) fn limit_cluster(&self, capacity: Capacity) {
+        self.update(|batcher| batcher.limit_cluster(capacity)).notify();
     }
 
     /// See [`Batcher::resume`].
@@ -261,11 +261,11 @@ pub(crate) struct ClaimedBatch(Arc<Proposer>);
 
 impl ClaimedBatch {
     /// Returns the batch, with the commands of all callers that are ready now. See [`Proposer::next`].
-    pub(crate) async fn take(self, mut room: impl FnMut(usize) -> Room) -> Option<(BatchId, Proposal)> {
+    pub(crate) async fn take(self, mut capacity: impl FnMut(usize) -> Capacity) -> Option<(BatchId, Proposal)> {
         let_callers_add_commands().await;
         self.0.batcher.lock().end_claim();
         // Only a lone node promises an order.
-        self.0.try_next(&mut room, self.0.clock.is_alone())
+        self.0.try_next(&mut capacity, self.0.clock.is_alone())
     }
 }
 
@@ -282,7 +282,7 @@ async fn let_callers_add_commands() {
 
 impl CallerGoneReporter for Proposer {
     fn report(&self, gone: GoneCaller) {
-        // The only node stops, which sends all callers away. They keep their places until it is back, however long this takes. Then
+        // The only node stops, which sends all callers away. They keep their positions until it is back, however long this takes. Then
         // they get the usual time to come back.
         if self.is_stopping.load(Ordering::Relaxed) && self.clock.is_alone() && !gone.gone.for_good {
             return;
@@ -326,7 +326,7 @@ mod tests {
         for pass_ms in [0, 30, 0, 1] {
             clock.advance(pass_ms);
             proposer.request_tick();
-            let (batch_id, proposal) = proposer.next(|_| Room::Enough).await;
+            let (batch_id, proposal) = proposer.next(|_| Capacity::Enough).await;
             stamps.push(decode_batch(proposal.encoded()).unwrap().time_ms);
             proposer.finished(batch_id);
         }
@@ -338,12 +338,12 @@ mod tests {
         let proposer = proposer();
         proposer.stop_leading(&ProposeError::ShuttingDown);
         proposer.request_tick();
-        assert!(proposer.next(|_| Room::Enough).now_or_never().is_none());
+        assert!(proposer.next(|_| Capacity::Enough).now_or_never().is_none());
         assert!(proposer.take_gone_callers().now_or_never().is_none());
         CallerGoneReporter::report(&proposer, gone_caller());
         assert_eq!(proposer.take_gone_callers().await, [gone_caller()]);
         proposer.start_leading(0);
-        assert!(proposer.next(|_| Room::Enough).now_or_never().is_some(), "the tick is proposed now");
+        assert!(proposer.next(|_| Capacity::Enough).now_or_never().is_some(), "the tick is proposed now");
     }
 
     /// Otherwise, a node that has lost its leadership without knowing it would propose the reports again and again.
@@ -351,15 +351,15 @@ mod tests {
     async fn gone_callers_of_a_failed_batch_are_reported_with_the_next_one_but_not_at_once() {
         let proposer = proposer();
         CallerGoneReporter::report(&proposer, gone_caller());
-        let (batch_id, _proposal) = proposer.next(|_| Room::Enough).await;
-        proposer.repeat_gone_callers(batch_id);
+        let (batch_id, _proposal) = proposer.next(|_| Capacity::Enough).await;
+        proposer.resend_gone_callers(batch_id);
         proposer.finished(batch_id);
-        assert!(proposer.next(|_| Room::Enough).now_or_never().is_none());
+        assert!(proposer.next(|_| Capacity::Enough).now_or_never().is_none());
         proposer.request_tick();
-        let (batch_id, proposal) = proposer.next(|_| Room::Enough).await;
+        let (batch_id, proposal) = proposer.next(|_| Capacity::Enough).await;
         let envelopes = decode_batch(proposal.encoded()).unwrap().envelopes;
         assert_eq!(envelopes.iter().map(|envelope| envelope.space).collect::<Vec<_>>(), [SpaceNumber(3)]);
-        proposer.repeat_gone_callers(batch_id);
+        proposer.resend_gone_callers(batch_id);
         proposer.stop_leading(&ProposeError::ShuttingDown);
         assert_eq!(proposer.take_gone_callers().await, [gone_caller()], "the next leader gets the report");
     }
@@ -382,11 +382,11 @@ mod tests {
             let config = Config { early_batch_work: 0, ..Config::new("unused") };
             let proposer = Proposer::new(&config, Arc::new(LogClock::new(Arc::clone(&config.clock))));
             proposer.request_tick();
-            let (first, _) = proposer.try_next(&mut |_| Room::Enough, is_claimed).unwrap();
+            let (first, _) = proposer.try_next(&mut |_| Capacity::Enough, is_claimed).unwrap();
             proposer.request_tick();
-            assert!(proposer.try_next(&mut |_| Room::Enough, !is_claimed).is_none());
+            assert!(proposer.try_next(&mut |_| Capacity::Enough, !is_claimed).is_none());
             proposer.finished(first);
-            assert!(proposer.try_next(&mut |_| Room::Enough, !is_claimed).is_some());
+            assert!(proposer.try_next(&mut |_| Capacity::Enough, !is_claimed).is_some());
         }
     }
 
@@ -397,7 +397,7 @@ mod tests {
         CallerGoneReporter::report(&proposer, gone_caller());
         let mut drained = std::pin::pin!(proposer.drained());
         assert!(drained.as_mut().now_or_never().is_none());
-        let (batch_id, _proposal) = proposer.next(|_| Room::Enough).await;
+        let (batch_id, _proposal) = proposer.next(|_| Capacity::Enough).await;
         assert!(drained.as_mut().now_or_never().is_none());
         proposer.finished(batch_id);
         drained.await;
@@ -411,10 +411,10 @@ mod tests {
         let mut asked = 0;
         let next = proposer.next(|_| {
             asked += 1;
-            Room::Nothing
+            Capacity::Nothing
         });
         assert!(next.now_or_never().is_none());
         assert!(asked > 0);
-        assert!(proposer.try_next(&mut |_| Room::Enough, false).is_some());
+        assert!(proposer.try_next(&mut |_| Capacity::Enough, false).is_some());
     }
 }

@@ -24,7 +24,7 @@ pub(crate) trait CallerGoneReporter: std::fmt::Debug + Send + Sync {
 ///
 /// If a receipt is dropped before [`Receipt::received`], the log is told that the caller is gone. The machine then takes
 /// back what it granted to this call, unless another call of the same request got the same answer. If the call still
-/// waits and has a `request_id`, its place is kept for some seconds, so that the caller can come back.
+/// waits and has a `request_id`, its position is kept for some seconds, so that the caller can come back.
 #[derive(Default)]
 pub struct Receipt {
     /// The report, until the caller has its answer.

@@ -28,7 +28,7 @@ struct State {
     by_wait: BTreeMap<WaiterId, Vec<WaitingCaller>>,
     /// Distinguishes callers of the same wait.
     next_key: u64,
-    /// The node stops, so nobody may begin to wait.
+    /// The node stops, so no caller may start to wait.
     is_stopping: bool,
 }
 
@@ -43,7 +43,7 @@ impl WaitingCallers {
         self.state.lock().by_wait.values().map(Vec::len).sum()
     }
 
-    /// Adds a caller of `wait`, or returns `None` if the node stops. A wait has several callers if a request is repeated
+    /// Adds a caller of `wait`, or returns `None` if the node stops. A wait has several callers if a request is retried
     /// while its first call still waits.
     pub(crate) fn register(self: &Arc<Self>, wait: WaiterId) -> Option<WaitHandle> {
         let (sender, receiver) = oneshot::channel();

@@ -90,7 +90,7 @@ async fn a_damaged_backup_is_refused_before_anything_is_written() {
     assert!(matches!(again, RestoreError::NotEmpty), "{again}");
 }
 
-/// Whenever the computer crashes, the same command can be repeated.
+/// Whenever the computer crashes, the same command can be retried.
 #[tokio::test]
 async fn an_interrupted_restore_begins_again() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -189,9 +189,9 @@ impl Cluster {
 
 /// Polls `done` until it is true, for up to 50 s of virtual time.
 async fn until(what: &str, mut done: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
+    let started = Instant::now();
     while !done().await {
-        assert!(began.elapsed() < Duration::from_secs(50), "not in time: {what}");
+        assert!(started.elapsed() < Duration::from_secs(50), "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -248,10 +248,10 @@ async fn a_wait_through_a_follower_ends_with_its_grant_and_goes_with_its_caller(
     assert!(is_grant(&waits.await.unwrap().unwrap()));
 }
 
-/// The leader fails. Waiting callers keep their place, everything that was answered is still there, and new tokens are
+/// The leader fails. Waiting callers keep their position, everything that was answered is still there, and new tokens are
 /// greater.
 #[tokio::test(start_paused = true)]
-async fn when_the_leader_dies_nothing_answered_is_lost_and_waiters_keep_their_place() {
+async fn when_the_leader_dies_nothing_answered_is_lost_and_waiters_keep_their_position() {
     let mut cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
     let follower = cluster.nodes[(leader + 1) % 3].clone();
@@ -381,7 +381,7 @@ async fn a_node_that_was_down_for_long_catches_up_by_a_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_leaves_while_the_cluster_serves_and_a_new_one_takes_its_place() {
+async fn a_node_leaves_while_the_cluster_serves_and_a_new_one_replaces_it() {
     let cluster = Cluster::of_three().await;
     let leader = cluster.leader().await;
     let (leaves, stays) = (&cluster.nodes[leader], &cluster.nodes[(leader + 1) % 3]);

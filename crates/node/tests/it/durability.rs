@@ -37,7 +37,7 @@ async fn a_data_directory_belongs_to_one_node() {
 }
 
 /// The node must not start as a new one. Otherwise, revisions would go back, and acknowledged data would be lost
-/// silently. A service manager repeats the start. So the first try must not create a log that the second one would
+/// silently. A service manager retries the start. So the first try must not create a log that the second one would
 /// accept.
 #[tokio::test]
 async fn a_member_without_its_log_is_not_started() {
@@ -184,7 +184,7 @@ async fn a_lost_snapshot_is_noticed() {
 }
 
 #[tokio::test]
-async fn failure_07_a_full_disk_refuses_writes_until_there_is_room() {
+async fn failure_07_a_full_disk_refuses_writes_until_there_is_free_space() {
     let world = World::new(6);
     let node = world.start().await;
     let mut answered = take_locks(&node, 0, 10).await;
@@ -214,9 +214,9 @@ async fn failure_07_a_full_disk_refuses_writes_until_there_is_room() {
     assert!(holds_all(&node, &answered));
 }
 
-/// Something else has filled the disk, and leaves room only for a snapshot.
+/// Something else has filled the disk, and leaves space only for a snapshot.
 #[tokio::test]
-async fn a_snapshot_makes_room_even_if_the_first_one_fails() {
+async fn a_snapshot_frees_space_even_if_the_first_one_fails() {
     let world = World::new(8);
     let node = world.start().await;
     world.vfs.set_capacity(Some(world.vfs.used_bytes()));

@@ -1,4 +1,4 @@
-//! Data directories of earlier releases. A newer build must go on with them, for ever.
+//! Data directories of earlier releases. A newer build must always be able to open them.
 //!
 //! Before a release, `RECORD=1 cargo test -p willow-node --test it recorded::` records one of the current version, unless it is there.
 //! Never change the directory of a version that was released.

@@ -98,9 +98,9 @@ async fn with_a_request_id_a_caller_can_come_back() {
     assert_eq!(again, granted);
 }
 
-/// A restart can take longer than the time for which the place of an absent caller is kept.
+/// A restart can take longer than the time for which the position of an absent caller is kept.
 #[tokio::test]
-async fn failure_39_the_line_stays_as_it_was_while_the_only_node_is_down() {
+async fn failure_39_the_wait_queue_stays_as_it_was_while_the_only_node_is_down() {
     let world = World::new(13);
     let (node, held) = busy(&world).await;
     let ids = ["first", "second", "third"];
@@ -129,7 +129,7 @@ async fn failure_39_the_line_stays_as_it_was_while_the_only_node_is_down() {
 /// If no caller takes an answer, the machine takes back what it granted, with or without a request id. Meanwhile, a
 /// wait is skipped.
 #[tokio::test]
-async fn an_answer_that_reached_nobody_is_taken_back() {
+async fn an_answer_that_reached_no_caller_is_taken_back() {
     let world = World::new(12);
     let (node, held) = busy(&world).await;
     for id in [None, Some("mine")] {
@@ -145,7 +145,7 @@ async fn an_answer_that_reached_nobody_is_taken_back() {
     let there = begin_to_wait(&node, None).await;
     drop(away);
     node.propose(release(&held), None).await.unwrap();
-    // The first in line has a moment to come back.
+    // The first in the wait queue has a moment to come back.
     let there = tokio::spawn(heard(there));
     world.pass_until(|| there.is_finished()).await;
     assert!(is_grant(&there.await.unwrap().unwrap()));
@@ -166,7 +166,7 @@ async fn a_wait_with_a_request_id_survives_a_crash() {
 }
 
 #[tokio::test]
-async fn shutdown_sends_waiters_away_and_keeps_the_place_of_those_who_can_return() {
+async fn shutdown_sends_waiters_away_and_keeps_the_position_of_those_who_can_return() {
     let world = World::new(7);
     let (node, held) = busy(&world).await;
     let anonymous = begin_to_wait(&node, None).await;

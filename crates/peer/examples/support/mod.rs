@@ -53,9 +53,9 @@ where
             tokio::spawn(async move {
                 let mut times = Vec::new();
                 while Instant::now() < end {
-                    let began = Instant::now();
+                    let started = Instant::now();
                     call().await?;
-                    times.push(began.elapsed());
+                    times.push(started.elapsed());
                 }
                 Ok::<_, ProposeError>(times)
             })

@@ -51,7 +51,7 @@ async fn cutting_proxy(to: SocketAddr) -> Peer {
     peer
 }
 
-async fn told_and_done(security: Security) {
+async fn check_errors_against_requests(security: Security) {
     let listener = PeerListener::bind_with(loopback(), security.clone(), patient()).await.expect("bind");
     let proxy = cutting_proxy(listener.local_addr()).await;
     let record = Arc::new(Record::default());
@@ -61,21 +61,21 @@ async fn told_and_done(security: Security) {
     let caller = |caller: usize| {
         let (transport, proxy) = (transport.clone(), proxy.clone());
         async move {
-            let mut told = Vec::new();
+            let mut results = Vec::new();
             for at in 0..CALLS {
                 let request = Bytes::from(format!("{caller} {at} {}", "x".repeat(at * 7)));
-                told.push((request.clone(), call(&transport, &proxy, request).await));
+                results.push((request.clone(), call(&transport, &proxy, request).await));
             }
-            told
+            results
         }
     };
-    let told: Vec<_> = join_all((0..CALLERS).map(caller)).await.into_iter().flatten().collect();
+    let results: Vec<_> = join_all((0..CALLERS).map(caller)).await.into_iter().flatten().collect();
     server.abort();
     // Requests sent before a cut may still arrive. Stopping the server ends this.
     let _ended = server.await;
     let done = record.0.lock().expect("no panic");
     let (mut answered, mut unreachable, mut broken) = (0, 0, 0);
-    for (request, answer) in &told {
+    for (request, answer) in &results {
         match answer {
             Ok(answer) => {
                 assert_eq!(answer, request);
@@ -94,11 +94,11 @@ async fn told_and_done(security: Security) {
 
 #[tokio::test]
 async fn unreachable_calls_never_arrive_and_no_call_arrives_twice() {
-    told_and_done(Security::Insecure).await;
+    check_errors_against_requests(Security::Insecure).await;
 }
 
 #[tokio::test]
 async fn the_same_holds_under_tls() {
     let folder = tempfile::tempdir().expect("a folder");
-    told_and_done(certificate(folder.path(), "n1", &[])).await;
+    check_errors_against_requests(certificate(folder.path(), "n1", &[])).await;
 }

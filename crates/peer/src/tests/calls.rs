@@ -132,7 +132,7 @@ async fn a_host_name_is_looked_up_for_each_connection() {
     let first = call();
     comes_to(old.come.clone(), 1).await;
     moves.send_replace(1);
-    // The open connection is still used, until somebody notices that another node is there now.
+    // The open connection is still used, until the caller notices that another node is there now.
     let second = call();
     comes_to(old.come.clone(), 2).await;
     tokio::time::pause();

@@ -91,7 +91,7 @@ async fn an_expired_certificate_is_refused_by_peers_and_at_the_start() {
 
 /// Both CAs may be in one folder, but they are not the same.
 #[tokio::test]
-async fn the_certificate_of_a_client_makes_nobody_a_node() {
+async fn the_certificate_of_a_client_does_not_authenticate_a_node() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = certificate(folder.path(), "n1", &[]);
     certs::create_ca(folder.path(), Holder::Client, certs::CA_VALIDITY).expect("a CA");

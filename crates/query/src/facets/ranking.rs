@@ -45,7 +45,7 @@ struct RankedKey {
 struct FirstValues(Vec<(Reverse<u64>, Box<[u8]>)>);
 
 impl FirstValues {
-    /// The place of a value. `None` if it is not among the first `most`, or too long.
+    /// The position of a value. `None` if it is not among the first `most`, or too long.
     fn place(&self, value: &[u8], count: u64, most: usize) -> Option<usize> {
         let is_before = |(other, bytes): &(Reverse<u64>, Box<[u8]>)| (*other, &**bytes) < (Reverse(count), value);
         let place = if self.0.last().is_some_and(is_before) { self.0.len() } else { self.0.partition_point(is_before) };

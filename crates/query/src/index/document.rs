@@ -49,7 +49,7 @@ impl Document {
     }
 }
 
-/// A document's place in id order.
+/// A document's position in id order.
 pub(crate) struct IdProbe<'a> {
     id: u128,
     documents: &'a Slab<Document>,

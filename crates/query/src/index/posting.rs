@@ -67,7 +67,7 @@ impl Posting {
         }
     }
 
-    /// Adds the way to the probe's place.
+    /// Adds the way to the probe's position.
     #[inline]
     pub(crate) fn add_descent<'a>(&'a self, probe: &impl Probe, descents: &mut Descents<'a>) {
         match self {
@@ -77,7 +77,7 @@ impl Posting {
         }
     }
 
-    /// Adds `doc` at the probe's place, which must be free.
+    /// Adds `doc` at the probe's position, which must be free.
     pub(crate) fn insert(&mut self, probe: &impl Probe, doc: u32) {
         let entry = Entry::new(probe.word(), doc);
         match self {
@@ -100,7 +100,7 @@ impl Posting {
         }
     }
 
-    /// Removes `doc` at the probe's place.
+    /// Removes `doc` at the probe's position.
     pub(crate) fn remove(&mut self, probe: &impl Probe, doc: u32) {
         match self {
             Self::Empty => {}

@@ -20,8 +20,8 @@ const DOCUMENTS_MIN: usize = in_tests(4, 1 << 16);
 const TERMS_TOGETHER: usize = in_tests(3, DESCENTS_MAX - 1);
 
 impl Index {
-    /// Prefetches the places of a document in all trees and bitmaps. Its terms must count it among their uses.
-    pub(super) fn prefetch_places(&self, doc: u32, document: &Document, terms: &[u32]) {
+    /// Prefetches the positions of a document in all trees and bitmaps. Its terms must count it among their uses.
+    pub(super) fn prefetch_positions(&self, doc: u32, document: &Document, terms: &[u32]) {
         if self.len() < DOCUMENTS_MIN {
             return;
         }

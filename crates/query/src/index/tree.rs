@@ -51,7 +51,7 @@ impl Entry {
 
 /// A position to find in a tree.
 pub(crate) trait Probe {
-    /// Whether words are evenly distributed, like hashes. Then a search starts near the expected place, which is
+    /// Whether words are evenly distributed, like hashes. Then a search starts near the expected position, which is
     /// usually only a few entries away. This avoids the cache misses of a binary search.
     const EVEN: bool;
 
@@ -156,7 +156,7 @@ impl Tree {
         self.size.leaf_entries * size_of::<Entry>() + self.size.leaves * 64
     }
 
-    /// Adds `item` at the probe's place. Returns false if there is an equal item.
+    /// Adds `item` at the probe's position. Returns false if there is an equal item.
     pub(crate) fn insert(&mut self, probe: &impl Probe, item: u32) -> bool {
         let inserted = self.root.insert(probe, item, Span::FULL, &mut self.size);
         if let Some((separator, right)) = inserted.split {
@@ -259,7 +259,7 @@ impl Node {
         }
     }
 
-    /// Number of used slots; [`Node::room`] is the maximum.
+    /// Number of used slots; [`Node::max_len`] is the maximum.
     const fn slots(&self) -> usize {
         match self {
             Self::Leaf(entries) => entries.len(),
@@ -267,7 +267,7 @@ impl Node {
         }
     }
 
-    const fn room(&self) -> usize {
+    const fn max_len(&self) -> usize {
         match self {
             Self::Leaf(_) => LEAF_MAX,
             Self::Inner(_) => FAN_MAX,
@@ -408,7 +408,7 @@ impl Inner {
             }
             least => least,
         };
-        if self.children[at].slots() < self.children[at].room() / 4 {
+        if self.children[at].slots() < self.children[at].max_len() / 4 {
             self.merge(at, size);
         }
         Removed { removed: true, least }
@@ -434,7 +434,7 @@ impl Inner {
         let Some(right) = self.children.get(left + 1) else {
             return;
         };
-        if self.children[left].slots() + right.slots() > right.room() * 3 / 4 {
+        if self.children[left].slots() + right.slots() > right.max_len() * 3 / 4 {
             return;
         }
         let right = self.children.remove(left + 1);

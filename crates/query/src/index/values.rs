@@ -68,7 +68,7 @@ impl Values {
         self.tree.seek(&self.probe(value, terms))
     }
 
-    /// Adds the way to the place of a value.
+    /// Adds the way to the position of a value.
     pub(crate) fn add_descent<'a, P>(&'a self, value: &[u8], terms: &Slab<Term<P>>, descents: &mut Descents<'a>) {
         descents.add(&self.tree, &self.probe(value, terms));
     }

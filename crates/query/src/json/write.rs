@@ -121,7 +121,7 @@ impl<'a> TermsOut<'a> {
         self.0.is_empty()
     }
 
-    /// Adds a part if it is a term that would be read back in the same place.
+    /// Adds a part if it is a term that would be read back in the same position.
     fn push(&mut self, part: &'a Filter) -> bool {
         let Filter::Term { key, op } = part else {
             return false;

@@ -1,4 +1,4 @@
-//! Compares pages that end at a given place with the naive reference.
+//! Compares pages that end at a given position with the naive reference.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_page_ends_at_the_given_place_and_has_everything_before_it(
+    fn a_page_ends_at_the_given_position_and_has_everything_before_it(
         docs in docs(60),
         query in list_query(),
         (after, until) in any::<(prop::sample::Index, prop::sample::Index)>(),

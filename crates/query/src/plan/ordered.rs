@@ -58,9 +58,9 @@ pub(crate) struct Task<'a> {
 pub(crate) enum Next {
     /// Nothing is left to do: enough was found, or everything was tested.
     Nothing,
-    /// The budget is used up. Everything up to this place was tested. The number is the next `rows_before_sort`.
+    /// The budget is used up. Everything up to this position was tested. The number is the next `rows_before_sort`.
     Walk(Position, usize),
-    /// All candidates after this place must be sorted, but they exceed the current budget.
+    /// All candidates after this position must be sorted, but they exceed the current budget.
     Sort(Option<Position>),
 }
 
@@ -151,7 +151,7 @@ impl Index {
         search.out
     }
 
-    /// The position of a document in an order. Absent keys have a place, too.
+    /// The position of a document in an order. Absent keys have a position, too.
     #[must_use]
     pub fn position(&self, doc: u32, order_by: &[OrderBy]) -> Position {
         let document = &self.documents[doc];
@@ -311,7 +311,7 @@ impl<'a> Search<'a> {
             // The group is complete, including its documents that do not match.
             let in_scope = docs.iter().copied().filter(|&doc| self.in_scope(&self.index.documents[doc]));
             let last = in_scope.max_by(|&a, &b| self.compare(depth, a, b));
-            // If a group is continued, all of it may be before the position. That is no progress, but every page must
+            // If a group is continued, all of it may be before the position. That is not progress, but every page must
             // make some.
             if let Some(doc) = last.filter(|&doc| self.is_after(doc)) {
                 self.last = Some((doc, self.scope.clone()));

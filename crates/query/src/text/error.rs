@@ -1,4 +1,4 @@
-//! Errors in the text of a query, with their place.
+//! Errors in the text of a query, with their position.
 
 use std::fmt::{self, Write as _};
 use std::ops::Range;
@@ -43,7 +43,7 @@ impl Fault {
         let line_text = text[line_start..].lines().next().unwrap_or("");
         let column = text[line_start..span.start].chars().count();
         let line_end = line_start + line_text.len();
-        // At the end of a line there is no character to mark, but the caret still needs a place.
+        // At the end of a line there is no character to mark, but the caret still needs a column.
         let width = text[span.start..span.end.clamp(span.start, line_end.max(span.start))].chars().count();
         let skipped = column.saturating_sub(CONTEXT);
         let shown = column - skipped + width.clamp(1, CONTEXT) + CONTEXT;

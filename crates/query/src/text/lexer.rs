@@ -45,7 +45,7 @@ impl<'t> Lexer<'t> {
         Self { text, at: 0 }
     }
 
-    /// The next token and its place.
+    /// The next token and its position.
     pub(super) fn next(&mut self) -> Result<(Token<'t>, Range<usize>), Fault> {
         let rest = self.skip_space();
         let start = self.at;

@@ -244,7 +244,7 @@ impl<'t> Parser<'t> {
         self.peek_both().map(|(token, _)| token)
     }
 
-    /// The place of the next token.
+    /// The position of the next token.
     fn span(&mut self) -> Result<Range<usize>> {
         self.peek_both().map(|(_, span)| span.clone())
     }
@@ -257,7 +257,7 @@ impl<'t> Parser<'t> {
         Ok(self.peeked.insert(peeked))
     }
 
-    /// Skips the next token, and returns its place.
+    /// Skips the next token, and returns its position.
     fn bump(&mut self) -> Result<Range<usize>> {
         let span = self.span()?;
         self.peeked = None;

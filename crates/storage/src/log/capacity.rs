@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!  ┌──────────┬───────────────────┬─────────────┬────────────────────┬───────────────────────┐
-//!  │ any work │ adds nothing      │ frees space │ entries under way  │ votes, purges, state  │
+//!  │ any work │ adds nothing      │ frees space │ entries in flight  │ votes, purges, state  │
 //!  └──────────┴───────────────────┴─────────────┴────────────────────┴───────────────────────┘
 //!             3 × reserve         2 × reserve   1¼ × reserve         reserve                 0 left
 //! ```
@@ -13,21 +13,21 @@
 
 /// The work that the log takes. A greater value includes the smaller ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Room {
+pub enum Capacity {
     /// No new work.
     Nothing,
     /// Only work that frees space.
     Freeing,
     /// Only work that adds nothing.
     Upkeep,
-    /// Any work. But the disk has no room for a further segment.
+    /// Any work. But the disk has no space for a further segment.
     LastSegment,
     /// Any work.
     #[default]
     Enough,
 }
 
-impl Room {
+impl Capacity {
     /// What is possible with `left` bytes in the last segment, for an entry with `bytes` bytes.
     pub(crate) fn in_last_segment(left: u64, bytes: u64, reserve: u64) -> Self {
         // Twice the size, because small batches have headers and padding.
@@ -50,11 +50,18 @@ mod tests {
 
     #[test]
     fn the_end_of_the_last_segment_is_for_what_matters_most() {
-        let room = |left, bytes| Room::in_last_segment(left, bytes, 8);
+        let capacity = |left, bytes| Capacity::in_last_segment(left, bytes, 8);
         assert_eq!(
-            [24, 23, 16, 15, 10, 9].map(|left| room(left, 0)),
-            [Room::LastSegment, Room::Upkeep, Room::Upkeep, Room::Freeing, Room::Freeing, Room::Nothing]
+            [24, 23, 16, 15, 10, 9].map(|left| capacity(left, 0)),
+            [
+                Capacity::LastSegment,
+                Capacity::Upkeep,
+                Capacity::Upkeep,
+                Capacity::Freeing,
+                Capacity::Freeing,
+                Capacity::Nothing
+            ]
         );
-        assert_eq!((room(24, 4), room(24, 100)), (Room::Upkeep, Room::Nothing));
+        assert_eq!((capacity(24, 4), capacity(24, 100)), (Capacity::Upkeep, Capacity::Nothing));
     }
 }

@@ -10,10 +10,10 @@
 
 use std::sync::{Arc, Mutex};
 
+use super::capacity::Capacity;
 use super::format::{BATCH_HEADER, BatchFlags, Kind, RECORD_HEADER, RecordHeader, decode_entry, encode_record, padded};
 use super::index::Slot;
 use super::record::GroupId;
-use super::room::Room;
 use super::segment::{Segment, spare_path};
 use super::shared::{Done, Relocation, Shared};
 use super::writer::{Refusal, Writer, lock, refuse};
@@ -118,10 +118,10 @@ impl Writer {
         if candidates.is_empty() {
             return Ok(false);
         }
-        // On a full disk, a move must not use up the room for work that frees space. And it is useless unless it empties the victim.
+        // On a full disk, a move must not use up the space for work that frees space. And it is useless unless it empties the victim.
         let live = lock(shared).index.segments.get(&victim.number).map_or(len, |held| held.live);
         let left = self.current.bytes.saturating_sub(self.offset + padded(BATCH_HEADER as u64 + live));
-        let fits = Room::in_last_segment(left, 0, self.options.reserve_bytes) >= Room::Upkeep;
+        let fits = Capacity::in_last_segment(left, 0, self.options.reserve_bytes) >= Capacity::Upkeep;
         if !fits && let Some(cause) = self.standby.failure() {
             return Err(Refusal::NoSegment(cause));
         }

@@ -1,5 +1,6 @@
 //! The segmented log. The documentation of this crate describes the format.
 
+mod capacity;
 mod compact;
 mod end;
 mod flip;
@@ -10,7 +11,6 @@ mod open;
 mod options;
 mod record;
 mod recover;
-mod room;
 mod salvage;
 mod segment;
 mod shared;
@@ -35,11 +35,11 @@ use self::standby::Standby;
 use self::writer::{Writer, lock};
 use crate::error::{IoError, ReadError, WriteError};
 
+pub use self::capacity::Capacity;
 pub use self::open::Recovered;
 pub use self::options::{Options, Pace, Threading};
 pub use self::record::{Bounds, Entry, GroupId, Record, StateKey};
 pub use self::recover::TornTail;
-pub use self::room::Room;
 pub use self::salvage::Salvaged;
 pub use self::shared::{Counters, OnDurable};
 
@@ -138,7 +138,7 @@ impl Log {
         inner.standby.retry();
         let mut shared = lock(&inner.shared);
         shared.check_open()?;
-        inner.check_room(&shared, &records, bytes)?;
+        inner.check_capacity(&shared, &records, bytes)?;
         shared.enqueue(records, on_durable, &inner.options).map_err(|(_, error)| error)
     }
 
@@ -203,26 +203,26 @@ impl Log {
     /// Whether the log can accept any new work. Returns an error while there is still space for work that has already
     /// started, so that callers can refuse new work early.
     pub fn writable(&self) -> Result<(), WriteError> {
-        match self.room(0) {
-            (Room::LastSegment | Room::Enough, _) => Ok(()),
+        match self.capacity(0) {
+            (Capacity::LastSegment | Capacity::Enough, _) => Ok(()),
             (_, cause) => cause.map_or(Ok(()), Err),
         }
     }
 
-    /// The work that the log can accept, if its next entry has `bytes` bytes, and why this is not [`Room::Enough`].
-    pub fn room(&self, bytes: u64) -> (Room, Option<WriteError>) {
+    /// The work that the log can accept, if its next entry has `bytes` bytes, and why this is not [`Capacity::Enough`].
+    pub fn capacity(&self, bytes: u64) -> (Capacity, Option<WriteError>) {
         let inner = &*self.inner;
         inner.standby.retry();
         let shared = lock(&inner.shared);
         if let Err(error) = shared.check_open() {
-            return (Room::Nothing, Some(error));
+            return (Capacity::Nothing, Some(error));
         }
         match inner.standby.failure() {
-            None => (Room::Enough, None),
+            None => (Capacity::Enough, None),
             Some(cause) => {
                 let left = shared.remaining.saturating_sub(shared.queued_bytes);
-                let room = Room::in_last_segment(left, bytes, inner.options.reserve_bytes);
-                (room, Some(writer::no_segment(&cause)))
+                let capacity = Capacity::in_last_segment(left, bytes, inner.options.reserve_bytes);
+                (capacity, Some(writer::no_segment(&cause)))
             }
         }
     }
@@ -256,7 +256,7 @@ impl Log {
 }
 
 impl Inner {
-    fn check_room(&self, shared: &Shared, records: &[Record], bytes: u64) -> Result<(), WriteError> {
+    fn check_capacity(&self, shared: &Shared, records: &[Record], bytes: u64) -> Result<(), WriteError> {
         let max = self.options.max_queued_bytes;
         let queued = shared.queued_bytes.saturating_add(bytes);
         if queued > max {
@@ -353,7 +353,7 @@ impl Inner {
         self.work.notify_all();
         if self.options.threading == Threading::Inline {
             self.pump_inline();
-            // Without its writer, the directory can be opened again, even if somebody still has a handle for reading.
+            // Without its writer, the directory can be opened again, even if a caller still has a handle for reading.
             let done = lock_writer(&self.writer).take().map(|mut writer| writer.seal(&self.shared));
             run(done.unwrap_or_default());
         }

@@ -8,7 +8,7 @@ use super::format::{BATCH_HEADER, PAGE, RECORD_HEADER, SECTOR, SEGMENT_HEADER};
 use super::record::GroupId;
 use crate::error::OpenError;
 
-/// Smallest segment. It has room for headers, a checkpoint and a record.
+/// Smallest segment. It has space for headers, a checkpoint and a record.
 const MIN_SEGMENT_BYTES: u64 = 32 * 1024;
 /// Offsets in a segment are `u32`.
 const MAX_SEGMENT_BYTES: u64 = 1 << 31;
@@ -46,7 +46,7 @@ pub struct Options {
     /// Bytes of recent entries that are kept in memory for readers, for all groups together.
     pub cache_bytes: u64,
     /// Entries are refused when no new segment can be created and the current one has less space than this.
-    /// [`crate::log::Log::room`] reports it earlier, in steps. The remaining space is for records that free space, such as
+    /// [`crate::log::Log::capacity`] reports it earlier, in steps. The remaining space is for records that free space, such as
     /// purges and truncations, and for state.
     pub reserve_bytes: u64,
     /// A group with few and small entries, without which a node cannot work. They may use half of the reserve.

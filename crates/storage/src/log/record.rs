@@ -18,7 +18,7 @@ pub enum Record {
         /// The entry. The log does not interpret it.
         payload: Bytes,
     },
-    /// Removes the group's entries from `from` on. It is no error if there are none.
+    /// Removes the group's entries from `from` on. It is not an error if there are none.
     Truncate {
         group: GroupId,
         /// First index removed.

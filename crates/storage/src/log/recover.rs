@@ -57,7 +57,7 @@ pub(crate) struct Replayed {
 }
 
 /// What was found where a batch may start.
-enum Look {
+enum Probe {
     Batch(BatchHeader),
     /// The header is intact, but the records are not.
     Torn(BatchHeader),
@@ -97,7 +97,7 @@ pub(crate) fn replay(segments: &[Arc<Segment>], nonce: u64) -> Result<Replayed, 
         },
     };
     while scan.step()? {}
-    scan.judge_end()?;
+    scan.classify_end()?;
     scan.check_complete()?;
     Ok(scan.out)
 }
@@ -114,12 +114,12 @@ impl Scan<'_> {
     }
 
     fn try_batch(&mut self, at: usize, offset: u64) -> Result<bool, OpenError> {
-        let header = match self.look(at, offset)? {
-            Look::Batch(header) => header,
-            Look::UnknownVersion(version) => {
+        let header = match self.probe(at, offset)? {
+            Probe::Batch(header) => header,
+            Probe::UnknownVersion(version) => {
                 return Err(OpenError::UnknownVersion { path: self.segments[at].path.clone(), version });
             }
-            Look::Torn(_) | Look::Flipped(_) | Look::Nothing => return Ok(false),
+            Probe::Torn(_) | Probe::Flipped(_) | Probe::Nothing => return Ok(false),
         };
         let first_of_segment = offset == SEGMENT_HEADER as u64;
         let expected = self.expected.is_none_or(|next| next == header.sequence);
@@ -137,10 +137,10 @@ impl Scan<'_> {
         Ok(true)
     }
 
-    fn look(&mut self, at: usize, offset: u64) -> Result<Look, OpenError> {
+    fn probe(&mut self, at: usize, offset: u64) -> Result<Probe, OpenError> {
         let segment = &self.segments[at];
         if offset + SECTOR as u64 > segment.bytes {
-            return Ok(Look::Nothing);
+            return Ok(Probe::Nothing);
         }
         let sector = self.window.get(segment, offset, SECTOR)?;
         let ours = |header: &BatchHeader| {
@@ -150,24 +150,24 @@ impl Scan<'_> {
         };
         let header = match BatchHeader::decode(sector) {
             Decoded::Valid(header) if ours(&header) => header,
-            Decoded::Valid(_) => return Ok(Look::Nothing),
-            Decoded::UnknownVersion(version) => return Ok(Look::UnknownVersion(version)),
+            Decoded::Valid(_) => return Ok(Probe::Nothing),
+            Decoded::UnknownVersion(version) => return Ok(Probe::UnknownVersion(version)),
             Decoded::Invalid => {
                 let repaired = flip::header_but_one_bit(sector).filter(ours);
-                return Ok(repaired.map_or(Look::Nothing, Look::Flipped));
+                return Ok(repaired.map_or(Probe::Nothing, Probe::Flipped));
             }
         };
         let len = BATCH_HEADER + header.payload_len as usize;
         let payload = &self.window.get(segment, offset, len)?[BATCH_HEADER..];
         if crc32fast::hash(payload) == header.payload_crc {
-            return Ok(Look::Batch(header));
+            return Ok(Probe::Batch(header));
         }
         if bugs::is_on(Bug::TornTailAccepted) {
-            return Ok(Look::Batch(header));
+            return Ok(Probe::Batch(header));
         }
         Ok(match flip::single_bit(payload, header.payload_crc) {
-            Some((byte, mask)) if is_whole_but_for(payload, byte, mask, header.records) => Look::Flipped(header),
-            _ => Look::Torn(header),
+            Some((byte, mask)) if is_whole_but_for(payload, byte, mask, header.records) => Probe::Flipped(header),
+            _ => Probe::Torn(header),
         })
     }
 
@@ -190,7 +190,7 @@ impl Scan<'_> {
                 }
                 return Err(corrupt(at, "a record in an intact batch is damaged"));
             };
-            let place = At::Disk {
+            let location = At::Disk {
                 segment: segment.number,
                 offset: u32::try_from(offset + at as u64).map_err(|_| corrupt(at, "the segment is too long"))?,
             };
@@ -201,7 +201,7 @@ impl Scan<'_> {
                 if let Some(marks) = checkpoint.take() {
                     adopt(&mut self.out.marks, marks, first).map_err(|why| corrupt(at, why))?;
                 }
-                self.out.record(&record, payload, place).map_err(|why| corrupt(at, why))?;
+                self.out.record(&record, payload, location).map_err(|why| corrupt(at, why))?;
             }
             at += used;
         }
@@ -215,15 +215,15 @@ impl Scan<'_> {
     }
 
     /// Decides whether the data after the last batch is a torn write or damage.
-    fn judge_end(&mut self) -> Result<(), OpenError> {
+    fn classify_end(&mut self) -> Result<(), OpenError> {
         let (tail, offset) = (self.out.tail, self.out.offset);
         let mut starts = vec![(tail, offset)];
         if tail + 1 < self.segments.len() {
             starts.push((tail + 1, SEGMENT_HEADER as u64));
         }
         for &(at, offset) in &starts {
-            match self.look(at, offset)? {
-                Look::Flipped(header) if self.expected.is_none_or(|n| n == header.sequence) => {
+            match self.probe(at, offset)? {
+                Probe::Flipped(header) if self.expected.is_none_or(|n| n == header.sequence) => {
                     return Err(self.corrupt(
                         at,
                         offset,
@@ -231,7 +231,7 @@ impl Scan<'_> {
                          damaged later",
                     ));
                 }
-                Look::Torn(header) if self.expected.is_none_or(|n| n == header.sequence) => {
+                Probe::Torn(header) if self.expected.is_none_or(|n| n == header.sequence) => {
                     self.out.torn = Some(TornTail {
                         segment: file_name(&self.segments[at]),
                         offset,
@@ -300,8 +300,8 @@ impl Scan<'_> {
 }
 
 impl Replayed {
-    /// Applies one record that is at `place`.
-    fn record(&mut self, record: &RecordHeader, payload: &[u8], place: At) -> Result<(), &'static str> {
+    /// Applies one record that is at `location`.
+    fn record(&mut self, record: &RecordHeader, payload: &[u8], location: At) -> Result<(), &'static str> {
         let value = match record.kind {
             Kind::State => Bytes::copy_from_slice(payload),
             _ => Bytes::new(),
@@ -311,7 +311,7 @@ impl Replayed {
             Kind::Entry | Kind::Moved => {
                 let slot = Slot {
                     term: record.term,
-                    at: place,
+                    at: location,
                     len: u32::try_from(payload.len()).map_err(|_| "an entry is too long")?,
                 };
                 let entries = self.entries.entry(record.group).or_default();

@@ -31,7 +31,7 @@ pub enum Salvaged {
 }
 
 impl Log {
-    /// Renames the segments in `dir`, so that [`Log::open`] creates a new log there. It can be repeated after a crash, until
+    /// Renames the segments in `dir`, so that [`Log::open`] creates a new log there. It can be retried after a crash, until
     /// that log is created. The log must not be open.
     pub fn set_aside(vfs: &dyn Vfs, dir: &Path) -> Result<(), IoError> {
         for name in names(vfs, dir)?.into_iter().filter(|name| parse_segment(name).is_some()) {

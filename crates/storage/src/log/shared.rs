@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     pub(crate) inflight: VecDeque<Item>,
     /// Bytes in `queue`.
     pub(crate) queued_bytes: u64,
-    /// Room left in the current segment.
+    /// Space left in the current segment.
     pub(crate) remaining: u64,
     pub(crate) poisoned: Option<IoError>,
     pub(crate) closed: bool,

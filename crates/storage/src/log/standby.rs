@@ -272,7 +272,7 @@ impl Standby {
         }
     }
 
-    /// Whether there is room for another file for recycling.
+    /// Whether there is space for another file for recycling.
     pub(crate) fn wants_spare(&self) -> bool {
         self.lock().spares.len() < MAX_SPARES
     }

@@ -131,7 +131,7 @@ impl Writer {
         }
     }
 
-    /// Makes room for a batch with `len` bytes of records, in a new segment if necessary. Then starts the buffer, with
+    /// Finds space for a batch with `len` bytes of records, in a new segment if necessary. Then starts the buffer, with
     /// space for the header and, in a new segment, the checkpoint. Returns the number of records in the checkpoint.
     pub(crate) fn start_batch(&mut self, len: u64, shared: &Mutex<Shared>) -> Result<usize, Refusal> {
         let total = padded(BATCH_HEADER as u64 + len);
@@ -190,11 +190,11 @@ impl Writer {
         }
         let full_pages = end.next_multiple_of(PAGE as u64) - self.offset;
         zeros::pad(&mut self.buffer, full_pages as usize);
-        let began = Instant::now();
+        let started = Instant::now();
         let written = self.current.write(&self.buffer, self.offset);
         written.and_then(|()| self.current.sync()).map_err(Refusal::Failed)?;
-        self.last_write = began.elapsed();
-        self.advance_end_marker(began, flags == BatchFlags::SEAL || checkpoint);
+        self.last_write = started.elapsed();
+        self.advance_end_marker(started, flags == BatchFlags::SEAL || checkpoint);
         self.offset = end;
         self.sequence += 1;
         self.sealed = flags == BatchFlags::SEAL;
@@ -234,13 +234,13 @@ impl Writer {
     /// Writes an empty batch, which proves that the previous one was durable.
     pub(crate) fn seal(&mut self, shared: &Mutex<Shared>) -> Vec<Done> {
         let fits = self.offset + padded(BATCH_HEADER as u64) <= self.current.bytes;
-        let has_room = fits || self.standby.failure().is_none();
-        if self.sealed || !has_room || lock(shared).poisoned.is_some() {
+        let has_capacity = fits || self.standby.failure().is_none();
+        if self.sealed || !has_capacity || lock(shared).poisoned.is_some() {
             return Vec::new();
         }
         let sealed = self.start_batch(0, shared).and_then(|count| self.finish_batch(BatchFlags::SEAL, count, shared));
         match sealed {
-            // There was no data to write, so nobody needs to know that the disk is full.
+            // There was no data to write, so no caller needs to know that the disk is full.
             Ok(()) | Err(Refusal::NoSegment(_)) => Vec::new(),
             Err(refusal) => refuse(refusal, shared),
         }

@@ -64,7 +64,7 @@ impl SnapshotStore {
         })
     }
 
-    /// Lets another store open the directory, although somebody may still have a handle of this one. It must not write
+    /// Lets another store open the directory, although a caller may still have a handle of this one. It must not write
     /// anything any more.
     pub fn release(&self) {
         *self.inner.lock.lock().unwrap_or_else(PoisonError::into_inner) = None;

@@ -56,7 +56,7 @@ type Hook = Arc<dyn Fn(Op, &Path) + Send + Sync>;
 pub struct FaultVfs {
     state: Arc<Mutex<State>>,
     /// Where this handle belongs to a process: the number of crashes before that process.
-    life: Option<u64>,
+    generation: Option<u64>,
 }
 
 impl fmt::Debug for FaultVfs {
@@ -80,7 +80,7 @@ struct State {
     crash_at: Option<u64>,
     crashed: bool,
     /// Number of crashes. Handles from before the last crash no longer work.
-    life: u64,
+    generation: u64,
     faults: Vec<Fault>,
     hook: Option<Hook>,
 }
@@ -211,7 +211,7 @@ impl State {
         self.locks.clear();
         self.crash_at = None;
         self.crashed = false;
-        self.life += 1;
+        self.generation += 1;
     }
 }
 
@@ -234,14 +234,14 @@ impl FaultVfs {
     /// An empty file system. `seed` determines all random choices.
     pub fn new(seed: u64) -> Self {
         let state = State { random: seed, ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)), life: None }
+        Self { state: Arc::new(Mutex::new(state)), generation: None }
     }
 
     /// A handle for one process, which dies at the next crash. After that, nothing that is left of the process can change
     /// the disk or lock it.
     #[must_use]
     pub fn for_process(&self) -> Self {
-        Self { state: Arc::clone(&self.state), life: Some(self.lock().life) }
+        Self { state: Arc::clone(&self.state), generation: Some(self.lock().generation) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -251,7 +251,7 @@ impl FaultVfs {
     /// Locks the state. Returns an error if the process of this handle is dead.
     fn alive(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.lock();
-        let is_dead = self.life.is_some_and(|life| life != state.life);
+        let is_dead = self.generation.is_some_and(|generation| generation != state.generation);
         if is_dead { Err(crashed()) } else { Ok(state) }
     }
 
@@ -264,7 +264,7 @@ impl FaultVfs {
         self.alive()
     }
 
-    /// A copy of the disk, for somebody who puts it back later.
+    /// A copy of the disk, for a test that restores it later.
     #[must_use]
     pub fn image(&self) -> Self {
         let state = self.lock();
@@ -278,7 +278,7 @@ impl FaultVfs {
             random: state.random,
             ..State::default()
         };
-        Self { state: Arc::new(Mutex::new(state)), life: None }
+        Self { state: Arc::new(Mutex::new(state)), generation: None }
     }
 
     /// Number of operations so far. Only those that change something are counted.
@@ -422,7 +422,7 @@ impl Vfs for FaultVfs {
                 known.ok_or(io::ErrorKind::NotFound)?
             }
         };
-        Ok(Box::new(FaultFile { vfs: self.clone(), inode, path: path.to_owned(), life: state.life }))
+        Ok(Box::new(FaultFile { vfs: self.clone(), inode, path: path.to_owned(), generation: state.generation }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -466,7 +466,7 @@ impl Vfs for FaultVfs {
         if !state.locks.insert(dir.to_owned()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(FaultLock { vfs: self.clone(), dir: dir.to_owned(), life: state.life }))
+        Ok(Box::new(FaultLock { vfs: self.clone(), dir: dir.to_owned(), generation: state.generation }))
     }
 }
 
@@ -474,7 +474,7 @@ impl Vfs for FaultVfs {
 struct FaultLock {
     vfs: FaultVfs,
     dir: PathBuf,
-    life: u64,
+    generation: u64,
 }
 
 impl LockGuard for FaultLock {}
@@ -482,7 +482,7 @@ impl LockGuard for FaultLock {}
 impl Drop for FaultLock {
     fn drop(&mut self) {
         let mut state = self.vfs.lock();
-        if state.life == self.life {
+        if state.generation == self.generation {
             state.locks.remove(&self.dir);
         }
     }
@@ -493,13 +493,13 @@ struct FaultFile {
     vfs: FaultVfs,
     inode: u64,
     path: PathBuf,
-    life: u64,
+    generation: u64,
 }
 
 impl FaultFile {
     fn step(&self, op: Op) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.vfs.enter(op, &self.path)?;
-        if state.life != self.life {
+        if state.generation != self.generation {
             return Err(crashed());
         }
         let was_crashed = state.crashed;
@@ -539,8 +539,8 @@ impl VfsFile for FaultFile {
         let inode = state.inodes.get_mut(&self.inode).ok_or_else(crashed)?;
         let end = offset + buf.len() as u64;
         let growth = end.saturating_sub(inode.seen.len() as u64);
-        let room = capacity.saturating_sub(used);
-        let fits = buf.len() - growth.saturating_sub(room).min(buf.len() as u64) as usize;
+        let free = capacity.saturating_sub(used);
+        let fits = buf.len() - growth.saturating_sub(free).min(buf.len() as u64) as usize;
         inode.write(&buf[..fits], offset as usize);
         if is_crash {
             Err(crashed())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use willow_storage::log::{Log, Options, Record, Room, Salvaged, Threading};
+use willow_storage::log::{Capacity, Log, Options, Record, Salvaged, Threading};
 use willow_storage::vfs::{CrashMode, FaultVfs, Op};
 use willow_storage::{OpenError, ReadError, WriteError};
 
@@ -86,14 +86,14 @@ fn writable_turns_before_entries_are_refused() {
     assert!(taken > 20);
 }
 
-/// The nodes and spaces of a cluster must stay known although a node has no room for data.
+/// The nodes and spaces of a cluster must stay known although a node has no space for data.
 #[test]
 fn a_vital_group_may_use_a_part_of_the_reserve() {
     let vfs = FaultVfs::new(3);
     let (log, _) = try_open(&vfs, Options { vital_group: Some(0), ..options() }).unwrap();
     vfs.set_capacity(Some(vfs.used_bytes()));
     fill(&log, 200);
-    assert_eq!(log.room(0).0, Room::Nothing);
+    assert_eq!(log.capacity(0).0, Capacity::Nothing);
     log.append(vec![entry(0, 0, 200)]).unwrap();
     for index in 1.. {
         if log.append(vec![entry(0, index, 200)]).is_err() {

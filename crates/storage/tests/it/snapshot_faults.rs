@@ -91,11 +91,11 @@ fn a_full_disk_gives_the_snapshot_up_and_leaves_nothing_of_it() {
     vfs.set_capacity(None);
     write(&store, 1, &chunks(1)).unwrap();
     let used = vfs.used_bytes();
-    for room in [0, 999, 2000, 3050] {
-        vfs.set_capacity(Some(used + room));
+    for capacity in [0, 999, 2000, 3050] {
+        vfs.set_capacity(Some(used + capacity));
         let error = write(&store, 2, &chunks(2)).unwrap_err();
-        assert!(matches!(error, SnapshotError::DiskFull { .. }), "{room}: {error}");
-        assert_eq!(vfs.used_bytes(), used, "{room}");
+        assert!(matches!(error, SnapshotError::DiskFull { .. }), "{capacity}: {error}");
+        assert_eq!(vfs.used_bytes(), used, "{capacity}");
         assert_eq!(newest(&store), Some((1, content(1))));
     }
     vfs.set_capacity(None);

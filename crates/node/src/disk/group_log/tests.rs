@@ -1,4 +1,4 @@
-//! Writes without room wait, and become durable in order. Lost writes are never acknowledged.
+//! Writes without space wait, and become durable in order. Lost writes are never acknowledged.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,9 +17,9 @@ impl LogEvents for Events {
         self.0.lock().push(if why == Unavailable::DiskFull { "full" } else { "broken" });
     }
 
-    fn log_limited(&self, room: Room, _why: Unavailable) {
+    fn log_limited(&self, capacity: Capacity, _why: Unavailable) {
         let mut events = self.0.lock();
-        let event = if room >= Room::Upkeep { "upkeep" } else { "nearly full" };
+        let event = if capacity >= Capacity::Upkeep { "upkeep" } else { "nearly full" };
         if events.last() != Some(&event) {
             events.push(event);
         }
@@ -87,7 +87,7 @@ impl Fixture {
 }
 
 #[test]
-fn writes_without_room_wait_and_become_durable_in_order() {
+fn writes_without_capacity_wait_and_become_durable_in_order() {
     let mut fixture = Fixture::new(Threading::Inline);
     fixture.write();
     assert_eq!((fixture.done(), fixture.events()), (vec![0], vec![]));
@@ -95,7 +95,7 @@ fn writes_without_room_wait_and_become_durable_in_order() {
     assert_eq!(fixture.events(), ["full"]);
     let durable = fixture.done();
     assert_eq!(durable, (0..fixture.next - 1).collect::<Vec<_>>());
-    // New writes wait behind this one. A retry without room changes nothing.
+    // New writes wait behind this one. A retry without space changes nothing.
     fixture.write();
     fixture.write();
     fixture.log.retry();
@@ -111,7 +111,7 @@ fn writes_without_room_wait_and_become_durable_in_order() {
 
 /// With a writer thread, more writes are submitted before the first one fails.
 #[test]
-fn writes_submitted_after_a_write_without_room_follow_it() {
+fn writes_submitted_after_a_write_without_capacity_follow_it() {
     let mut fixture = Fixture::new(Threading::Threads);
     fixture.fill();
     fixture.write();
@@ -165,9 +165,9 @@ fn a_write_after_a_missing_one_is_lost() {
 #[test]
 fn a_disk_that_is_nearly_full_is_noticed_before_a_write_fails() {
     let mut fixture = Fixture::new(Threading::Inline);
-    assert_eq!(fixture.log.room(0), Room::Enough);
+    assert_eq!(fixture.log.capacity(0), Capacity::Enough);
     fixture.vfs.set_capacity(Some(fixture.vfs.used_bytes()));
-    while fixture.log.room(0) > Room::Nothing {
+    while fixture.log.capacity(0) > Capacity::Nothing {
         fixture.write();
     }
     assert_eq!(fixture.done().len(), usize::try_from(fixture.next).unwrap(), "all writes are durable");
@@ -176,19 +176,19 @@ fn a_disk_that_is_nearly_full_is_noticed_before_a_write_fails() {
     fixture.vfs.set_capacity(None);
     fixture.log.retry();
     assert_eq!(fixture.events(), ["resumed"]);
-    assert_eq!((fixture.log.room(0), fixture.log.is_limited()), (Room::Enough, false));
+    assert_eq!((fixture.log.capacity(0), fixture.log.is_limited()), (Capacity::Enough, false));
 }
 
-/// A large entry needs much room, and others go on.
+/// A large entry needs much space, and others go on.
 #[test]
-fn a_log_without_room_for_a_large_entry_is_not_full() {
+fn a_log_without_capacity_for_a_large_entry_is_not_full() {
     let mut fixture = Fixture::new(Threading::Inline);
     fixture.write();
     fixture.vfs.set_capacity(Some(fixture.vfs.used_bytes()));
-    while fixture.log.room(0) == Room::Enough {
+    while fixture.log.capacity(0) == Capacity::Enough {
         fixture.write();
     }
-    assert_eq!((fixture.log.room(30_000), fixture.log.room(0)), (Room::Nothing, Room::LastSegment));
+    assert_eq!((fixture.log.capacity(30_000), fixture.log.capacity(0)), (Capacity::Nothing, Capacity::LastSegment));
     assert!(!fixture.log.is_limited());
 }
 
@@ -221,10 +221,10 @@ fn a_failed_write_that_is_not_essential_does_not_stall_the_log() {
     assert!(!fixture.log.is_stuck());
 }
 
-/// A snapshot from the leader is installed while the disk is full. There is room for its purge, but not for the earlier
+/// A snapshot from the leader is installed while the disk is full. There is space for its purge, but not for the earlier
 /// entries.
 #[test]
-fn what_a_snapshot_has_moved_the_log_past_is_not_tried_for_ever() {
+fn what_a_snapshot_has_moved_the_log_past_is_not_retried_forever() {
     for threading in [Threading::Inline, Threading::Threads] {
         let mut fixture = Fixture::new(threading);
         fixture.fill();
@@ -274,7 +274,7 @@ fn pending(count: usize) -> PendingWrites {
 #[test]
 fn a_stall_ends_when_all_writes_that_waited_are_durable() {
     let mut writes = pending(2);
-    assert!(matches!(writes.failed(0, write(), &disk_full()), FailedWrite::WaitsForRoom));
+    assert!(matches!(writes.failed(0, write(), &disk_full()), FailedWrite::WaitsForCapacity));
     assert_eq!(writes.state, LogState::Stalled);
     assert!(writes.add(write()).is_none(), "new writes wait");
     assert!(writes.start_retry().is_empty(), "storage still has a write");
@@ -293,7 +293,7 @@ fn a_write_out_of_order_stalls_the_log_when_the_earlier_result_comes() {
         assert_eq!(writes.state, LogState::EarlierWriteMissing);
         assert!(writes.add(write()).is_none(), "new writes wait");
         if earlier_fails {
-            assert!(matches!(writes.failed(0, write(), &disk_full()), FailedWrite::WaitsForRoom));
+            assert!(matches!(writes.failed(0, write(), &disk_full()), FailedWrite::WaitsForCapacity));
         } else {
             assert_eq!(writes.succeeded(), Some(Event::WriteMissing));
         }

@@ -44,10 +44,10 @@ async fn propose(node: &Node, command: impl Into<Command>, id: &str) -> Result<(
 
 /// Adds an item through the node, and reads there how many there are. Each must be quick.
 async fn use_node(node: &Node, number: u32) {
-    let began = SimInstant::now();
+    let started = SimInstant::now();
     propose(node, enqueue(number), &format!("item-{number}")).await.expect("another node can take it");
     assert_eq!(waiting_items(node).await, u64::from(number), "the answer is the newest one");
-    assert!(began.elapsed().as_millis() < 2_500, "{:?}", began.elapsed());
+    assert!(started.elapsed().as_millis() < 2_500, "{:?}", started.elapsed());
 }
 
 /// Whichever node a call is sent to, it gets its answer.
@@ -87,7 +87,7 @@ fn failure_49_a_node_that_cannot_write_leaves_the_work_to_the_others() {
     }
 }
 
-/// The leader has answered reads of such a node. Then all others fail, and somebody wants to know what is left.
+/// The leader has answered reads of such a node. Then all others fail, and an operator wants to know what is left.
 #[test]
 fn failure_49_what_a_node_knows_can_be_read_without_the_others() {
     SimRuntime::with_seed(1).block_on(async {
@@ -104,16 +104,16 @@ fn failure_49_what_a_node_knows_can_be_read_without_the_others() {
         (0..3).filter(|other| *other != at as usize).for_each(|other| cluster.crash(other));
         for after_ms in [0, 1_000, 10_000] {
             sleep_ms(after_ms).await;
-            let began = SimInstant::now();
+            let started = SimInstant::now();
             assert!(read_waiting_items(&bad, true).await < 3, "the last item has not reached this node");
-            assert!(began.elapsed().as_millis() < 100, "{:?}", began.elapsed());
+            assert!(started.elapsed().as_millis() < 100, "{:?}", started.elapsed());
         }
     });
 }
 
 /// All nodes have the same data, so their disks are often full at the same time.
 #[test]
-fn if_all_disks_are_full_people_can_still_read_and_make_room() {
+fn if_all_disks_are_full_clients_can_still_read_and_free_space() {
     SimRuntime::with_seed(1).block_on(async {
         let cluster = Cluster::of(3).await;
         let nodes: Vec<Node> = cluster.running().cloned().collect();
@@ -128,10 +128,10 @@ fn if_all_disks_are_full_people_can_still_read_and_make_room() {
         };
         assert_eq!(refused, ProposeError::Unavailable(Unavailable::DiskFull));
         for node in &nodes {
-            let began = SimInstant::now();
+            let started = SimInstant::now();
             assert_eq!(waiting_items(node).await, u64::from(added));
             assert_eq!(propose(node, enqueue(0), "one-more").await, Err(refused.clone()));
-            assert!(began.elapsed().as_millis() < 1_000, "nobody waits for another leader: {:?}", began.elapsed());
+            assert!(started.elapsed().as_millis() < 1_000, "nobody waits for another leader: {:?}", started.elapsed());
         }
         propose(&nodes[1], Purge { queue: queue(), query: None }, "purge").await.expect("it makes room");
         for node in &nodes {

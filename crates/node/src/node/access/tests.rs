@@ -32,7 +32,7 @@ fn failure_24_every_node_knows_a_change_soon_after_its_answer() {
         let wait = wait_for("gate", 60_000).on_behalf_of(guest.right);
         let waiting = cluster.node(3).propose_in(SpaceNumber::DEFAULT, wait, None, Caller::default()).await;
         let Ok(Proposed::Waiting(waiting)) = waiting else { panic!("{waiting:?}") };
-        // The command may be sent only when somebody waits for its outcome. It must arrive before the rights end.
+        // The command may be sent only when a caller waits for its outcome. It must arrive before the rights end.
         let waiting = SimRuntime::spawn(waiting);
         sleep_ms(1_000).await;
 

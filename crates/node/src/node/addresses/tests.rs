@@ -51,7 +51,7 @@ fn failure_50_a_node_with_a_new_address_comes_back() {
     });
 }
 
-/// Nobody can be elected before they have found each other. Each knows only where the first one is.
+/// No node can be elected before the nodes have found each other. Each knows only where the first one is.
 #[test]
 fn failure_50_all_nodes_find_each_other_at_new_addresses() {
     SimRuntime::with_seed(1).block_on(async {

@@ -215,7 +215,7 @@ fn a_backup_ends_with_an_error_if_a_group_cannot_be_read() {
         let error = restore(&config, &write(&folder, &part), "", &[]).unwrap_err().to_string();
         assert!(error.contains("it is truncated"), "{error}");
 
-        // The group has no majority now. So nobody can be sure to have everything.
+        // The group has no majority now. So no node can be sure to have everything.
         let error = cluster.node(1).backup(vec![]).await.unwrap_err().to_string();
         assert!(error.starts_with("the spaces in group 2 cannot be read: node "), "{error}");
         cluster.node(1).backup(names(&["near"])).await.unwrap();
@@ -228,7 +228,7 @@ fn a_backup_ends_with_an_error_if_a_group_cannot_be_read() {
 }
 
 #[test]
-fn a_member_keeps_a_snapshot_open_exactly_as_long_as_somebody_reads_it() {
+fn a_member_keeps_a_snapshot_open_exactly_as_long_as_a_peer_reads_it() {
     SimRuntime::with_seed(4).block_on(async {
         let cluster = cluster().await;
         let open = || {
@@ -327,7 +327,7 @@ fn a_folder_without_a_node_has_no_backup() {
     });
 }
 
-/// Somebody has deleted a space by mistake, or wants to see what was in it.
+/// An operator has deleted a space by mistake, or wants to see what was in it.
 #[test]
 fn failure_52_a_space_of_a_backup_comes_back_into_the_cluster_that_runs() {
     let folder = tempfile::tempdir().unwrap();
@@ -409,9 +409,9 @@ fn a_space_is_restored_completely_or_not_at_all() {
     });
 }
 
-/// The disk of the node that restores a space has no room for it. People hear why nothing happens, and can give up.
+/// The disk of the node that restores a space is too full for it. The operator sees why nothing happens, and can cancel.
 #[test]
-fn failure_52_a_restore_without_room_says_so_and_can_be_stopped() {
+fn failure_52_a_restore_on_a_full_disk_says_so_and_can_be_stopped() {
     let folder = tempfile::tempdir().unwrap();
     SimRuntime::with_seed(11).block_on(async {
         let cluster = cluster().await;
@@ -449,9 +449,9 @@ fn failure_52_a_restore_without_room_says_so_and_can_be_stopped() {
     });
 }
 
-/// A backup needs room for a snapshot, but not on the node that is asked.
+/// A backup needs disk space for a snapshot, but not on the node that is asked.
 #[test]
-fn failure_49_a_backup_needs_room_on_one_disk() {
+fn failure_49_a_backup_needs_free_space_on_one_disk() {
     let folder = tempfile::tempdir().unwrap();
     SimRuntime::with_seed(12).block_on(async {
         let cluster = Cluster::of(3).await;

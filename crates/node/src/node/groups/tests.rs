@@ -166,7 +166,7 @@ fn a_node_that_runs_alone_has_groups_too() {
                 assert!(is_held(&node, group, lock).await, "{life}");
             }
         }
-        // Nobody else could have a group.
+        // No other node could have a group.
         let elsewhere = node.create_group(&ids(&[1, 2])).await;
         assert_eq!(elsewhere, Err(ProposeError::Refused(GroupError::BadNodes.into())));
         node.remove_group(group).await.unwrap();
@@ -175,7 +175,7 @@ fn a_node_that_runs_alone_has_groups_too() {
     });
 }
 
-/// The node is dead. Another one takes its place in the group, and then it counts as removed.
+/// The node is dead. Another one replaces it in the group, and then it counts as removed.
 #[test]
 fn a_removed_node_is_replaced_in_its_groups() {
     SimRuntime::with_seed(4).block_on(async {
@@ -241,7 +241,7 @@ fn idle_groups_cost_next_to_nothing_and_still_notice_a_dead_leader() {
     });
 }
 
-/// The leader has a command that can never be committed. The group is removed, and nobody may wait for the command: neither
+/// The leader has a command that can never be committed. The group is removed, and nothing may wait for the command: neither
 /// its caller, nor the other groups of the node.
 #[test]
 fn a_removed_group_ends_at_once_whatever_is_on_its_way() {

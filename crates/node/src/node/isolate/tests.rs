@@ -364,7 +364,7 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
     }
 }
 
-/// Somebody isolates a space on two nodes, and one of them is down. If the third one left the group, nobody could use the
+/// An operator isolates a space on two nodes, and one of them is down. If the third one left the group, no client could use the
 /// space until the other is back.
 #[test]
 fn a_space_stays_where_it_works_until_its_new_nodes_do() {
@@ -392,7 +392,7 @@ fn a_space_stays_where_it_works_until_its_new_nodes_do() {
     }
 }
 
-/// Nobody can remove spaces from a node that is down. Those who delete others do not wait for that.
+/// Spaces cannot be removed from a node that is down. Deleting other spaces does not wait for that.
 #[test]
 fn a_deleted_space_that_cannot_be_reached_delays_no_other() {
     SimRuntime::with_seed(10).block_on(async {
@@ -415,7 +415,7 @@ fn a_deleted_space_that_cannot_be_reached_delays_no_other() {
     });
 }
 
-/// The only node of the space is lost. Nobody can remove the space there, or ask for its last token.
+/// The only node of the space is lost. The space cannot be removed there, and its last token is unknown.
 #[test]
 fn a_lost_space_can_be_deleted_and_its_tokens_do_not_return() {
     SimRuntime::with_seed(11).block_on(async {

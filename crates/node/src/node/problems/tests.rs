@@ -58,7 +58,7 @@ fn failure_53_a_new_node_with_a_wrong_address_is_named_with_its_cure() {
     });
 }
 
-/// Somebody restores the machine of a node from an image of last night. One of two voters cannot be repaired.
+/// An operator restores the machine of a node from an image of last night. One of two voters cannot be repaired.
 #[test]
 fn failure_53_an_old_copy_of_a_data_directory_is_named_with_its_cure() {
     SimRuntime::with_seed(3).block_on(async {

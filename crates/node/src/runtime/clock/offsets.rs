@@ -1,7 +1,7 @@
 //! How the time of each log compares with the clocks of this computer, in a small file.
 //!
 //! While a node runs, the time of its logs does not follow corrections of the wall clock. After a restart of the node, it goes on by
-//! the monotonic clock, which nobody corrects. After a restart of the computer, only the wall clock says how much time has passed. If a
+//! the monotonic clock, which is never corrected. After a restart of the computer, only the wall clock says how much time has passed. If a
 //! single node did not know how far the two were apart, a correction would end leases at the next restart.
 
 use std::collections::BTreeMap;

@@ -115,7 +115,7 @@ fn failure_35_a_single_node_does_not_follow_its_wall_clock_while_it_runs() {
     assert_eq!(restarted.offset().unwrap().behind_ms, 0);
 }
 
-/// Somebody corrects the wall clock by an hour while the node is down.
+/// An operator corrects the wall clock by an hour while the node is down.
 #[test]
 fn failure_35_a_restart_of_the_node_does_not_follow_the_wall_clock() {
     let clocks = Arc::new(TwoClocks { wall_ms: START.into(), monotonic_ms: 7000.into() });

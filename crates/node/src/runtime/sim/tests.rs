@@ -30,7 +30,7 @@ fn nothing_runs_behind_a_shut_gate_and_time_goes_on() {
         let (of_stopped, of_other) = (count(&stopped), count(&other));
         sleep_ms(55).await;
         stopped.shut();
-        let began = SimInstant::now();
+        let started = SimInstant::now();
         sleep_ms(1000).await;
         assert_eq!(of_stopped.load(Ordering::Relaxed), 5);
         assert_eq!(of_other.load(Ordering::Relaxed), 105);
@@ -38,7 +38,7 @@ fn nothing_runs_behind_a_shut_gate_and_time_goes_on() {
         sleep_ms(4).await;
         // The sleep that was over meanwhile ends once, late.
         assert_eq!(of_stopped.load(Ordering::Relaxed), 6);
-        assert!(SimInstant::now() >= began + Duration::from_millis(1000));
+        assert!(SimInstant::now() >= started + Duration::from_millis(1000));
         sleep_ms(50).await;
         assert_eq!(of_stopped.load(Ordering::Relaxed), 11);
     });

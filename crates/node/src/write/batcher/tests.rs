@@ -141,7 +141,7 @@ fn failure_16_a_caller_passes_by_what_others_have_sent_before() {
 
 /// A user gets no more by opening more connections.
 #[test]
-fn failure_16_a_caller_passes_by_a_thousand_connections_of_somebody_else() {
+fn failure_16_a_caller_passes_by_a_thousand_connections_of_another_caller() {
     let mut batcher = batcher(|config| (config.batch_commands, config.batches_in_flight) = (4, 99));
     let mut from = |user, connection, name: &str| {
         push_as(&mut batcher, Caller::connection(user, connection), command(name)).unwrap()
@@ -214,7 +214,7 @@ fn failure_16_a_small_call_waits_for_one_long_write_at_most() {
 }
 
 #[test]
-fn failure_16_a_full_queue_refuses_whoever_fills_it() {
+fn failure_16_a_full_queue_refuses_the_caller_that_fills_it() {
     let mut batcher = batcher(|config| config.queue_commands = 3);
     let mut busy_callers: Vec<_> = ["a", "b", "c"].map(|id| push_from(&mut batcher, 1, id).unwrap()).into();
     push_from(&mut batcher, 2, "light").expect("there is room for somebody else");
@@ -232,7 +232,7 @@ fn a_gone_caller_can_be_reported_while_commands_fail() {
     let (answer, receiver) = oneshot::channel();
     let receipt = Receipt::new(gone_caller(1), Arc::clone(&proposer) as _);
     proposer.push(Caller::default(), command("a"), AnswerSender::new(answer, receipt));
-    let _in_flight = proposer.next(|_| Room::Enough).now_or_never().expect("it is ready");
+    let _in_flight = proposer.next(|_| Capacity::Enough).now_or_never().expect("it is ready");
     drop(receiver);
     proposer.stop_leading(&ProposeError::OutcomeUnknown { reason: String::new() });
     assert_eq!(proposer.take_gone_callers().now_or_never().expect("it was reported"), [gone_caller(1)]);
@@ -321,7 +321,7 @@ fn a_stall_distinguishes_commands_without_effect_from_unknown_outcomes() {
     assert!(push(&mut batcher, "d").is_ok());
 }
 
-/// Otherwise, people could not make room.
+/// Otherwise, operators could not free space.
 #[test]
 fn failure_49_a_full_disk_takes_what_frees_space() {
     let mut batcher = batcher(|_| {});
@@ -329,21 +329,21 @@ fn failure_49_a_full_disk_takes_what_frees_space() {
     let _frees = push_command(&mut batcher, 0, large()).unwrap();
     batcher.request_tick();
     let refusal = ProposeError::Unavailable(Unavailable::DiskFull);
-    batcher.limit(Room::Freeing, refusal.clone()).notify();
+    batcher.limit(Capacity::Freeing, refusal.clone()).notify();
     assert_eq!(failure(&mut adds), refusal);
     assert_eq!(push(&mut batcher, "b").unwrap_err(), refusal);
     let (batch_id, builder) = batcher.start_batch(|| 0).unwrap();
-    assert_eq!(builder.needs(), Room::Freeing);
+    assert_eq!(builder.needs(), Capacity::Freeing);
     assert_eq!(names(&builder.build(5).unwrap()).len(), 1);
     assert_eq!(batcher.give_up(batch_id), refusal);
     batcher.request_tick();
     assert!(!batcher.is_ready(), "time alone is not worth the room");
     batcher.resume();
     assert!(batcher.is_ready() && push(&mut batcher, "c").is_ok());
-    // Without room on most nodes, nothing could be committed.
-    batcher.limit_cluster(Room::Upkeep).notify();
+    // Without capacity on most nodes, nothing could be committed.
+    batcher.limit_cluster(Capacity::Upkeep).notify();
     assert_eq!(push(&mut batcher, "d").unwrap_err(), refusal);
-    batcher.limit_cluster(Room::Enough).notify();
+    batcher.limit_cluster(Capacity::Enough).notify();
     assert!(push(&mut batcher, "e").is_ok());
 }
 
@@ -388,11 +388,11 @@ fn gone_callers_are_reported_to_the_next_leader() {
 
 /// Otherwise, a node that has lost its leadership without knowing it would propose the reports again and again.
 #[test]
-fn gone_callers_of_a_failed_batch_are_only_repeated_with_another_batch() {
+fn gone_callers_of_a_failed_batch_are_only_resent_with_another_batch() {
     let mut batcher = batcher(|_| {});
     batcher.push_gone_caller(gone_caller(1));
     let (batch_id, _proposal) = next_batch(&mut batcher).unwrap();
-    batcher.repeat_gone_callers(batch_id);
+    batcher.resend_gone_callers(batch_id);
     batcher.finish(batch_id);
     assert!(next_batch(&mut batcher).is_none());
     batcher.request_tick();
@@ -431,9 +431,9 @@ async fn a_caller_that_goes_away_leaves_its_batch_to_the_proposing_task() {
     let proposer = Arc::new(Proposer::new(&config, clock));
     let (answer, _answered) = oneshot::channel();
     let claimed = proposer.push(Caller::default(), command("a"), AnswerSender::new(answer, Receipt::default()));
-    assert!(proposer.next(|_| Room::Enough).now_or_never().is_none(), "its caller proposes it");
+    assert!(proposer.next(|_| Capacity::Enough).now_or_never().is_none(), "its caller proposes it");
     drop(claimed.expect("nothing else is on its way"));
-    let (_id, proposal) = proposer.next(|_| Room::Enough).await;
+    let (_id, proposal) = proposer.next(|_| Capacity::Enough).await;
     assert_eq!(record::decode_batch(proposal.encoded()).unwrap().envelopes.len(), 1);
 }
 

@@ -23,12 +23,12 @@ async fn take_lock(node: &Node) -> Outcome {
     node.propose(acquire.into(), None).await.expect("it is free")
 }
 
-/// Nobody uses the cluster for a while, and then all nodes are restarted in turn.
+/// No client uses the cluster for a while, and then all nodes are restarted in turn.
 #[test]
 fn a_quiet_time_before_restarts_counts_for_leases() {
     SimRuntime::with_seed(1).block_on(async {
         let mut cluster = Cluster::of(3).await;
-        let (began, taken) = (SimInstant::now(), take_lock(cluster.node(1)).await);
+        let (started, taken) = (SimInstant::now(), take_lock(cluster.node(1)).await);
         sleep_ms(TTL_MS * 2 / 3).await;
         for at in 0..3 {
             cluster.crash(at);
@@ -36,7 +36,7 @@ fn a_quiet_time_before_restarts_counts_for_leases() {
             cluster.node(at as u64 + 1).ready().await.expect("it can serve");
         }
         until("the lease ends", || cluster.running().all(|node| !node.peek(|machine| holds(machine, &taken)))).await;
-        let lasted_ms = began.elapsed().as_millis();
+        let lasted_ms = started.elapsed().as_millis();
         assert!((u128::from(TTL_MS)..u128::from(TTL_MS) + LATE_MS).contains(&lasted_ms), "{lasted_ms} ms");
     });
 }

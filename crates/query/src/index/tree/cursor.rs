@@ -2,7 +2,7 @@
 
 use super::{Entry, Inner, Node};
 
-/// A place between two items. It can move in both directions.
+/// A position between two items. It can move in both directions.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor<'a> {
     pub(super) path: Vec<(&'a Inner, usize)>,

@@ -23,7 +23,7 @@ pub(crate) struct Descents<'a> {
 /// Most trees and slices that can be added before [`Descents::finish`].
 pub(crate) const DESCENTS_MAX: usize = 16;
 
-/// The place after all items with a word.
+/// The position after all items with a word.
 #[derive(Debug, Clone, Copy)]
 struct Target {
     word: u64,
@@ -33,7 +33,7 @@ struct Target {
 }
 
 impl<'a> Descents<'a> {
-    /// Adds the way to the probe's place in a tree.
+    /// Adds the way to the probe's position in a tree.
     #[inline]
     pub(crate) fn add<P: Probe>(&mut self, tree: &'a Tree, probe: &P) {
         self.enter(&tree.root, Target { word: probe.word(), even: P::EVEN, span: Span::FULL });
@@ -91,7 +91,7 @@ impl<'a> Descents<'a> {
 }
 
 impl Target {
-    /// The places among `len` where the word probably is.
+    /// The positions among `len` where the word probably is.
     #[inline]
     fn likely(&self, len: usize, margin: usize) -> Range<usize> {
         if !self.even {

@@ -39,7 +39,7 @@ impl Span {
         at
     }
 
-    /// The place of a word among `len` evenly distributed ones.
+    /// The position of a word among `len` evenly distributed ones.
     #[inline]
     pub(super) fn guess(self, word: u64, len: usize) -> usize {
         let part = word.saturating_sub(self.low) as f64 / (self.high - self.low).max(1) as f64;

@@ -29,7 +29,7 @@ impl Parser<'_> {
         Ok(query)
     }
 
-    /// Reads a clause into the query. Returns its name in JSON and the place of its word.
+    /// Reads a clause into the query. Returns its name in JSON and the position of its word.
     fn clause(&mut self, query: &mut Query) -> Result<(&'static str, Range<usize>)> {
         let Token::Word(word) = *self.peek()? else {
             return Err(self.no_clause());
