@@ -94,6 +94,8 @@ impl Transport for Wire {
     fn call(&self, to: &Peer, _lane: Lane, request: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (addr, ends) = (to.addr.clone(), [self.wires.end(&self.from), self.wires.end(&to.addr)]);
         Box::pin(async move {
+            // Virtual time advances only while tasks sleep, so each call takes some.
+            tokio::time::sleep(Duration::from_millis(1)).await;
             let unreachable = || TransportError::Unreachable { addr: addr.clone(), reason: "cut".to_owned() };
             let [Some((_, mut here)), Some((there, mut up))] = ends else { return Err(unreachable()) };
             if !*here.borrow() || !*up.borrow() {
@@ -221,8 +223,8 @@ async fn every_node_takes_every_request_and_reads_what_was_answered_anywhere() {
     let status = cluster.nodes[2].status().await.unwrap();
     assert_eq!(status.nodes.iter().map(|node| node.id.0).collect::<Vec<_>>(), [1, 2, 3]);
     assert!(status.nodes.iter().all(|node| node.report.is_ok() && node.state == NodeState::Active), "{status:?}");
-    let digests: Vec<_> = cluster.nodes.iter().map(Node::digest).collect();
-    until("all replicas agree", async || cluster.nodes.iter().all(|node| node.digest() == digests[0])).await;
+    until("all replicas agree", async || cluster.nodes.iter().all(|node| node.digest() == cluster.nodes[0].digest()))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
