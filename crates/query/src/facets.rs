@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Key, Value, ValueRef, fields::field, visits};
 
 use crate::ast::{Query, TypeSet};
-use crate::by_hash::NumbersByHash;
+use crate::collections::by_hash::NumbersByHash;
 use crate::index::Index;
 use crate::plan::Bound;
 use crate::rng::Rng;

@@ -34,7 +34,7 @@ pub(crate) use posting::Posting;
 pub(crate) use tree::{Cursor, Entry, Probe, Tree};
 use values::Values;
 
-use crate::{ast::Query, interner::Interner, slab::Slab, trie::TermTrie};
+use crate::{ast::Query, collections::interner::Interner, collections::slab::Slab, trie::TermTrie};
 
 /// Most keys of a query that [`Index::unknown_keys`] looks up. With a restriction, each may take as long as 20,000
 /// documents.

@@ -2,15 +2,13 @@
 //! tokens, and the indexes and planner that answer them.
 
 pub mod ast;
-mod by_hash;
-mod cache_line;
 mod check;
+mod collections;
 mod error;
 pub mod eval;
 mod facets;
 mod fields;
 pub mod index;
-mod interner;
 pub mod json;
 #[cfg(any(test, feature = "testing"))]
 pub mod naive;
@@ -22,7 +20,6 @@ mod position;
 mod rng;
 mod sample;
 mod scan;
-mod slab;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -32,7 +29,7 @@ mod threshold;
 mod trie;
 
 pub use ast::{Direction, Filter, KeyCount, Missing, Op, OrderBy, Pick, Query, TypeSet};
-pub use by_hash::NumbersByHash;
+pub use collections::by_hash::NumbersByHash;
 pub use error::Error;
 pub use facets::{FACETS_SHOWN, Facet, FacetQuery, FacetSearch, Facets, Resources};
 pub use fields::Divided;

@@ -13,7 +13,9 @@
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
-use crate::{by_hash::NumbersByHash, interner::Interner, slab::Slab, threshold::in_tests};
+use crate::{
+    collections::by_hash::NumbersByHash, collections::interner::Interner, collections::slab::Slab, threshold::in_tests,
+};
 
 /// Most patterns in a node before it branches.
 const NODE_PATTERNS: usize = in_tests(2, 12);

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::tree::Probe;
-use crate::slab::Slab;
+use crate::collections::slab::Slab;
 
 /// Id and terms of a document, in 64 bytes. So for most documents, testing a filter needs one memory access.
 #[derive(Debug, Clone, Copy, Default)]

@@ -3,7 +3,7 @@
 use roaring::RoaringBitmap;
 
 use super::tree::{Cursor, Descents, Entry, Probe, Tree, lower_bound};
-use crate::cache_line::prefetch;
+use crate::collections::cache_line::prefetch;
 use crate::threshold::in_tests;
 
 /// Up to this many documents are in a sorted vector. More are in a tree.

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 
 use super::tree::{Cursor, Descents, Entry, Probe, Tree};
-use crate::interner::Term;
-use crate::slab::Slab;
+use crate::collections::interner::Term;
+use crate::collections::slab::Slab;
 use crate::threshold::in_tests;
 
 /// Number of values at which their common prefix is first checked again.
@@ -145,7 +145,7 @@ fn word(bytes: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::interner::Bytes;
+    use crate::collections::interner::Bytes;
 
     /// Some values have a common prefix and others do not. They must stay in order and be found.
     #[test]

@@ -5,7 +5,7 @@ use std::{cmp::Ordering, ops::Range};
 use arrayvec::ArrayVec;
 
 use super::{Entry, Inner, Node, Probe, Span, Tree};
-use crate::cache_line::{prefetch, prefetch_all};
+use crate::collections::cache_line::{prefetch, prefetch_all};
 
 /// Ways through trees that are followed level by level.
 ///

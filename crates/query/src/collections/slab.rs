@@ -7,7 +7,7 @@
 
 use roaring::RoaringBitmap;
 
-use crate::cache_line::{LINE, prefetch, prefetch_all};
+use crate::collections::cache_line::{LINE, prefetch, prefetch_all};
 
 /// Slots per chunk.
 const CHUNK: usize = 1024;

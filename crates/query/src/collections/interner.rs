@@ -8,8 +8,8 @@ use foldhash::SharedSeed;
 use foldhash::quality::SeedableRandomState;
 use std::hash::BuildHasher;
 
-use crate::by_hash::NumbersByHash;
-use crate::slab::Slab;
+use crate::collections::by_hash::NumbersByHash;
+use crate::collections::slab::Slab;
 use crate::threshold::in_tests;
 
 /// Fewer terms are mostly in the cache, so prefetching would only add work.
