@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::{access::Guarded, harness::Harness};
+use super::{harness::Harness, security::access::Guarded};
 
 const INCREMENT: &str = "/v1/limiter/counters/increment";
 

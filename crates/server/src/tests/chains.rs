@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
 use super::{
-    access::Guarded,
     harness::{Harness, Reply},
+    security::access::Guarded,
 };
 
 const INCREMENT: &str = "/v1/limiter/counters/increment";

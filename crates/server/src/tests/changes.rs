@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::access::Guarded;
+use super::security::access::Guarded;
 
 const CHANGES: &str = "/v1/changes/query";
 

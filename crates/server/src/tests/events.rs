@@ -15,8 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 use willow_api::ErrorCode;
 
 use super::{
-    access::Guarded,
     harness::{Harness, PATIENCE, TOLERANT_MS},
+    security::access::Guarded,
 };
 
 const LOCKS: &str = "/v1/locks/events";

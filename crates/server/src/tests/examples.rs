@@ -125,7 +125,7 @@ async fn access(walk: &mut Walk) {
 }
 
 async fn login(walk: &mut Walk) {
-    let provider = super::provider::Provider::start().await;
+    let provider = crate::tests::security::provider::Provider::start().await;
     walk.call("put_provider", &["acme"], |body| body["url"] = json!(provider.url)).await;
     walk.call("list_providers", &[], as_it_is).await;
     let members = json!([{"issuer": "acme", "claims": {"groups": "ops"}}]);

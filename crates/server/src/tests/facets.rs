@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{access::Guarded, harness::Harness};
+use super::{harness::Harness, security::access::Guarded};
 
 #[tokio::test]
 async fn facets_have_keys_types_and_frequent_values() {

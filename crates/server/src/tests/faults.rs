@@ -8,8 +8,8 @@ use willow_api::ErrorCode;
 use willow_node::{BackupError, ClusterError, Health, NodeId, ProposeError, ReadError, SnapshotError, Unavailable};
 
 use super::{
-    access::Guarded,
     harness::{Harness, PATIENCE},
+    security::access::Guarded,
 };
 use crate::convert::refusal;
 

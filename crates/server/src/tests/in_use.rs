@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::{access::Guarded, harness::Harness};
+use super::{harness::Harness, security::access::Guarded};
 
 /// One rule for each branch, of which one has a hold, and a queue with an item.
 async fn fill(post: impl AsyncFn(&str, Value)) {

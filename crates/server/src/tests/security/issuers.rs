@@ -19,12 +19,9 @@ use tokio_util::task::AbortOnDropHandle;
 use willow_api::ErrorCode;
 use willow_peer::certs::{Files, Holder};
 
-use super::{
-    access::Guarded,
-    harness::{EPOCH_MS, Reply},
-    tls::certificate,
-};
+use super::{access::Guarded, tls::certificate};
 use crate::auth::signed::testing::{public_key, signed};
+use crate::tests::harness::{EPOCH_MS, Reply};
 
 /// An issuer at an address of this machine.
 struct Issuer {

@@ -14,35 +14,35 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::harness::EPOCH_MS;
 use crate::auth::signed::testing::{public_key, signed};
+use crate::tests::harness::EPOCH_MS;
 
-pub(super) struct Provider {
-    pub(super) url: String,
-    pub(super) state: Arc<Mutex<State>>,
+pub(in crate::tests) struct Provider {
+    pub(in crate::tests) url: String,
+    pub(in crate::tests) state: Arc<Mutex<State>>,
     _serving: AbortOnDropHandle<()>,
 }
 
 /// What the provider answers, and what it was asked.
 #[derive(Default)]
-pub(super) struct State {
-    pub(super) document: Value,
+pub(in crate::tests) struct State {
+    pub(in crate::tests) document: Value,
     /// `Null` for a failure.
-    pub(super) userinfo: Value,
+    pub(in crate::tests) userinfo: Value,
     /// The seed of the key that signs ID tokens. Only 0 is published.
-    pub(super) key: u8,
+    pub(in crate::tests) key: u8,
     /// The header `Authorization` and the form of each request for a token.
-    pub(super) token_requests: Vec<(Option<String>, HashMap<String, String>)>,
+    pub(in crate::tests) token_requests: Vec<(Option<String>, HashMap<String, String>)>,
     /// The parameters of the login and the claims, by code.
     codes: HashMap<String, (HashMap<String, String>, Value)>,
 }
 
-pub(super) fn parameters(query: &str) -> HashMap<String, String> {
+pub(in crate::tests) fn parameters(query: &str) -> HashMap<String, String> {
     form_urlencoded::parse(query.as_bytes()).into_owned().collect()
 }
 
 impl Provider {
-    pub(super) async fn start() -> Self {
+    pub(in crate::tests) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let document = json!({
@@ -60,7 +60,7 @@ impl Provider {
     }
 
     /// A user logs in on the page at this URL. Their ID token gets these claims, too. Returns the answer for the browser.
-    pub(super) fn log_in(&self, url: &str, more: &Value) -> String {
+    pub(in crate::tests) fn log_in(&self, url: &str, more: &Value) -> String {
         let asked = parameters(url.split_once('?').unwrap().1);
         let mut claims = json!({"iss": self.url, "aud": asked["client_id"], "sub": "1", "nonce": asked["nonce"],
             "exp": EPOCH_MS / 1000 + 600});

@@ -22,8 +22,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use willow_api::{ErrorCode, Problem};
 use willow_peer::certs::{self, Files, Holder, NewCertificate};
 
-use super::harness::{self, Harness, PATIENCE};
 use crate::Config;
+use crate::tests::harness::{self, Harness, PATIENCE};
 
 const LONG_POLLS: &str = "willow_http_long_polls";
 

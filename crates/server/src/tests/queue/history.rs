@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::{access::Guarded, harness::Harness};
+use crate::tests::{harness::Harness, security::access::Guarded};
 
 /// Adds an item, takes it, and ends the work on it.
 async fn work(server: &Harness, key_values: &Value, end: &str, body: Value) {

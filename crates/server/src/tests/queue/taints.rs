@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::{access::Guarded, harness::Harness};
+use crate::tests::{harness::Harness, security::access::Guarded};
 
 const TAINTS: &str = "/v1/queues/q/taints";
 

@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::{access::Guarded, harness::Harness};
+use crate::tests::{harness::Harness, security::access::Guarded};
 
 async fn add(server: &Harness, item: Value) -> String {
     server.post("/v1/queues/q/items", &item).await.ok(201)["item"].as_str().unwrap().to_owned()

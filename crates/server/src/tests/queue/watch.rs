@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::timeout};
 use willow_api::ErrorCode;
 
-use super::{
-    access::Guarded,
+use crate::tests::{
     harness::{self, Harness, PATIENCE, Reply},
+    security::access::Guarded,
 };
 
 const WATCH: &str = "/v1/queues/q/deliveries/watch";

@@ -8,10 +8,8 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    access::Guarded,
-    harness::{Harness, PATIENCE},
-};
+use super::access::Guarded;
+use crate::tests::harness::{Harness, PATIENCE};
 
 /// Starts so many calls that never end, each with `bytes` of its body. Returns the calls that hold their capacity when
 /// `refused` others were refused.

@@ -6,13 +6,13 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::harness::{Harness, PATIENCE};
+use crate::tests::harness::{Harness, PATIENCE};
 
 fn linux() -> Value {
     json!({"repo": "willow", "os": "linux"})
 }
 
-pub(super) async fn with_queue(body: &Value) -> Harness {
+pub(in crate::tests) async fn with_queue(body: &Value) -> Harness {
     let server = Harness::start().await;
     server.post("/v1/queues", body).await.ok(201);
     server

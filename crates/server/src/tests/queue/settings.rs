@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::queues::with_queue;
+use super::items::with_queue;
 
 /// The Rust client of earlier releases refuses a reply with other fields there.
 #[tokio::test]

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::{access::Guarded, harness::Harness};
+use crate::tests::{harness::Harness, security::access::Guarded};
 
 const ITEMS: &str = "/v1/queues/mail/items";
 

@@ -4,10 +4,8 @@ use bytes::Bytes;
 use http::Method;
 use willow_api::ErrorCode;
 
-use super::{
-    access::Guarded,
-    harness::{Harness, Reply},
-};
+use super::access::Guarded;
+use crate::tests::harness::{Harness, Reply};
 
 const PAGE: &str = "https://console.example";
 

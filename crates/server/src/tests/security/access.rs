@@ -13,24 +13,24 @@ use tokio::{
 use willow_api::ErrorCode;
 use willow_core::access::{Permission, Role};
 
-use super::harness::{Harness, PATIENCE, Reply};
+use crate::tests::harness::{Harness, PATIENCE, Reply};
 use crate::{Config, auth::REJECTION_DELAY, openapi};
 
 const IDENTITIES: &str = "/v1/access/identities";
 
 /// A server with an administrator.
-pub(super) struct Guarded {
-    pub(super) server: Harness,
-    pub(super) admin: String,
+pub(in crate::tests) struct Guarded {
+    pub(in crate::tests) server: Harness,
+    pub(in crate::tests) admin: String,
 }
 
 impl Guarded {
-    pub(super) async fn start() -> Self {
+    pub(in crate::tests) async fn start() -> Self {
         Self::with(|_| {}).await
     }
 
     /// With settings changed.
-    pub(super) async fn with(change: impl FnOnce(&mut Config)) -> Self {
+    pub(in crate::tests) async fn with(change: impl FnOnce(&mut Config)) -> Self {
         let server = Harness::with(change).await;
         let root = json!({"name": "root", "grants": [{"allow": ["admin"]}]});
         let created = server.post(IDENTITIES, &root).await.ok(201);
@@ -38,12 +38,12 @@ impl Guarded {
     }
 
     /// Adds an identity with one grant, and returns its token.
-    pub(super) async fn add(&self, name: &str, grant: Value) -> String {
+    pub(in crate::tests) async fn add(&self, name: &str, grant: Value) -> String {
         let created = self.post(&self.admin, IDENTITIES, json!({"name": name, "grants": [grant]})).await.ok(201);
         created["token"].as_str().unwrap().to_owned()
     }
 
-    pub(super) async fn post(&self, token: &str, path: &str, body: Value) -> Reply {
+    pub(in crate::tests) async fn post(&self, token: &str, path: &str, body: Value) -> Reply {
         self.server.call_as(token, Method::POST, path, &body).await
     }
 
@@ -53,7 +53,7 @@ impl Guarded {
 }
 
 /// Path, method and permission of every call in the document.
-pub(super) fn calls() -> Vec<(String, Method, String)> {
+pub(in crate::tests) fn calls() -> Vec<(String, Method, String)> {
     let document = openapi::generate::document();
     let mut calls = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
@@ -294,7 +294,8 @@ async fn a_retried_request_belongs_to_its_identity() {
     assert_ne!(session(&other).await, first, "a stranger must not get the session of somebody else");
     // A lost answer with a token can be had again.
     let create = json!({"name": "third", "grants": []});
-    let headers = [("content-type", "application/json"), ("idempotency-key", "create-third"), super::harness::CLIENT];
+    let headers =
+        [("content-type", "application/json"), ("idempotency-key", "create-third"), crate::tests::harness::CLIENT];
     let authorization = format!("Bearer {}", guarded.admin);
     let headers = [&headers[..], &[("authorization", &*authorization)]].concat();
     let create = async || guarded.server.send(Method::POST, IDENTITIES, &headers, create.to_string()).await.ok(201);
@@ -540,7 +541,7 @@ async fn a_revoked_token_does_not_come_back_with_its_request_id() {
         ("content-type", "application/json"),
         ("idempotency-key", "rotate"),
         ("authorization", &authorization),
-        super::harness::CLIENT,
+        crate::tests::harness::CLIENT,
     ];
     let rotate = async || {
         let created = guarded.server.send(Method::POST, &path, &headers, "{}").await.ok(201);

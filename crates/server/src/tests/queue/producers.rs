@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use willow_api::ErrorCode;
 
-use super::harness::{self, Harness, PATIENCE};
+use crate::tests::harness::{self, Harness, PATIENCE};
 
 async fn with_queue(defaults: &Value) -> Harness {
     let server = Harness::start().await;

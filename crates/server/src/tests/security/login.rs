@@ -10,9 +10,9 @@ use willow_api::ErrorCode;
 
 use super::{
     access::Guarded,
-    harness::{EPOCH_MS, PATIENCE, Reply},
     provider::{Provider, parameters},
 };
+use crate::tests::harness::{EPOCH_MS, PATIENCE, Reply};
 use crate::{Config, auth::signed::testing::signed};
 
 const ACME: &str = "/v1/access/providers/acme";

@@ -7,7 +7,7 @@ use http::Method;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
-use super::harness::{Harness, Reply};
+use crate::tests::harness::{Harness, Reply};
 
 /// Calls with each seed.
 const CALLS: usize = 300;

@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
-use super::harness::Harness;
+use crate::tests::harness::Harness;
 
 const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 const OTHER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-1111111111111111-00";

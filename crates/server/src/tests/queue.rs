@@ -1,0 +1,11 @@
+//! The work queue over HTTP.
+
+pub(super) mod enqueue;
+pub(super) mod forecast;
+pub(super) mod history;
+pub(super) mod items;
+pub(super) mod producers;
+pub(super) mod settings;
+pub(super) mod taints;
+pub(super) mod traces;
+pub(super) mod watch;

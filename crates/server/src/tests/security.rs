@@ -1,0 +1,11 @@
+//! Authentication, authorization, TLS, and what one caller can do to others.
+
+pub(super) mod access;
+pub(super) mod capacity;
+pub(super) mod cross_origin;
+pub(super) mod hidden;
+pub(super) mod issuers;
+pub(super) mod login;
+pub(super) mod provider;
+pub(super) mod tls;
+pub(super) mod visibility;
