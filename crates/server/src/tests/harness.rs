@@ -78,6 +78,8 @@ impl Harness {
         let dir = tempfile::tempdir().unwrap();
         let clock = Arc::new(ManualClock::new(EPOCH_MS));
         let mut node = willow_node::Config::new(dir.path());
+        // A node fills two segments with zeros when it starts.
+        (node.log.segment_bytes, node.log.reserve_bytes) = (24 << 20, 1 << 20);
         node.clock = Arc::<ManualClock>::clone(&clock);
         let node = Node::start(node).await.unwrap();
         let (propose, read, health, cluster) = Default::default();
