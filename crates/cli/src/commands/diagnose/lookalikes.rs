@@ -24,10 +24,22 @@ use willow_query::{
     other_type::{self, Search},
 };
 
-use crate::{args::query_of, commands::as_many_keys, output::Response, quote::arguments};
+use crate::{
+    args::{duration, query_of},
+    commands::as_many_keys,
+    output::Response,
+    quote::arguments,
+};
 
 /// How long a command that has got what it needs may wait for a note.
-const LONGEST: Duration = Duration::from_millis(500);
+fn hint_timeout() -> Duration {
+    const DEFAULT: Duration = Duration::from_millis(500);
+    let Some(text) = std::env::var("WILLOW_HINT_TIMEOUT").ok().filter(|text| !text.is_empty()) else { return DEFAULT };
+    duration(&text).unwrap_or_else(|error| {
+        eprintln!("warning: WILLOW_HINT_TIMEOUT is ignored: {error}");
+        DEFAULT
+    })
+}
 
 /// The values that look like this one.
 fn lookalikes(value: &Value) -> Vec<Value> {
@@ -135,7 +147,7 @@ pub(crate) async fn note_other_locks(client: &Client, locks: &[KeyValues]) {
             }
         }
     };
-    let _in_time = timeout(LONGEST, look).await;
+    let _in_time = timeout(hint_timeout(), look).await;
 }
 
 /// Says if no rule limits these key values: a key may be misspelt, or a value may be a lookalike. Also says if a lookalike has a counter.
@@ -149,7 +161,7 @@ pub(crate) async fn note_unlimited(client: &Client, counted: &KeyValues) {
             eprintln!("note: {}", unlimited(client, counted).await);
         }
     };
-    let _in_time = timeout(LONGEST, look).await;
+    let _in_time = timeout(hint_timeout(), look).await;
 }
 
 /// Says if a lookalike has a counter.
@@ -160,7 +172,7 @@ pub(crate) async fn note_other_counter(client: &Client, counted: &KeyValues) {
         eprintln!("note: there is a counter for {pairs}, {how} and has limits of its own");
         Some(())
     };
-    let _in_time = timeout(LONGEST, look).await;
+    let _in_time = timeout(hint_timeout(), look).await;
 }
 
 /// Whether a rule applies.
