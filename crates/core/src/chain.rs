@@ -10,13 +10,12 @@
 //! a wait that would close such a circle, and [`walk`] and [`deadlocks`] answer people.
 
 mod deadlocks;
-mod links;
 mod refuse;
 mod search;
 mod walk;
 
+pub(crate) use crate::context::links::Links;
 pub use deadlocks::{Deadlocks, FindDeadlocks};
-pub(crate) use links::Links;
 pub use refuse::{Circle, Denial};
 pub(crate) use search::{Need, Resource};
 use serde::{Deserialize, Serialize};

@@ -1,14 +1,18 @@
 //! The contents of the log: the commands in a [`Batch`].
 
+#[macro_use]
+pub(crate) mod operation;
+pub mod request;
+
 use serde::{Deserialize, Serialize};
 use willow_model::{Holding, KeyValues, reserved};
 
 use crate::{
-    Feature, LogVersion, SpaceNumber, access, catalogue, cursor,
+    Feature, LogVersion, SpaceNumber, access, catalogue,
+    command::request::{CallId, Request, RequestId},
+    cursor,
     journal::AddEntry,
-    limiter, limits, locker, machine, queue,
-    request::{CallId, Request, RequestId},
-    space_list,
+    limiter, limits, locker, machine, queue, space_list,
 };
 
 /// A Raft log entry: commands that the leader collected, with a common time.

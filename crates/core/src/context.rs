@@ -1,10 +1,18 @@
 //! State that all services share.
 
+pub(crate) mod callers;
+pub(crate) mod jobs;
+pub(crate) mod links;
+pub(crate) mod timer;
+pub(crate) mod work;
+
 use willow_model::Revision;
 
 use crate::{
-    Effect, Feature, LogVersion, Reply, WaiterId, access::IdentityNumber, callers::Callers, chain::Links, jobs::Jobs,
-    timer::Timers, work::Work,
+    Effect, Feature, LogVersion, Reply, WaiterId,
+    access::IdentityNumber,
+    chain::Links,
+    context::{callers::Callers, jobs::Jobs, timer::Timers, work::Work},
 };
 
 /// What the spaces of a machine share. A space has it only while it works.

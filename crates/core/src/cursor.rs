@@ -17,7 +17,7 @@ use crate::{
     Command, Context, Operation, Outcome, Refusal, Space,
     access::IdentityNumber,
     limits,
-    paging::page::{Listing, PageRead, Source},
+    paging::indexed::{Listing, PageRead, Source},
     read::{Answered, Lookup, Step},
     shared_room::SharedRoom,
     table::{Row, Slot, Table},

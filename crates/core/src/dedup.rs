@@ -18,9 +18,8 @@ use willow_model::bugs::{self, Bug};
 use crate::{
     CallId, Feature, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
     access::IdentityNumber,
-    command::CallerGone,
+    command::{CallerGone, request::Fingerprint},
     limits,
-    request::Fingerprint,
     shared_room::SharedRoom,
     table::{Row, Slot, Table},
 };

@@ -10,7 +10,6 @@
 //! An entry contains settings, and no text that describes them. Two builds could describe them differently, and then their
 //! machines would not be the same.
 
-mod note;
 mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,16 +22,16 @@ use willow_query::Query;
 use crate::{
     Feature,
     access::IdentityNumber,
+    ids::Selector,
     limiter::{Limit, RuleMode},
     limits,
     queue::{QueueConfig, Removed, Taint, Timetable},
-    selector::Selector,
     shared_room::SharedRoom,
     table::{Row, Slot, Table},
 };
 
-pub use note::AddEntry;
-pub(crate) use note::Found;
+pub use crate::space::journal::AddEntry;
+pub(crate) use crate::space::journal::Found;
 pub use query::QueryJournal;
 
 /// A kind of thing that people change.

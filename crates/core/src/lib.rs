@@ -24,54 +24,42 @@
 //! a snapshot on the way.
 #![warn(missing_docs)]
 
-mod paging;
 #[macro_use]
-mod operation;
+pub mod command;
 
 pub mod access;
-pub mod all_spaces;
-mod callers;
 pub mod catalogue;
 pub mod chain;
 pub mod changes;
-mod chunked;
-pub mod command;
 mod context;
 pub mod cursor;
 mod dedup;
-pub mod detach;
-pub mod effect;
-pub mod facets;
-mod jobs;
+mod ids;
 pub mod journal;
 pub mod limiter;
 pub mod limits;
 pub mod locker;
 pub mod machine;
-pub mod outcome;
-mod placement;
+mod paging;
 pub mod queue;
 pub mod read;
-mod repeat;
-pub mod request;
-mod selector;
 mod shared_room;
-pub mod snapshot;
 pub mod space;
 pub mod space_list;
 mod table;
-mod timer;
+mod types;
 pub mod version;
-mod work;
 
-pub use command::{Batch, Command, Envelope};
+pub use command::{
+    Batch, Command, Envelope,
+    operation::Operation,
+    request::{self, CallId, Request, RequestId},
+};
 use context::Context;
-pub use effect::Effect;
-pub use machine::{Applied, Machine};
-pub use operation::Operation;
-pub use outcome::{Outcome, Refusal, Reply, WaiterId};
-pub use paging::page::Listing;
-pub use read::{Read, ReadOperation, ReadReply, Reading};
-pub use request::{CallId, Request, RequestId};
+pub use machine::{Applied, Machine, detach, snapshot};
+pub use paging::indexed::Listing;
+pub use read::{Read, ReadOperation, ReadReply, Reading, all_spaces, facets};
 pub use space::{Space, SpaceNumber};
+pub use types::effect::{self, Effect};
+pub use types::outcome::{self, Outcome, Refusal, Reply, WaiterId};
 pub use version::{Feature, LogVersion};

@@ -8,6 +8,9 @@
 //!              └─► all other spaces are not touched
 //! ```
 
+pub mod detach;
+pub mod snapshot;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -24,9 +27,9 @@ use crate::{
     changes::Changes,
     command,
     context::Shared,
-    detach::{Detached, queue::DetachQueue},
     limits,
     locker::Locker,
+    machine::detach::{Detached, queue::DetachQueue},
     space::Cluster,
     space_list::SpaceList,
 };
@@ -109,7 +112,7 @@ pub struct Machine {
     /// The highest revision of all spaces that were removed.
     pub(crate) removed_revision: Revision,
     /// Not replicated, like all below.
-    pub(crate) snapshots: crate::snapshot::Progress,
+    pub(crate) snapshots: snapshot::Progress,
     /// What has changed lately.
     pub(crate) changes: Changes,
     /// Removed spaces that somebody has to drop.

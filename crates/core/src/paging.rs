@@ -2,6 +2,6 @@
 
 pub(crate) mod draw;
 pub(crate) mod first_places;
-pub(crate) mod page;
+pub(crate) mod indexed;
 pub(crate) mod scanned_rows;
 pub(crate) mod with_fields;

@@ -11,11 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Machine, Refusal, Space, SpaceNumber,
-    all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
     chain::{FindDeadlocks, GetItemChain, GetLockChain},
     changes::{Changes, FindChanges, Followed},
     cursor::{AdvanceCursor, Advanced, Cursors},
-    facets::FindFacets,
     journal::QueryJournal,
     limiter::{
         CheckHold, ExplainLimits, GetCounter, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds,
@@ -28,6 +26,10 @@ use crate::{
         GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
         QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
         WatchDeliveries,
+    },
+    read::{
+        all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
+        facets::FindFacets,
     },
     space::GetSpace,
 };
@@ -400,5 +402,7 @@ impl Space {
     }
 }
 
+pub mod all_spaces;
+pub mod facets;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,9 @@
 //! A space: locks, sessions, rules, counters and queues that belong together. What one space does never changes another.
 
+pub(crate) mod journal;
+pub(crate) mod placement;
+pub(crate) mod repeat;
+
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
@@ -8,20 +12,18 @@ use crate::{
     access::{AccessControl, Fences},
     catalogue::Catalogue,
     command::Initialize,
+    context::{jobs::Job, timer::Timer},
     cursor::Cursors,
     dedup::{Dedup, RequestStatus},
-    detach::MovedSpace,
-    jobs::Job,
     journal::Journal,
     limiter::{Limiter, state::rows::Rule},
     limits,
     locker::Locker,
+    machine::{detach::MovedSpace, snapshot::SpaceSnapshot},
     queue::Queues,
     read::{Answer, Answered, Lookup, Step},
-    snapshot::SpaceSnapshot,
     space_list::SpaceList,
     table::{Slot, Table},
-    timer::Timer,
 };
 
 /// The identity of the cluster. The first command sets it.

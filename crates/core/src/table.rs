@@ -23,7 +23,7 @@ use willow_model::{
 };
 use willow_query::NumbersByHash;
 
-use crate::chunked::ChunkedVec;
+use crate::table::chunked::ChunkedVec;
 
 /// The position of a row in its table. The type prevents using it for another table.
 #[derive(Serialize, Deserialize)]
@@ -406,5 +406,6 @@ impl<V: Row> Snapshot for Table<V> {
     }
 }
 
+pub(crate) mod chunked;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use willow_model::{Id, KeyValues, ValueRef};
 use willow_query::{Filter, Query};
 
 use super::{GRANTS, Grant, Permission};
-use crate::{queue::queue_id, selector::Selector};
+use crate::{ids::Selector, queue::queue_id};
 
 /// What a caller may do with a permission in a space.
 #[derive(Clone, Debug)]

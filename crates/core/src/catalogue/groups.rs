@@ -169,7 +169,7 @@ impl Catalogue {
         self.groups.by_key(&group)
     }
 
-    /// After a restore: gives out no number up to this one. See [`crate::snapshot::backup`].
+    /// After a restore: gives out no number up to this one. See [`crate::machine::snapshot::backup`].
     pub(crate) fn begin_after(&mut self, group: u32, key: u128) {
         let (nodes, members) = (Vec::new(), GroupMembers::default());
         let (origin, state) = (GroupOrigin::Empty, GroupState::Removed);

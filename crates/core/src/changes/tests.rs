@@ -8,12 +8,12 @@ use super::*;
 use crate::{
     Batch, Command, Envelope, Listing, Machine, Outcome, Reading, Reply,
     locker::{self, Acquire, Acquired, Downgrade, HeartbeatSession, LockRequest, Mode, QueryLocks, Release},
+    machine::snapshot::Restore,
     queue::{
         self, Ack, Backoff, CreateQueue, Delivered, Dequeue, Enqueue, ItemOptions, ItemState, Nack, NewItem, Order,
         Position, Purge, QueryItems, QueueConfig,
     },
     read::ReadOperation,
-    snapshot::Restore,
 };
 
 /// A machine that is used at random.

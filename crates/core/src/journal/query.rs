@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::{Entry, Kind};
 use crate::{
     Space,
+    ids::Selector,
     read::{Answer, Answered, Lookup, Step},
-    selector::Selector,
 };
 
 /// Reads entries of the journal, the newest first. The journal is so small that this takes only one step.

@@ -18,14 +18,14 @@ use super::{
         denial::DetailBudget,
         fairness::{NEWCOMER, Reserved},
     },
-    rules::stage::CounterVersion,
     state::{
         bucket::{Bucket, pairs, values_of},
         counters::Amounts,
         rows::{Counter, Hold, LimitRef},
+        stage::CounterVersion,
     },
 };
-use crate::{Context, Feature, WaiterId, limits, table::Slot, timer::Timer};
+use crate::{Context, Feature, WaiterId, context::timer::Timer, limits, table::Slot};
 
 /// A limit that applies to a counter.
 #[derive(Clone, Copy, Debug)]

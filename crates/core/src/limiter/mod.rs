@@ -23,12 +23,12 @@
 mod admission;
 mod command;
 mod commands;
-mod error;
 mod reads;
 mod repeat;
 mod rules;
 pub(crate) mod state;
 
+pub use crate::types::limit_error::Error;
 pub(crate) use admission::claim::Claim;
 pub use admission::denial::{Blocking, Lent, Retry};
 pub(crate) use admission::give_back::NextItem;
@@ -44,7 +44,6 @@ pub use commands::release_hold::ReleaseHold;
 pub use commands::set_counter::SetCounter;
 pub use commands::update_override::UpdateOverride;
 pub use commands::update_rule::UpdateRule;
-pub use error::Error;
 pub(crate) use reads::awaited::{AwaitedPosition, BucketOfLimit};
 pub use reads::check_hold::CheckHold;
 pub use reads::explain::{EXPLAINED_RULES, ExplainLimits, Explanation, LimitExplanation, RuleExplanation, Verdict};
@@ -60,7 +59,7 @@ pub use reads::views::{
 pub(crate) use rules::copy::RuleCopy;
 pub use state::calendar::{CalendarPeriod, Zone};
 
-pub use crate::selector::Selector;
+pub use crate::ids::Selector;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -68,8 +67,8 @@ use willow_model::Id;
 
 use crate::{
     Context, Reply, WaiterId,
+    context::timer::Timer,
     table::{Slot, Snapshot, Table},
-    timer::Timer,
 };
 use state::bucket::Bucket;
 

@@ -5,4 +5,3 @@ pub(super) mod copy;
 pub(super) mod recheck;
 pub(super) mod rule_set;
 pub(super) mod shapes;
-pub(super) mod stage;

@@ -4,5 +4,6 @@ pub(super) mod bucket;
 pub(super) mod calendar;
 pub(super) mod counters;
 pub(crate) mod rows;
+pub(super) mod stage;
 pub(super) mod starts;
 pub(super) mod window;

@@ -16,12 +16,12 @@ use crate::{
     command::CallerGone,
     limiter::{self, CreateOverride, CreateRule, DeleteRule, Increment, Limit, RuleMode, Selector},
     locker::{self, Acquire, CreateSession, EndSession, LockRequest, Mode, QueryLocks, Release, SessionId},
+    machine::snapshot::Restore,
     queue::{
         self, Backoff, CreateQueue, Dequeue, Enqueue, How, ItemOptions, NewItem, Order, Pause, PauseKind, Period,
         Position, QueueConfig, TaintEffect,
     },
     read::Step,
-    snapshot::Restore,
 };
 
 /// Longer than any test takes.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use super::{Error, GrantEnd, Locker, Outcome, serve::Changes, session::check_label};
-use crate::{Context, Effect, Reply, effect::Audit, limits};
+use crate::{Context, Effect, Reply, limits, types::effect::Audit};
 
 /// Takes a lock away from all its holders. This is written to the audit log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -19,7 +19,7 @@ use super::{Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
     Context, Feature, Space, limits,
     paging::{
-        page::{Listing, PageRead, Shown},
+        indexed::{Listing, PageRead, Shown},
         scanned_rows::{ScannedRow, ScannedRows},
     },
     read::{Answer, Answered, Lookup},

@@ -18,7 +18,6 @@ mod command;
 mod create_session;
 mod downgrade;
 mod end_session;
-mod error;
 mod force_release;
 mod grant;
 mod heartbeat;
@@ -34,13 +33,13 @@ mod session;
 mod view;
 mod wait;
 
+pub use crate::types::lock_error::Error;
 pub use acquire::{Acquire, Acquired, LockRequest};
 pub use check_session::CheckSession;
 pub use command::{Command, Outcome};
 pub use create_session::{CreateSession, Session};
 pub use downgrade::Downgrade;
 pub use end_session::EndSession;
-pub use error::Error;
 pub use force_release::ForceRelease;
 pub use grant::{Grant, Mode};
 pub use heartbeat::{HeartbeatLock, HeartbeatSession};
@@ -65,9 +64,8 @@ use willow_query::{Index, Options};
 use crate::{
     Context, Reply,
     changes::NewChanges,
-    jobs::Job,
+    context::{jobs::Job, timer::Timer},
     table::{Slot, Snapshot, Table},
-    timer::Timer,
 };
 use rows::{Lock, SessionRow, Waiter};
 

@@ -10,7 +10,7 @@ use super::rows::SessionRow;
 use crate::{
     Space,
     paging::{
-        page::{Listing, PageRead, Shown},
+        indexed::{Listing, PageRead, Shown},
         scanned_rows::{ScannedRow, ScannedRows},
     },
     read::{Answer, Answered, Lookup},

@@ -14,7 +14,12 @@ use super::{
     Locker, Outcome,
     rows::{Lock, SessionRow, Waiter, Want},
 };
-use crate::{Context, jobs::Job, limits, table::Slot, timer::Timer};
+use crate::{
+    Context,
+    context::{jobs::Job, timer::Timer},
+    limits,
+    table::Slot,
+};
 
 /// Changes that may allow further grants.
 #[derive(Debug, Default)]

@@ -6,7 +6,12 @@ use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
 use super::{Acquire, Error, GrantEnd, Locker, rows::SessionRow, serve::Changes};
-use crate::{Context, Feature, LogVersion, jobs::Job, limits, table::Slot, timer::Timer};
+use crate::{
+    Context, Feature, LogVersion,
+    context::{jobs::Job, timer::Timer},
+    limits,
+    table::Slot,
+};
 
 /// The secret id of a session. Whoever knows it can use the session's locks. It never appears in lists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -7,12 +7,11 @@ use willow_query::Query;
 use super::{Error, Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
     Space,
-    all_spaces::Collection,
     paging::{
-        page::{Indexed, Listing, PageRead},
+        indexed::{Indexed, Listing, PageRead},
         with_fields::WithFields,
     },
-    read::{Answer, Answered, Lookup, Step},
+    read::{Answer, Answered, Lookup, Step, all_spaces::Collection},
     table::Slot,
 };
 

@@ -7,7 +7,7 @@ use super::{
     rows::{Lock, Place, Waiter, Want},
     serve::Changes,
 };
-use crate::{Context, Refusal, WaiterId, limits, table::Slot, timer::Timer};
+use crate::{Context, Refusal, WaiterId, context::timer::Timer, limits, table::Slot};
 
 /// Places in line are counted only up to this number, because a line may have a hundred thousand waiters.
 const PLACES_COUNTED: usize = 1000;

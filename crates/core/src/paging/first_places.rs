@@ -7,7 +7,7 @@ use willow_query::{Filter, OrderBy, PageTokens, Pick, Position, Query};
 
 use super::{
     draw::Draw,
-    page::{PageRead, Shown},
+    indexed::{PageRead, Shown},
 };
 use crate::{Refusal, read::Lookup};
 

@@ -9,7 +9,7 @@ use willow_query::{Count, Missing, OrderBy, PageTokens, Position, Query, eval::p
 
 use super::{
     first_places::{FirstPlaces, Found, rows_per_test},
-    page::{Listing, PageRead, Search, Shown},
+    indexed::{Listing, PageRead, Search, Shown},
 };
 use crate::read::{Answered, Lookup, Step};
 

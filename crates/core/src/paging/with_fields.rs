@@ -8,7 +8,7 @@ use willow_query::{Count, PageTokens, Position, Query, Scan};
 
 use super::{
     first_places::{FirstPlaces, Found, place_of, rows_per_test},
-    page::{Indexed, Listing, PageRead, Search, Shown, Source, plan},
+    indexed::{Indexed, Listing, PageRead, Search, Shown, Source, plan},
 };
 use crate::{
     cursor::{Matches, Stop},

@@ -6,6 +6,7 @@ pub(super) mod create_queue;
 pub(super) mod delete_channel;
 pub(super) mod delete_queue;
 pub(super) mod delete_schedule;
+pub(super) mod options;
 pub(super) mod patch_metadata;
 pub(super) mod patch_queue;
 pub(super) mod pause;

@@ -2,7 +2,7 @@
 //! each.
 
 use super::{Queues, state::rows::QueueRow};
-use crate::{Context, jobs::Job, limiter::Limiter, table::Slot};
+use crate::{Context, context::jobs::Job, limiter::Limiter, table::Slot};
 
 impl Queues {
     /// Starts the job of a queue, unless it is running.

@@ -23,21 +23,22 @@ mod admin;
 mod command;
 mod commands;
 mod dispatch;
-mod error;
 mod job;
 mod moved;
-mod options;
 mod reads;
+pub(super) mod rebuild;
 mod repeat;
 pub(crate) mod state;
 mod validate;
 
+pub use crate::types::queue_error::Error;
 pub use admin::cancel::{Cancel, CancelItem, ItemCancelled};
 pub use admin::configure_queue::{ConfigureQueue, QueueChange};
 pub use admin::create_queue::{CreateQueue, QueueConfig};
 pub use admin::delete_channel::DeleteChannel;
 pub use admin::delete_queue::DeleteQueue;
 pub use admin::delete_schedule::DeleteSchedule;
+pub use admin::options::{SomeBackoff, SomeItemOptions};
 pub use admin::patch_metadata::{PatchMetadata, Taint, TaintEffect};
 pub use admin::patch_queue::PatchQueue;
 pub(crate) use admin::pause::selection;
@@ -62,9 +63,7 @@ pub use commands::release::Release;
 pub use commands::resolve_sources::{ResolveSources, Resolved};
 pub use commands::settle::{How as Settling, Settle, SettleReply, Settled, Settlement};
 pub(crate) use dispatch::fair_keys::FairKey;
-pub use error::Error;
 pub(crate) use moved::QueueCopy;
-pub use options::{SomeBackoff, SomeItemOptions};
 pub use reads::causes::{CAUSES, Cause, CauseKind, QUEUES_NAMED};
 pub use reads::count_items::CountItems;
 pub use reads::count_items_ahead::{CountItemsAhead, ItemsAhead};
@@ -105,8 +104,8 @@ use crate::{
     Context, Reply, WaiterId,
     access::IdentityNumber,
     changes::NewChanges,
+    context::jobs::Job,
     cursor::Cursors,
-    jobs::Job,
     limiter::{Limiter, Selector},
     shared_room::SharedRoom,
     table::{Slot, Snapshot, Table},

@@ -3,7 +3,7 @@
 use willow_model::Id;
 
 use super::{ChannelView, Delivered, Delivery, Error, Extend, QueueView, Queues, Settle, Settled, state::rows::State};
-use crate::{Context, selector::Selector};
+use crate::{Context, ids::Selector};
 
 impl Queues {
     /// The deliveries of a dequeue whose leases have not ended.

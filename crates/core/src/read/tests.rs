@@ -8,10 +8,9 @@ use willow_model::{Id, Key, KeyValues, Kind, Origin, Revision};
 use willow_query::{Filter, Query};
 
 use super::*;
+use super::{all_spaces::PartOf, facets::FacetsOf};
 use crate::{
     Batch, Command, Envelope, LogVersion, SpaceNumber,
-    all_spaces::PartOf,
-    facets::FacetsOf,
     limiter::{CreateOverride, CreateRule, Increment, Limit, NamedBucket, RuleMode, Selector},
     locker::{self, Acquire, LockRequest, Mode},
     machine,

@@ -7,7 +7,7 @@ use super::{
     super::{GRANTS, Scope},
     *,
 };
-use crate::{queue::queue_id, selector::Selector};
+use crate::{ids::Selector, queue::queue_id};
 
 fn grant(permissions: &[Permission], condition: &str) -> Grant {
     let condition = condition.parse::<Query>().unwrap().filter;

@@ -9,7 +9,7 @@ use crate::limiter::{
     rules::rule_set::Terms,
     state::{calendar::CalendarPeriod, rows::LimitRef},
 };
-use crate::{Context, table::Slot, work::Work};
+use crate::{Context, context::work::Work, table::Slot};
 
 /// A limit that blocks a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

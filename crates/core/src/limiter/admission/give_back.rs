@@ -25,7 +25,7 @@ use crate::limiter::{
         rows::{LimitRef, LineRow},
     },
 };
-use crate::{Context, WaiterId, limits, work::Work};
+use crate::{Context, WaiterId, context::work::Work, limits};
 
 /// Waiters of each share that are looked at to find out how much is needed.
 const NEEDED_BY: usize = 64;

@@ -35,7 +35,11 @@ use crate::limiter::{
         rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines},
     },
 };
-use crate::{Context, Outcome, Refusal, Reply, WaiterId, jobs::Job, table::Slot, timer::Timer};
+use crate::{
+    Context, Outcome, Refusal, Reply, WaiterId,
+    context::{jobs::Job, timer::Timer},
+    table::Slot,
+};
 
 /// What it costs to try to serve a waiter, in rows, beside [`COST_OF_LIMIT`] for each of its limits.
 const COST_OF_TRY: usize = 8;

@@ -19,10 +19,10 @@ use willow_model::{KeyValues, ValueRef, encoding::ENCODED_ANY, reserved};
 use super::{denial::DetailBudget, fairness::NEWCOMER};
 use crate::limiter::{
     Blocking, Error, Limit, Limiter,
-    rules::stage::Stage,
     state::{
         counters::Amounts,
         rows::{LimitRef, Rule},
+        stage::Stage,
     },
 };
 use crate::{

@@ -16,7 +16,7 @@ use crate::limiter::{
     BucketId, Limiter,
     state::{bucket::Bucket, rows::WatchedBucket},
 };
-use crate::{Context, jobs::Job, table::Slot};
+use crate::{Context, context::jobs::Job, table::Slot};
 
 /// What reporting one watch costs, in rows, together with what the queue does about it.
 const COST_OF_WATCH: usize = 16;

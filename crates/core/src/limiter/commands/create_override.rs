@@ -8,11 +8,11 @@ use super::create_rule::{check_name, check_no_window};
 use crate::limiter::{
     Error, Limit, Limiter, Outcome, OverrideView, Selector,
     admission::waiting_items::with_subject_of,
-    rules::{
-        shapes::shape_of_override,
+    rules::shapes::shape_of_override,
+    state::{
+        rows::{LimitRef, Override, Rule},
         stage::{CounterScan, Stage},
     },
-    state::rows::{LimitRef, Override, Rule},
 };
 use crate::{Context, Reply, limits, table::Slot};
 

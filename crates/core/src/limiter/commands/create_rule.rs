@@ -7,13 +7,11 @@ use willow_model::{Id, KeyValues, Kind, Revision};
 use crate::limiter::{
     Error, Limiter, Outcome, RuleView,
     admission::waiting_items::check_rule,
-    rules::{
-        shapes::shape_of,
-        stage::{CounterScan, Stage},
-    },
+    rules::shapes::shape_of,
     state::{
         calendar::{CalendarPeriod, Zone, length_ms},
         rows::{LimitRef, Rule},
+        stage::{CounterScan, Stage},
     },
 };
 use crate::{Context, LogVersion, Reply, limits, table::Slot};

@@ -6,8 +6,10 @@ use willow_model::Revision;
 use super::create_rule::check_revision;
 use crate::limiter::{
     Error, Limiter, Outcome, Selector,
-    rules::stage::{CounterScan, Stage},
-    state::rows::LimitRef,
+    state::{
+        rows::LimitRef,
+        stage::{CounterScan, Stage},
+    },
 };
 use crate::{Context, Reply};
 

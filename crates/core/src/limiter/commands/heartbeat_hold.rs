@@ -5,7 +5,7 @@ use willow_model::Id;
 
 use super::increment::check_ttl;
 use crate::limiter::{Error, Limiter, Outcome};
-use crate::{Context, Reply, timer::Timer};
+use crate::{Context, Reply, context::timer::Timer};
 
 /// Renews the lease of a hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use crate::limiter::{Error, Limiter, Outcome, state::rows::Hold};
-use crate::{Context, Reply, table::Slot, timer::Timer};
+use crate::{Context, Reply, context::timer::Timer, table::Slot};
 
 /// Releases a hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

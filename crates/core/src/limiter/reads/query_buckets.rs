@@ -9,16 +9,17 @@ use willow_query::{Direction, Filter, Missing, OrderBy, Query};
 use crate::limiter::{
     Limit, Limiter, RuleMode,
     admission::denial::clamp,
-    rules::{rule_set::Terms, stage::CounterVersion},
+    rules::rule_set::Terms,
     state::{
         bucket::{Bucket, pairs, split_values, values_of},
         rows::{BucketStarts, LimitRef},
+        stage::CounterVersion,
     },
 };
 use crate::{
     Space, limits,
     paging::{
-        page::{Listing, PageRead, Shown},
+        indexed::{Listing, PageRead, Shown},
         scanned_rows::{ScannedRow, ScannedRows},
     },
     queue::Queues,

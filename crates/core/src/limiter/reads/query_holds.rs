@@ -10,7 +10,7 @@ use crate::limiter::state::rows::{Counter, Hold};
 use crate::{
     Space,
     paging::{
-        page::{Listing, PageRead, Shown},
+        indexed::{Listing, PageRead, Shown},
         scanned_rows::{ScannedRow, ScannedRows},
     },
     read::{Answer, Answered, Lookup},

@@ -11,12 +11,11 @@ use crate::limiter::{
 };
 use crate::{
     Space,
-    all_spaces::Collection,
     paging::{
-        page::{Indexed, Listing, PageRead, scope},
+        indexed::{Indexed, Listing, PageRead, scope},
         with_fields::WithFields,
     },
-    read::{Answer, Answered, Lookup, Step},
+    read::{Answer, Answered, Lookup, Step, all_spaces::Collection},
     table::Slot,
 };
 

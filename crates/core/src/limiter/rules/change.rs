@@ -1,17 +1,17 @@
-//! Creates and deletes rules and overrides, stage by stage. See [`super::stage`].
+//! Creates and deletes rules and overrides, stage by stage. See [`crate::limiter::state::stage`].
 //!
 //! A command starts the change and continues it as long as its log entry has time. Mostly this is to the end. Otherwise
 //! a job does the rest, and then the caller gets its answer.
 
 use roaring::RoaringBitmap;
 
-use super::stage::{CounterScan, Stage};
+use crate::limiter::state::stage::{CounterScan, Stage};
 use crate::limiter::{
     Error, Limiter, Outcome,
     reads::views::SIBLINGS,
     state::rows::{LimitRef, Override, Rule},
 };
-use crate::{Context, Refusal, Reply, WaiterId, jobs::Job, table::Slot};
+use crate::{Context, Refusal, Reply, WaiterId, context::jobs::Job, table::Slot};
 
 /// What it costs to move a counter into other buckets, in rows.
 const COST_OF_COUNTER: usize = 8;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use willow_model::{KeyValues, ValueRef, reserved};
 
-use super::stage::Stage;
+use crate::limiter::state::stage::Stage;
 use crate::limiter::{
     Limiter, State,
     admission::waiting_items::ItemScan,

@@ -10,10 +10,8 @@ use willow_model::{
 };
 use willow_query::{Index, Options, PatternTrie};
 
-use super::{
-    shapes::{Shapes, shape_of, shape_of_override},
-    stage::{CounterScan, CounterVersion, Stage},
-};
+use super::shapes::{Shapes, shape_of, shape_of_override};
+use crate::limiter::state::stage::{CounterScan, CounterVersion, Stage};
 use crate::limiter::{
     Error, Limit, RuleMode, Selector, State,
     admission::waiting_items::is_for_waiting,

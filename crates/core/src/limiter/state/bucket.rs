@@ -16,7 +16,10 @@ use willow_query::NumbersByHash;
 
 use super::rows::{BucketKey, LimitRef, LineRow, Rule, Waiter};
 use crate::limiter::BucketId;
-use crate::{WaiterId, chunked::ChunkedVec, table::Slot};
+use crate::{
+    WaiterId,
+    table::{Slot, chunked::ChunkedVec},
+};
 
 impl LimitRef {
     /// 0 for a rule, 1 for an override; and the index of its slot.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use willow_model::Revision;
 use willow_query::{Index, Options};
 
+use super::stage::CounterVersion;
 use super::{
     bucket::{Bucket, pairs, values_of},
     rows::{Counter, Hold, LimitRef},
@@ -12,12 +13,10 @@ use super::{
 use crate::limiter::{
     CounterView, Limiter,
     admission::{AppliedLimit, Target, waiting_items::is_for_waiting},
-    rules::stage::CounterVersion,
 };
 use crate::{
     Context,
-    chunked::ChunkedVec,
-    table::{Slot, Table},
+    table::{Slot, Table, chunked::ChunkedVec},
 };
 
 /// Stored counters and holds, with all that finds them.
@@ -117,7 +116,7 @@ impl Limiter {
         slot
     }
 
-    /// A counter that changes is counted as if all scans had passed it: see [`crate::limiter::rules::stage`].
+    /// A counter that changes is counted as if all scans had passed it: see [`crate::limiter::state::stage`].
     fn update_buckets_if_rules_change(&mut self, slot: Slot<Counter>) {
         if self.rule_set.changing > 0 {
             self.update_buckets_of(slot);

@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Holding, Id, KeyValues, Kind, Revision};
 
+use super::stage::Stage;
 use super::{calendar::Zone, starts::Starts};
-use crate::limiter::{BucketId, Error, Limit, RuleMode, rules::stage::Stage};
+use crate::limiter::{BucketId, Error, Limit, RuleMode};
 use crate::{
     WaiterId,
     table::{Row, Slot},

@@ -21,7 +21,7 @@ use super::{
     starts::{Starts, Window},
 };
 use crate::limiter::{Limit, Limiter, admission::denial::bucket_of};
-use crate::{Context, limits, table::Slot, timer::Timer};
+use crate::{Context, context::timer::Timer, limits, table::Slot};
 
 /// Where to find what has begun in a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

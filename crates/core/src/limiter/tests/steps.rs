@@ -9,7 +9,7 @@ use super::{
     random::Random,
     *,
 };
-use crate::jobs::Job;
+use crate::context::jobs::Job;
 
 struct Run {
     random: Random,

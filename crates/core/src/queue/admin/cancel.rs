@@ -16,7 +16,7 @@ use crate::queue::{
     state::rows::{PurgePosition, PurgedList, State},
     validate,
 };
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Removes an item, or stops the work on it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use crate::queue::{
     Error, Outcome, Queues, Removed,
     state::rows::{PurgePosition, PurgedList},
 };
-use crate::{Context, Feature, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Feature, Reply, ids::Selector, limiter::Limiter};
 
 /// Removes the metadata and all items. The work on those in flight is cancelled: see [`super::cancel`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

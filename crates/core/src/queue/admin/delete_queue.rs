@@ -7,7 +7,7 @@ use crate::queue::{
     CHANNEL_REMOVED, Outcome, Queues, ROW_CHANGED,
     state::rows::{Channel, QueueRow, State},
 };
-use crate::{Context, Reply, jobs::Job, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Reply, context::jobs::Job, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Deletes a queue and everything in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
 use crate::queue::{Error, Outcome, Queues};
-use crate::{Context, Reply, selector::Selector};
+use crate::{Context, Reply, ids::Selector};
 
 /// The item is not added any more. Those that were added already stay.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

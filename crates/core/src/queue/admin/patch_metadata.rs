@@ -11,7 +11,7 @@ use crate::queue::{
     state::rows::{BlockedBy, Channel, Meta},
     validate,
 };
-use crate::{Context, Reply, limiter::Limiter, limits, selector::Selector, table::Slot};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter, limits, table::Slot};
 
 /// Changes the metadata and taints of a channel that exists. See also [`crate::queue::PrepareChannel`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
 use crate::queue::{Outcome, QueueConfig, QueueView, Queues, SomeItemOptions};
-use crate::{Context, Reply, selector::Selector};
+use crate::{Context, Reply, ids::Selector};
 
 /// Changes some settings of a queue. Settings that are `None` keep the value that they have when the command is
 /// applied. So two callers who change different settings do not undo each other's changes.

@@ -16,7 +16,7 @@ use crate::queue::{
     },
     validate,
 };
-use crate::{Context, Reply, limits, selector::Selector, table::Slot};
+use crate::{Context, Reply, ids::Selector, limits, table::Slot};
 
 /// Starts a pause. It also applies to channels that are created later.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Kind, Value};
 
 use crate::queue::{ChannelView, Outcome, PatchMetadata, Queues, Taint, validate};
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Changes the metadata and taints of a channel, which is created if it does not exist.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

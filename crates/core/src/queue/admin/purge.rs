@@ -11,12 +11,11 @@ use crate::queue::{
     CHANNEL_REMOVED, Error, ItemChange, Outcome, Queues, ROW_CHANGED, RescheduleTo, WorkResult,
     state::{
         changed_items::note_change,
-        item_list::ItemEntry,
-        rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State},
+        rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry},
     },
     validate,
 };
-use crate::{Context, Feature, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Feature, LogVersion, Reply, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Removes waiting and delayed items in steps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

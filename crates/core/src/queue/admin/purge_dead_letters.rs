@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_query::Query;
 
 use crate::queue::{Outcome, Queues, Removed};
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Removes dead letters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use crate::queue::{
     },
     validate,
 };
-use crate::{Context, Reply, access::IdentityNumber, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Reply, access::IdentityNumber, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Moves dead letters back to their channels, oldest first. Their attempts are reset.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use crate::queue::{
     },
     validate,
 };
-use crate::{Context, Feature, Reply, limiter::Limiter, limits, selector::Selector, table::Slot};
+use crate::{Context, Feature, Reply, ids::Selector, limiter::Limiter, limits, table::Slot};
 
 /// Brings waiting or delayed items forward, in steps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use crate::queue::{
     Error, Outcome, PauseKind, Queues,
     state::rows::{BlockedBy, PauseRow},
 };
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Ends all pauses and drains that have exactly this query, or those of the whole queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Kind};
 
 use crate::queue::{Error, NewItem, Outcome, Queues, Timetable, state::schedules::Schedule, validate};
-use crate::{Context, Reply, limits, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limits};
 
 /// Adds an item again and again. Replaces the schedule for the same key values, if there is one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

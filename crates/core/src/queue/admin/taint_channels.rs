@@ -5,7 +5,7 @@ use willow_query::{Filter, Query};
 
 use super::patch_metadata::check_taints;
 use crate::queue::{Error, Outcome, QueryTaints, Queues, Taint, state::rows::QueueRow, validate};
-use crate::{Context, Reply, limits, selector::Selector, table::Slot};
+use crate::{Context, Reply, ids::Selector, limits, table::Slot};
 
 /// Replaces the taints for all channels that match this query. They also apply to channels that are created later.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

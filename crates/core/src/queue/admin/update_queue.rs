@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
 use crate::queue::{Error, Outcome, QueueConfig, QueueView, Queues, state::rows::QueueRow, validate};
-use crate::{Context, Reply, selector::Selector, table::Slot};
+use crate::{Context, Reply, ids::Selector, table::Slot};
 
 /// Replaces all settings of a queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

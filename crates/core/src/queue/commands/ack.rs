@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::queue::{Delivered, Error, Outcome, Queues, state::rows::QueueRow, validate};
-use crate::{Context, Reply, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Acknowledges items.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use willow_model::{
 };
 
 use crate::queue::{LastDue, Outcome, Queues};
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Adds the item of a schedule. Does nothing if the schedule has changed, or is due at another time by now. So it does no
 /// harm if two leaders send this, or one sends it twice.

@@ -16,8 +16,12 @@ use crate::queue::{
     validate,
 };
 use crate::{
-    Context, LogVersion, Refusal, Reply, WaiterId, jobs::Job, limiter::Limiter, limits, selector::Selector,
-    table::Slot, timer::Timer,
+    Context, LogVersion, Refusal, Reply, WaiterId,
+    context::{jobs::Job, timer::Timer},
+    ids::Selector,
+    limiter::Limiter,
+    limits,
+    table::Slot,
 };
 
 /// Takes items from matching channels.

@@ -17,7 +17,7 @@ use crate::queue::{
     },
     validate,
 };
-use crate::{Context, Feature, LogVersion, Reply, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, Feature, LogVersion, Reply, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Adds items. Each has its own result. If one is refused, the others are still added, unless it has a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -296,7 +296,7 @@ impl Queues {
         }
         item.expires_ms = new.expires_in_ms.map(|ms| cx.after(ms));
         let (id, expires_ms) = (item.id, item.expires_ms);
-        let timer = crate::timer::Timer::ItemExpiry(slot);
+        let timer = crate::context::timer::Timer::ItemExpiry(slot);
         if let Some(at_ms) = expired_before {
             cx.timers.clear(at_ms, timer);
         }

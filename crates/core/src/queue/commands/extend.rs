@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::queue::{Delivered, Outcome, Queues, validate};
 use crate::{
     Context, Reply,
+    ids::Selector,
     limiter::{Limiter, Renewal},
-    selector::Selector,
 };
 
 /// Renews the lease of a delivery.

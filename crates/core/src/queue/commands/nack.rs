@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::queue::{Delivered, Outcome, Position, Queues, state::items::Wishes, validate};
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Reports a failed item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::queue::{Delivered, Outcome, Queues};
-use crate::{Context, Reply, limiter::Limiter, selector::Selector};
+use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Returns an item to its channel.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

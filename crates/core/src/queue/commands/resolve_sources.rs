@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::queue::{Error, ItemSource, Outcome, Queues, SourceStatus, state::rows::QueueRow, validate};
-use crate::{Context, Reply, selector::Selector, table::Slot};
+use crate::{Context, Reply, ids::Selector, table::Slot};
 
 /// Finds out which of these items a queue has added, and closes the positions of the others.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

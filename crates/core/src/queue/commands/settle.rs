@@ -14,10 +14,10 @@ use crate::queue::{
 };
 use crate::{
     Context, LogVersion, Reply,
+    context::timer::Timer,
+    ids::Selector,
     limiter::{Limiter, Renewal},
-    selector::Selector,
     table::Slot,
-    timer::Timer,
 };
 
 /// Settles deliveries, and takes the next items. This never waits for the next items, because the caller must know at once

@@ -15,7 +15,7 @@ use willow_model::KeyValues;
 use willow_query::{Compiled, Filter, Index, Op, Query};
 
 use crate::queue::{Dequeue, Order, Taint, Toleration, TolerationOperator, state::rows::Channel};
-use crate::{WaiterId, limits, table::Slot, work::Work};
+use crate::{WaiterId, context::work::Work, limits, table::Slot};
 
 /// A key with a value, encoded so that equal numbers of different types are the same.
 type Term = (Box<str>, Box<[u8]>);

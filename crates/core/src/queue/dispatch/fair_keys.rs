@@ -29,9 +29,10 @@ use crate::queue::{
     },
 };
 use crate::{
-    Context, limits,
+    Context,
+    context::timer::Timer,
+    limits,
     table::{Row, Slot, Table},
-    timer::Timer,
 };
 
 /// The cost of sorting a channel by a key, in rows.

@@ -9,7 +9,7 @@ use crate::queue::{
     PauseKind, Queues,
     state::rows::{Channel, Item},
 };
-use crate::{WaiterId, limiter::NextItem, table::Slot, work::Work};
+use crate::{WaiterId, context::work::Work, limiter::NextItem, table::Slot};
 
 /// Groups of consumers that are asked whether they want a channel.
 const GROUPS_MAX: usize = 16;

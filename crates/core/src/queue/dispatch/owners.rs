@@ -21,7 +21,7 @@ use crate::queue::{
     Dequeue, Order, PauseKind, Queues,
     state::rows::{Channel, Item, LimitHistory, QueueRow},
 };
-use crate::{Context, limiter::Limiter, selector::Selector, table::Slot};
+use crate::{Context, ids::Selector, limiter::Limiter, table::Slot};
 
 /// What it costs to look for the work of a share, in rows.
 const COST_OF_OWNER: usize = 4;

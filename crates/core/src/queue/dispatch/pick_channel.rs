@@ -31,7 +31,7 @@ use crate::queue::{
         rows::{Channel, ChannelScan, QueueRow},
     },
 };
-use crate::{Context, cursor::Stop, table::Slot, work::Work};
+use crate::{Context, context::work::Work, cursor::Stop, table::Slot};
 
 /// Channels that are looked at in the consumer's order, before another way is considered.
 const TRIED_FIRST: usize = 32;

@@ -6,15 +6,15 @@ use willow_query::{Divided, Query, Scan};
 use crate::queue::{
     ItemState, Queues,
     admin::pause::selection,
-    state::{
+    state::rows::{
+        Channel,
         item_list::{ItemEntry, ItemList},
-        rows::Channel,
     },
 };
 use crate::{
     Space,
+    ids::Selector,
     read::{Answer, Answered, Lookup, Step},
-    selector::Selector,
     table::Slot,
 };
 

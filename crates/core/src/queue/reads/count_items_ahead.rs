@@ -20,9 +20,10 @@ use crate::queue::{
     state::rows::{BlockedBy, Channel, Item, QueueRow, State, Turn},
 };
 use crate::{
-    Space, limits,
+    Space,
+    ids::Selector,
+    limits,
     read::{Answer, Answered, Lookup, Step},
-    selector::Selector,
     table::Slot,
 };
 

@@ -6,9 +6,11 @@ use super::fields::of_dead_letter;
 use crate::queue::Queues;
 use crate::{
     Refusal,
-    facets::{FacetRead, FindFacets},
-    read::Lookup,
-    selector::Selector,
+    ids::Selector,
+    read::{
+        Lookup,
+        facets::{FacetRead, FindFacets},
+    },
     table::Slot,
 };
 

@@ -11,13 +11,12 @@ use crate::queue::{
 };
 use crate::{
     Space,
-    all_spaces::Collection,
     limiter::Selector,
     paging::{
-        page::{Indexed, Listing, PageRead, scope},
+        indexed::{Indexed, Listing, PageRead, scope},
         with_fields::WithFields,
     },
-    read::{Answer, Answered, Lookup, Step},
+    read::{Answer, Answered, Lookup, Step, all_spaces::Collection},
     table::Slot,
 };
 

@@ -24,9 +24,9 @@ use willow_query::{Direction, Missing, OrderBy, PageSearch, Position, Query};
 
 use crate::queue::{
     ItemState, ItemView, Queues,
-    state::{
+    state::rows::{
+        Channel, Item, QueueRow,
         item_list::{ItemEntry, ItemList},
-        rows::{Channel, Item, QueueRow},
     },
 };
 use crate::{
@@ -36,7 +36,7 @@ use crate::{
     paging::{
         draw::Draw,
         first_places::Found,
-        page::{Listing, PageRead, Search, Source, plan, scope},
+        indexed::{Listing, PageRead, Search, Source, plan, scope},
     },
     read::{Answer, Answered, Lookup, Step},
     table::Slot,

@@ -9,12 +9,12 @@ use willow_query::Query;
 use crate::queue::{commands::dequeue::SEARCH_MS, dispatch::consumer_groups::channel_query, state::rows::Consumer};
 use crate::{
     Space,
+    ids::Selector,
     paging::{
-        page::{Listing, PageRead, Shown, scope},
+        indexed::{Listing, PageRead, Shown, scope},
         scanned_rows::{ScannedRow, ScannedRows},
     },
     read::{Answer, Answered, Lookup},
-    selector::Selector,
     table::Slot,
 };
 

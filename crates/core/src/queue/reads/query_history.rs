@@ -14,13 +14,14 @@ use willow_query::{Count, Missing, PageTokens, Position, Query, eval::pattern_ma
 
 use crate::queue::{Error, HistoryEntry, Queues, state::rows::QueueRow, validate};
 use crate::{
-    Refusal, Space, limits,
+    Refusal, Space,
+    ids::Selector,
+    limits,
     paging::{
         first_places::place_of,
-        page::{Listing, Shown, scope},
+        indexed::{Listing, Shown, scope},
     },
     read::{Answer, Answered, Lookup, Step},
-    selector::Selector,
     table::Slot,
 };
 

@@ -12,8 +12,8 @@ use willow_query::{Filter, Op};
 use crate::queue::{Dequeue, Order, Queues, TolerationOperator, state::rows::QueueRow};
 use crate::{
     Space,
+    ids::Selector,
     read::{Answer, Answered, Lookup, Step},
-    selector::Selector,
     table::Slot,
 };
 

@@ -6,8 +6,8 @@ use willow_query::Filter;
 use crate::queue::{Queues, SetSchedule, id_of, state::rows::QueueRow};
 use crate::{
     Refusal,
+    ids::Selector,
     journal::{Found, Settings, Thing},
-    selector::Selector,
     table::Slot,
 };
 

@@ -8,9 +8,9 @@ use super::rows::QueueRow;
 use crate::queue::Queues;
 use crate::{
     Context, Feature, Space,
+    ids::Selector,
     limits::ACTIVITY_MINUTES,
     read::{Answer, Answered, Lookup, Step},
-    selector::Selector,
     table::Slot,
 };
 

@@ -28,7 +28,7 @@ use super::{
     rows::{Channel, Item, Lease, QueueRow, State},
 };
 use crate::queue::{Data, Death, Error, Nacked, Queues, Settled, WorkResult};
-use crate::{Context, Feature, limiter::Limiter, table::Slot, timer::Timer};
+use crate::{Context, Feature, context::timer::Timer, limiter::Limiter, table::Slot};
 
 /// Options of an item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

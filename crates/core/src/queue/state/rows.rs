@@ -1,5 +1,7 @@
 //! The rows that the Queue stores. Fields marked `skip` are derived, and rebuilt after a restore.
 
+pub(super) mod item_list;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
@@ -8,9 +10,9 @@ use willow_query::Query;
 
 use super::{
     after::Held,
-    item_list::{ItemEntry, ItemList},
     positions::{FRONT_OF_QUEUE_END, is_before_priorities},
     receipts::Receipts,
+    rows::item_list::{ItemEntry, ItemList},
 };
 use crate::queue::{
     Data, Death, Delivered, Dequeue, Enqueued, ItemChange, ItemOptions, LeaseToken, PauseKind, QueueConfig,

@@ -21,7 +21,7 @@ use crate::{
     Machine, Space, SpaceNumber,
     access::IdentityNumber,
     limiter::Selector,
-    paging::page::{Indexed, Listing, PageRead, Shown, scope},
+    paging::indexed::{Indexed, Listing, PageRead, Shown, scope},
     read::{Answer, Answered, Lookup, Step},
     table::{Row, Slot},
 };

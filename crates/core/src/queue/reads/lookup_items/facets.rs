@@ -9,13 +9,15 @@ use willow_query::{Facets, Query};
 use super::{LiveItems, Selection};
 use crate::{
     Refusal,
-    facets::{FacetRead, FindFacets},
+    ids::Selector,
     queue::{
         Counts, ItemState, Queues,
         state::rows::{Channel, Item, QueueRow},
     },
-    read::Lookup,
-    selector::Selector,
+    read::{
+        Lookup,
+        facets::{FacetRead, FindFacets},
+    },
     table::Slot,
 };
 

@@ -6,13 +6,10 @@ use willow_query::{Position, Query, Scan};
 use super::{ItemSearch, Selection, last_at};
 use crate::{
     cursor::{Match, Matches, Stop},
-    paging::{draw::Draw, page::PageRead},
+    paging::{draw::Draw, indexed::PageRead},
     queue::{
         ItemView, Queues,
-        state::{
-            item_list::ItemEntry,
-            rows::{Channel, Item},
-        },
+        state::rows::{Channel, Item, item_list::ItemEntry},
     },
     read::Lookup,
     table::Slot,

@@ -8,14 +8,11 @@ use crate::{
     paging::{
         draw::Draw,
         first_places::{FirstPlaces, Found, place_of},
-        page::PageRead,
+        indexed::PageRead,
     },
     queue::{
         ItemView, Queues,
-        state::{
-            item_list::ItemEntry,
-            rows::{Channel, Item},
-        },
+        state::rows::{Channel, Item, item_list::ItemEntry},
     },
     read::Lookup,
     table::Slot,

@@ -10,7 +10,7 @@ use crate::{
     Refusal,
     paging::{
         first_places::rows_per_test,
-        page::{PageRead, Source as _},
+        indexed::{PageRead, Source as _},
     },
     queue::{
         ItemState, ItemView,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::callers::Away;
 use crate::{
-    callers::Away,
     limiter::state::rows::{BucketStarts, Hold, Waiter as IncrementWaiter},
     limits,
     locker::rows::{SessionRow, Waiter as LockWaiter},

@@ -24,7 +24,7 @@ use willow_model::{
 
 use crate::{
     LogVersion, Machine, Space, SpaceNumber,
-    jobs::Job,
+    context::jobs::Job,
     machine::OtherSpace,
     space::Cluster,
     table::{self, EncodedRow, Snapshot},
@@ -36,7 +36,7 @@ const VERSION_FIXED: u8 = 7;
 /// Version of the chunks in the growing layout. Structs in it can get more fields, so it can stay.
 const VERSION_GROWING: u8 = 8;
 
-/// The tags of tables that are also copied one by one: see [`crate::detach::queue`].
+/// The tags of tables that are also copied one by one: see [`crate::machine::detach::queue`].
 pub(crate) mod tables {
     pub(crate) const REQUESTS: u8 = 0;
     pub(crate) const CALLERS_AWAY: u8 = 3;

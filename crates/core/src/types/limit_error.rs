@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 
-use super::Blocking;
+use crate::limiter::Blocking;
 
 /// Why a Limiter command was refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]

@@ -14,10 +14,10 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::timer::{Timer, Timers};
 use crate::{
     WaiterId, limits,
     table::{Row, Table},
-    timer::{Timer, Timers},
 };
 
 /// Stands for the end of a wait that a new leader has set aside. The time of the machine may have stood still for long, so the first

@@ -7,8 +7,8 @@ use willow_model::{
 
 use crate::{
     Command, Feature, Operation, Outcome, Refusal, Reply, Space, WaiterId,
-    callers::{self, Away},
     command::{CallerGone, CancelRequest},
+    context::callers::{self, Away},
     dedup::{self, LeftBehind, RecordedAnswer},
     limiter, limits, queue,
     table::Slot,

@@ -20,7 +20,7 @@ use crate::{
     Refusal, Space,
     limiter::{QueryCounters, QueryRules},
     locker::QueryLocks,
-    paging::page::{Indexed, Listing, PageRead, Search, Shown},
+    paging::indexed::{Indexed, Listing, PageRead, Search, Shown},
     queue::QueryQueues,
     read::{Answer, Answered, Lookup, ReadOperation, Step},
 };

@@ -4,11 +4,12 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 use willow_query::{Filter, Query};
 
-use super::{Action, Entry, Kind, Settings, Thing};
+use crate::journal::{Action, Entry, Kind, Settings, Thing};
 use crate::{
-    Command, Feature, Operation, Outcome, Space, limiter, locker,
+    Command, Feature, Operation, Outcome, Space,
+    ids::Selector,
+    limiter, locker,
     queue::{self, QueueChange, Queues, Redriven, Removed, Rescheduled, selection},
-    selector::Selector,
 };
 
 /// Adds an entry for a change that the space itself does not notice.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use super::rows::Item;
+use super::Item;
 use crate::table::Slot;
 
 /// An item and its place: larger priorities come first, then smaller positions.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use super::HolderView;
+use crate::locker::HolderView;
 
 /// Why a Locker command was refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
@@ -13,7 +13,7 @@ pub enum Error {
     Held {
         /// The first lock in the request that is not available.
         lock: Id,
-        /// The holders, with the oldest grant first. At most [`super::HOLDERS_IN_REFUSAL`].
+        /// The holders, with the oldest grant first. At most [`crate::locker::HOLDERS_IN_REFUSAL`].
         holders: Vec<HolderView>,
         /// The place in line that the caller would have had, or that it had when its wait ended. At most 1001.
         position: u32,

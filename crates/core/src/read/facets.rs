@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, ValueRef, fields};
 use willow_query::{Divided, FacetQuery, FacetSearch, Facets, Filter, Index, Op, Query};
 
+use super::all_spaces::Collection;
 use crate::{
     Space,
-    all_spaces::Collection,
     limiter::{QueryCounters, QueryRules, Selector},
     locker::QueryLocks,
     queue,

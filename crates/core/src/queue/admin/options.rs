@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Backoff, ItemOptions, Position};
+use crate::queue::{Backoff, ItemOptions, Position};
 
 /// Some of the [`ItemOptions`]. Those that are `None` do not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@
 //!  group 5: Machine,       Space b, rows ─┘   Space a, rows, Space b, …  Space a, rows, Space b, …
 //! ```
 //! **Ids of waits.** Group N gives out ids from N · 2^48 on, and a space only ever moves to a new group, which has a greater
-//! number (see [`crate::detach`]). So `last_waiter` of a group is at least as great as all ids in its spaces. The new
+//! number (see [`crate::machine::detach`]). So `last_waiter` of a group is at least as great as all ids in its spaces. The new
 //! cluster continues after the greatest one of all groups. Its own new groups get numbers after those of the old groups: see
 //! [`NewCluster::catalogue`]. So no id is given out twice.
 

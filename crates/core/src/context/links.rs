@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{Id, Revision};
 
-use super::Holding;
 use crate::WaiterId;
+use crate::chain::Holding;
 
 /// The waits whose callers have said what they run within. Derived from the rows of these waits.
 #[derive(Debug, Default)]
@@ -42,23 +42,23 @@ impl Links {
     }
 
     /// The calls that wait within a holding, the oldest first.
-    pub(super) fn within(&self, holding: Holding) -> impl Iterator<Item = WaiterId> {
+    pub(crate) fn within(&self, holding: Holding) -> impl Iterator<Item = WaiterId> {
         self.by_holding.get(&holding).into_iter().flatten().copied()
     }
 
     /// The oldest call that is not older than this one.
-    pub(super) fn first_from(&self, waiter: WaiterId) -> Option<WaiterId> {
+    pub(crate) fn first_from(&self, waiter: WaiterId) -> Option<WaiterId> {
         self.by_waiter.range(waiter..).next().map(|(waiter, _)| *waiter)
     }
 
     /// The grants of a lock within which somebody waits.
-    pub(super) fn of_lock(&self, lock: Id) -> impl Iterator<Item = Holding> {
+    pub(crate) fn of_lock(&self, lock: Id) -> impl Iterator<Item = Holding> {
         let [first, last] = [0, u64::MAX].map(|end| Holding::of_grant(lock, Revision(end), end.into()));
         self.by_holding.range(first..=last).map(|(holding, _)| *holding)
     }
 
     /// The items and holds within which somebody waits.
-    pub(super) fn under_limits(&self) -> impl Iterator<Item = Holding> {
+    pub(crate) fn under_limits(&self) -> impl Iterator<Item = Holding> {
         self.by_holding.keys().copied().take_while(|holding| !matches!(holding, Holding::Lock { .. }))
     }
 }

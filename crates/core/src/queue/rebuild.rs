@@ -4,9 +4,14 @@ use std::sync::Arc;
 
 use willow_model::Value;
 
-use super::rows::{Channel, Item};
+use super::state::rows::{Channel, Item};
 use crate::queue::Queues;
-use crate::{Context, jobs::Job, limiter::Limiter, table::Slot, timer::Timer};
+use crate::{
+    Context,
+    context::{jobs::Job, timer::Timer},
+    limiter::Limiter,
+    table::Slot,
+};
 
 impl Queues {
     pub(crate) fn rebuild(&mut self, limiter: &mut Limiter, cx: &mut Context) {

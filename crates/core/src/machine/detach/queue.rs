@@ -21,9 +21,11 @@ use crate::{
     Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
     journal::Entry,
     limiter::RuleCopy,
-    machine::OtherSpace,
+    machine::{
+        OtherSpace,
+        snapshot::{Chunk, Error, Reader, tables},
+    },
     queue::QueueCopy,
-    snapshot::{Chunk, Error, Reader, tables},
     table::EncodedRow,
 };
 
