@@ -10,6 +10,7 @@ mod directory;
 mod fence;
 mod grant;
 mod identities;
+pub(crate) mod identity;
 mod issuers;
 mod own_name;
 mod people;
@@ -22,15 +23,38 @@ mod validate;
 pub use directory::Directory;
 pub(crate) use fence::Fences;
 pub use grant::{Grant, NotAllowed};
-pub use identities::{
-    AccessControl, Change, Command, CreateIdentity, Error, GRANTS, Identity, IdentityNumber, PROOFS, Proof, Quotas,
-    Right, UpdateIdentity,
-};
+pub use identities::{Command, CreateIdentity, UpdateIdentity};
+pub use identity::Person;
+pub use identity::{Change, Error, GRANTS, Identity, IdentityNumber, PROOFS, Quotas, Right};
 pub use issuers::{ClientSecret, Issuer, Keys, LOGIN_MS, Provider};
 pub use own_name::can_choose;
 pub(crate) use own_name::{MARK as NAME_MARK, chosen_part};
-pub use people::{Claims, LogIn, Person, has_value};
+pub use people::{Claims, LogIn, has_value};
 pub use permission::{Permission, PermissionSet, Role};
 pub use scope::Scope;
+pub use token::Proof;
 pub use token::{NewToken, Token, TokenHash};
 pub use token_uses::TokenUse;
+
+use serde::{Deserialize, Serialize};
+
+use crate::table::{Row, Table};
+
+/// All identities and issuers.
+#[derive(Debug, Default)]
+pub struct AccessControl {
+    pub(crate) identities: Table<Identity>,
+    pub(crate) issuers: Table<Issuer>,
+    pub(crate) last_number: Table<LastNumber>,
+    /// See [`AccessControl::state`]. Derived.
+    state: u64,
+}
+
+/// The last number that was given to an identity. There is one row at most.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastNumber(IdentityNumber);
+
+impl Row for LastNumber {
+    type Key = ();
+    fn key(&self) {}
+}

@@ -11,170 +11,19 @@
 //!
 //! Queries may only use key values. These never change, so it never changes either whether a resource matches.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 use willow_query::Query;
 
 use crate::{
-    Space, SpaceNumber,
+    answer::{Answer, Answered, Lookup, Step},
+    context::changes::NextChange,
     limiter::Selector,
     limits,
-    read::{Answer, Answered, Lookup, Step},
+    queue::Queues,
 };
-
-/// Changes in one space that are not in a [`ChangeLog`] yet.
-#[derive(Debug, Default)]
-pub(crate) struct NewChanges(Vec<Change>);
-
-/// A resource that was added, changed or removed.
-#[derive(Debug)]
-struct Change {
-    id: Id,
-    key_values: KeyValues,
-    /// The row of its queue. 0 for locks.
-    queue: u32,
-    space: SpaceNumber,
-    /// The log entry that changed it.
-    index: u64,
-}
-
-impl Change {
-    fn bytes(&self) -> usize {
-        size_of::<Self>() + self.key_values.as_bytes().len()
-    }
-}
-
-impl NewChanges {
-    /// Notes that a resource was added, changed or removed.
-    pub(crate) fn add(&mut self, id: Id, key_values: &KeyValues, queue: u32) {
-        // Most commands change a row several times.
-        if self.0.last().is_none_or(|last| last.id != id) {
-            let (space, index) = (SpaceNumber::DEFAULT, 0);
-            self.0.push(Change { id, key_values: key_values.clone(), queue, space, index });
-        }
-    }
-
-    /// Forgets all changes.
-    pub(crate) fn clear(&mut self) {
-        self.0 = Vec::new();
-    }
-}
-
-/// The last changes of one kind of resource, in all spaces of a machine.
-#[derive(Debug, Default)]
-pub(crate) struct ChangeLog {
-    changes: VecDeque<Change>,
-    bytes: usize,
-    /// The number of changes that were removed from the front.
-    removed: u64,
-    /// All changes by later entries are here.
-    complete_after: u64,
-    /// The entry after which it began. A node can replace its machine while somebody waits.
-    began_after: u64,
-}
-
-impl ChangeLog {
-    fn extend(&mut self, new: &mut NewChanges, space: SpaceNumber, index: u64) {
-        for change in new.0.drain(..) {
-            let change = Change { space, index, ..change };
-            self.bytes += change.bytes();
-            self.changes.push_back(change);
-        }
-        while self.bytes > limits::CHANGE_BYTES
-            && let Some(oldest) = self.changes.pop_front()
-        {
-            self.bytes -= oldest.bytes();
-            self.removed += 1;
-            self.complete_after = oldest.index;
-        }
-    }
-
-    /// The first change by a later entry than this one. `None` if some of these changes are gone.
-    fn first_after(&self, index: u64) -> Option<NextChange> {
-        let is_complete = index >= self.complete_after;
-        let number = || self.removed + self.changes.partition_point(|change| change.index <= index) as u64;
-        is_complete.then(|| NextChange { number: number(), began_after: self.began_after })
-    }
-
-    /// The changes from this one on. `None` if some of them are gone.
-    fn starting_with(&self, next: NextChange) -> Option<impl Iterator<Item = &Change>> {
-        let number = Some(next.number).filter(|_| next.began_after == self.began_after)?;
-        let skipped = usize::try_from(number.checked_sub(self.removed)?).ok()?;
-        Some(self.changes.range(skipped.min(self.changes.len())..))
-    }
-}
-
-/// A place in a [`ChangeLog`].
-#[derive(Clone, Copy, Debug)]
-struct NextChange {
-    /// How many changes were before it.
-    number: u64,
-    began_after: u64,
-}
-
-/// All changes that a machine remembers.
-#[derive(Debug, Default)]
-pub(crate) struct Changes {
-    locks: ChangeLog,
-    items: ChangeLog,
-    /// The Raft group of the machine.
-    group: u32,
-    /// The last entry that was applied, or the one that is being applied.
-    index: u64,
-    /// Whether this entry is applied in steps, and others follow.
-    pub(crate) is_partial: bool,
-    /// Whether there are new ones since the node has asked.
-    has_new: bool,
-    /// The number of changes of items for which the node has asked.
-    items_taken: u64,
-}
-
-impl Changes {
-    /// The last entry whose changes are all here.
-    fn last_complete(&self) -> u64 {
-        self.index.saturating_sub(u64::from(self.is_partial))
-    }
-
-    /// Takes over what has just changed in a space.
-    pub(crate) fn take_from(&mut self, number: SpaceNumber, space: &mut Space) {
-        let (locks, items) = (space.locker.changes(), space.queues.changes());
-        if locks.0.is_empty() && items.0.is_empty() {
-            return;
-        }
-        self.has_new = true;
-        self.locks.extend(locks, number, self.index);
-        self.items.extend(items, number, self.index);
-    }
-}
-
-impl crate::Machine {
-    /// Says that the next batch is this entry in the log of this group. Only callers of [`FindChanges`] need it.
-    pub fn begin_entry(&mut self, group: u32, index: u64) {
-        let changes = &mut self.changes;
-        (changes.group, changes.index) = (group, index);
-    }
-
-    /// Says that the machine has the state after this entry, and that earlier changes are unknown.
-    pub fn restored_at(&mut self, group: u32, index: u64) {
-        let gone = || ChangeLog { complete_after: index, began_after: index, ..ChangeLog::default() };
-        self.changes = Changes { locks: gone(), items: gone(), group, index, ..Changes::default() };
-    }
-
-    /// Whether locks or items have changed since the last call.
-    pub fn take_has_changes(&mut self) -> bool {
-        std::mem::take(&mut self.changes.has_new)
-    }
-
-    /// The items that have changed since the last call. `None` if there were too many to remember them.
-    pub fn take_changed_items(&mut self) -> Option<impl Iterator<Item = Id>> {
-        let Changes { items, items_taken, .. } = &mut self.changes;
-        let number = std::mem::replace(items_taken, items.removed + items.changes.len() as u64);
-        let changes = items.starting_with(NextChange { number, began_after: items.began_after })?;
-        Some(changes.map(|change| change.id))
-    }
-}
 
 /// A place in the order of all changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -231,13 +80,14 @@ pub struct ChangeSearch {
 const CHANGES_PER_ROW: usize = 4;
 
 impl Answer for FindChanges {
+    type Input<'a> = &'a Queues;
     type Reply = FoundChanges;
     type Progress = ChangeSearch;
 
-    fn answer(&self, search: &mut ChangeSearch, space: &Space, lookup: Lookup<'_>) -> Answered<FoundChanges> {
+    fn answer(&self, search: &mut ChangeSearch, queues: &Queues, lookup: Lookup<'_>) -> Answered<FoundChanges> {
         let (queue, created) = match &self.followed {
             Followed::Locks => (0, 0),
-            Followed::Items(queue) => space.queues.row_and_age(queue)?,
+            Followed::Items(queue) => queues.row_and_age(queue)?,
         };
         let Some((changes, number_of_space)) = lookup.changes else {
             return Ok(Step::Done(FoundChanges { changed: None, next: ChangePlace { index: 0, source: 0 } }));

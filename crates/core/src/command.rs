@@ -1,5 +1,6 @@
 //! The contents of the log: the commands in a [`Batch`].
 
+pub(crate) mod machine;
 #[macro_use]
 pub(crate) mod operation;
 pub mod request;
@@ -11,9 +12,12 @@ use crate::{
     Feature, LogVersion, SpaceNumber, access, catalogue,
     command::request::{CallId, Request, RequestId},
     cursor,
+    ids::queue_id,
     journal::AddEntry,
-    limiter, limits, locker, machine, queue, space_list,
+    limiter, limits, locker, queue, space_list,
+    version::TooNew,
 };
+use willow_model::Id;
 
 /// A Raft log entry: commands that the leader collected, with a common time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -206,6 +210,15 @@ impl Command {
             _ => {}
         }
         self
+    }
+
+    /// The id of the queue that the command is about.
+    pub(crate) fn queue(&self) -> Option<Id> {
+        match self {
+            Self::Queue(command) => Some(command.queue()),
+            Self::AddEntry(AddEntry::QueueIsolated(name)) => Some(queue_id(name)),
+            _ => None,
+        }
     }
 
     /// What its caller does not give back while it waits.
@@ -414,4 +427,18 @@ pub struct CallerGone {
 pub struct CancelRequest {
     /// The request.
     pub request: RequestId,
+}
+
+impl LogVersion {
+    /// Checks that a build which can follow this version can apply the batch.
+    ///
+    /// # Errors
+    /// If the batch raises the version further.
+    pub fn check(self, batch: &Batch) -> Result<(), TooNew> {
+        let raised = batch.envelopes.iter().filter_map(|envelope| match envelope.command {
+            Command::Machine(machine::Command::RaiseVersion { to }) => Some(to),
+            _ => None,
+        });
+        raised.max().map_or(Ok(()), |to| self.check_version(to))
+    }
 }

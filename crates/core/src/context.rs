@@ -1,6 +1,7 @@
 //! State that all services share.
 
 pub(crate) mod callers;
+pub(crate) mod changes;
 pub(crate) mod jobs;
 pub(crate) mod links;
 pub(crate) mod timer;
@@ -10,10 +11,10 @@ use willow_model::Revision;
 
 use crate::{
     Effect, Feature, LogVersion, Reply, WaiterId,
-    access::IdentityNumber,
-    chain::Links,
+    access::identity::IdentityNumber,
     context::{callers::Callers, jobs::Jobs, timer::Timers, work::Work},
 };
+use links::Links;
 
 /// What the spaces of a machine share. A space has it only while it works.
 #[derive(Debug, Default)]

@@ -17,12 +17,13 @@ use willow_model::bugs::{self, Bug};
 
 use crate::{
     CallId, Feature, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
-    access::IdentityNumber,
+    access::identity::IdentityNumber,
     command::{CallerGone, request::Fingerprint},
     limits,
-    shared_room::SharedRoom,
+    shared_capacity::SharedCapacity,
     table::{Row, Slot, Table},
 };
+
 pub(crate) use recorded_answer::{RecordedAnswer, enqueued};
 
 /// A recorded request.
@@ -91,7 +92,7 @@ pub(crate) struct Dedup {
     /// Bytes by client.
     bytes: BTreeMap<[u8; 8], usize>,
     /// The same requests by identity. Without access control, each client counts as one.
-    room: SharedRoom<IdentityNumber, (u64, Slot<Record>), { limits::REQUEST_BYTES_STEP }>,
+    room: SharedCapacity<IdentityNumber, (u64, Slot<Record>), { limits::REQUEST_BYTES_STEP }>,
     all_bytes: usize,
     /// The waiting requests.
     waiting: BTreeMap<WaiterId, Slot<Record>>,

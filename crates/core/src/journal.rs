@@ -16,22 +16,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use willow_encoding::fixed_len;
-use willow_model::{Id, Key, KeyValues, Value};
+use willow_model::Id;
 use willow_query::Query;
 
 use crate::{
     Feature,
-    access::IdentityNumber,
+    access::identity::IdentityNumber,
     ids::Selector,
-    limiter::{Limit, RuleMode},
     limits,
-    queue::{QueueConfig, Removed, Taint, Timetable},
-    shared_room::SharedRoom,
+    shared_capacity::SharedCapacity,
     table::{Row, Slot, Table},
+    types::queue_outcome::Removed,
 };
 
-pub use crate::space::journal::AddEntry;
-pub(crate) use crate::space::journal::Found;
+pub use crate::types::journal::{Settings, Thing};
+
 pub use query::QueryJournal;
 
 /// A kind of thing that people change.
@@ -98,55 +97,6 @@ pub enum Action {
     Isolated,
 }
 
-/// What was changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Thing {
-    /// Its id. Spaces have none.
-    pub id: Option<Id>,
-    /// Its name. Locks, channels, schedules and the space have none.
-    pub name: Option<Box<str>>,
-    /// The id and the name of the rule or queue that it belongs to.
-    pub parent: Option<(Id, Box<str>)>,
-    /// The key values that somebody must be allowed to see. For an override, they are those of its rule. `None` if there are
-    /// none, or if they are too long. Then only those who may see everything can see the entry.
-    pub key_values: Option<KeyValues>,
-}
-
-/// How something was set.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Settings {
-    /// A rule or an override. An override has no mode.
-    Limit {
-        /// The name.
-        name: Box<str>,
-        /// The limit.
-        limit: Limit,
-        /// Whether it denies requests.
-        mode: Option<RuleMode>,
-        /// What a share guarantees.
-        #[serde(rename = "+6 guarantee")]
-        guarantee: Option<u64>,
-    },
-    /// A queue.
-    Queue {
-        /// Its settings.
-        config: QueueConfig,
-        /// The most bytes of its history.
-        history_bytes: u64,
-    },
-    /// The taints that a queue has for a query.
-    Taints(Vec<Taint>),
-    /// A channel.
-    Channel {
-        /// Its metadata.
-        metadata: BTreeMap<Key, Value>,
-        /// Its taints.
-        taints: Vec<Taint>,
-    },
-    /// A schedule.
-    Schedule(Timetable),
-}
-
 /// A change that somebody made.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
@@ -173,9 +123,9 @@ pub struct Entry {
     /// The reason that the caller gave.
     pub reason: Option<Box<str>>,
     /// The identity. Identities share the room.
-    identity: Option<IdentityNumber>,
+    pub(crate) identity: Option<IdentityNumber>,
     /// Whether it is the last change of something that still exists. Others are forgotten first.
-    is_last: bool,
+    pub(crate) is_last: bool,
 }
 
 impl Row for Entry {
@@ -227,18 +177,18 @@ impl Entry {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Journal {
+pub struct Journal {
     pub(crate) entries: Table<Entry>,
     /// Derived, as are all fields below.
     by_number: BTreeMap<u64, Slot<Entry>>,
     last_of: BTreeMap<(Kind, Option<Id>), Slot<Entry>>,
     /// The identity that has the most loses its oldest entry first. Without access control, all callers count as one.
-    room: SharedRoom<Option<IdentityNumber>, (bool, u64)>,
+    room: SharedCapacity<Option<IdentityNumber>, (bool, u64)>,
 }
 
 impl Journal {
     /// Adds an entry. Forgets others if there are too many.
-    fn add(&mut self, mut entry: Entry) {
+    pub(crate) fn add(&mut self, mut entry: Entry) {
         entry.shorten();
         // The newest entry is always there, because the room for it is made before. So no number comes twice.
         entry.number = self.by_number.last_key_value().map_or(1, |(last, _)| last + 1);
@@ -308,6 +258,17 @@ impl Journal {
         });
         named.filter(|(_, other)| *other == name).map(|(id, _)| id).collect()
     }
+}
+
+/// Adds an entry for a change that the space itself does not notice.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddEntry {
+    /// The space was created.
+    SpaceCreated,
+    /// The space gets nodes of its own.
+    SpaceIsolated,
+    /// This queue gets nodes of its own.
+    QueueIsolated(Box<str>),
 }
 
 #[cfg(test)]

@@ -24,13 +24,13 @@
 //! a snapshot on the way.
 #![warn(missing_docs)]
 
-#[macro_use]
-pub mod command;
+mod answer;
 
 pub mod access;
 pub mod catalogue;
 pub mod chain;
 pub mod changes;
+pub mod command;
 mod context;
 pub mod cursor;
 mod dedup;
@@ -43,7 +43,7 @@ pub mod machine;
 mod paging;
 pub mod queue;
 pub mod read;
-mod shared_room;
+mod shared_capacity;
 pub mod space;
 pub mod space_list;
 mod table;
@@ -55,11 +55,15 @@ pub use command::{
     operation::Operation,
     request::{self, CallId, Request, RequestId},
 };
+
 use context::Context;
+
+pub use ids::SpaceNumber;
+pub use ids::WaiterId;
 pub use machine::{Applied, Machine, detach, snapshot};
-pub use paging::indexed::Listing;
+pub use paging::Listing;
 pub use read::{Read, ReadOperation, ReadReply, Reading, all_spaces, facets};
-pub use space::{Space, SpaceNumber};
+pub use space::Space;
 pub use types::effect::{self, Effect};
-pub use types::outcome::{self, Outcome, Refusal, Reply, WaiterId};
+pub use types::outcome::{self, Outcome, Refusal, Reply};
 pub use version::{Feature, LogVersion};

@@ -160,9 +160,9 @@ pub const PAST_HOLDERS: usize = in_tests(4, 100);
 /// Memory of a space for the ended grants of all its locks: some ten thousand.
 pub const LOCK_HISTORY_BYTES: usize = in_tests(5_000, 4 * 1024 * 1024);
 /// Rows that a search for a circle of waits may read. This is enough for some hundred calls that all wait for each other.
-pub const CIRCLE_ROWS: usize = 12_000;
+pub const DEADLOCK_ROWS: usize = 12_000;
 /// The same if earlier commands have used up the budget of the entry. This is enough for a circle of five.
-pub const CIRCLE_ROWS_MIN: usize = 256;
+pub const DEADLOCK_ROWS_MIN: usize = 256;
 /// Permits of a semaphore.
 pub const PERMITS_MAX: u32 = 1_000_000;
 /// Bytes in the name of an owner or consumer, a reason or a content type.

@@ -8,85 +8,35 @@
 //!              └─► all other spaces are not touched
 //! ```
 
+pub(crate) mod changes;
 pub mod detach;
+pub(crate) mod fence;
+pub(crate) mod schedules;
 pub mod snapshot;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound::{Excluded, Unbounded},
+};
 
-use serde::{Deserialize, Serialize};
 use willow_model::{
-    Id, Revision,
+    Revision,
     bugs::{self, Bug},
 };
 
 use crate::{
     Batch, Effect, Envelope, LogVersion, Outcome, Refusal, Reply, Space, SpaceNumber,
-    access::{AccessControl, Right},
+    access::AccessControl,
     catalogue::{self, Catalogue},
-    changes::Changes,
-    command,
-    context::Shared,
+    context::{Shared, changes::Changes},
     limits,
     locker::Locker,
-    machine::detach::{Detached, queue::DetachQueue},
+    machine::detach::Detached,
     space::Cluster,
     space_list::SpaceList,
 };
 
-/// A command for the machine itself. It can be repeated without harm.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Command {
-    /// From now on, the log has at least this version. Refused if a node in the catalogue cannot follow it.
-    RaiseVersion {
-        /// The version.
-        to: LogVersion,
-    },
-    /// Adds an empty space, unless it is there already.
-    AddSpace(AddSpace),
-    /// Removes a space and everything in it.
-    RemoveSpace {
-        /// The space.
-        space: SpaceNumber,
-    },
-    /// Takes a space out, for a Raft group of its own.
-    DetachSpace {
-        /// The space.
-        space: SpaceNumber,
-        /// The new group. It must be in the catalogue already.
-        group: u32,
-    },
-    /// Takes a queue out of its space, for a space and a Raft group of its own.
-    DetachQueue(DetachQueue),
-    /// An identity has lost rights. From now on, its commands are refused if their node does not know this yet. Its waits
-    /// end, too. If there are many, this must be repeated.
-    Fence(Right),
-    /// The space to which a queue had moved is gone. So its name in the old space is free again.
-    FreeQueueName {
-        /// The old space.
-        space: SpaceNumber,
-        /// The queue.
-        queue: Id,
-        /// The space that is gone.
-        moved_to: SpaceNumber,
-        /// The old space continues after this revision. So no token of the queue returns.
-        after: Revision,
-    },
-    /// Changes nothing. Each replica computes a digest of its state after this entry, so that they can be compared.
-    Digest,
-}
-
-/// Adds an empty space.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AddSpace {
-    /// The number of the space.
-    pub space: SpaceNumber,
-    /// The name of the space.
-    pub name: Box<str>,
-    /// Its revisions begin after this one. So its fencing tokens are greater than those of all spaces that were deleted
-    /// before.
-    pub after: Revision,
-}
+pub use crate::command::machine::{AddSpace, Command};
 
 /// The results of applying a batch.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -235,13 +185,13 @@ impl Machine {
         if number == SpaceNumber::DEFAULT {
             self.snapshots.before_change(&mut self.default);
             let done = self.default.work_with(&mut self.shared, work);
-            self.changes.take_from(number, &mut self.default);
+            self.changes.take_from(number, self.default.locker.changes(), self.default.queues.changes());
             return Some(done);
         }
         let other = self.others.get_mut(&number)?;
         self.snapshots.before_change(&mut other.space);
         let done = other.space.work_with(&mut self.shared, work);
-        self.changes.take_from(number, &mut other.space);
+        self.changes.take_from(number, other.space.locker.changes(), other.space.queues.changes());
         let due_ms = other.space.next_due_ms();
         let was_ms = std::mem::replace(&mut other.due_ms, due_ms);
         if was_ms != due_ms {
@@ -256,8 +206,9 @@ impl Machine {
         let identity = command.identity();
         let (command, name) = match command {
             crate::Command::OnBehalf(on_behalf) => {
-                self.default.fences.check(on_behalf.right)?;
-                self.default.access.check(on_behalf.right)?;
+                if self.default.fences.refuses(on_behalf.right) || !self.default.access.is_current(on_behalf.right) {
+                    return Err(Refusal::RightsChanged);
+                }
                 (on_behalf.command, on_behalf.name)
             }
             command => (command, None),
@@ -523,11 +474,5 @@ impl Cluster {
     /// The same cluster, with a secret of its own for each space. So a page token works only in its space.
     pub(crate) fn of_space(self, space: SpaceNumber) -> Self {
         Self { id: self.id, secret: *blake3::keyed_hash(&self.secret, &space.0.to_be_bytes()).as_bytes() }
-    }
-}
-
-impl From<Command> for command::Command {
-    fn from(command: Command) -> Self {
-        Self::Machine(command)
     }
 }

@@ -8,94 +8,45 @@
 //! Each read is in the file that answers it, with an implementation of [`Answer`].
 
 use serde::{Deserialize, Serialize};
+use willow_model::Id;
 
 use crate::{
     Machine, Refusal, Space, SpaceNumber,
     chain::{FindDeadlocks, GetItemChain, GetLockChain},
-    changes::{Changes, FindChanges, Followed},
-    cursor::{AdvanceCursor, Advanced, Cursors},
+    changes::{FindChanges, Followed},
+    ids::id_of,
     journal::QueryJournal,
     limiter::{
-        CheckHold, ExplainLimits, GetCounter, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds,
-        QueryOverrides, QueryRules,
+        CheckHold, GetCounter, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds, QueryOverrides,
+        QueryRules, reads::gather::ExplainLimits,
     },
     limits,
     locker::{CheckSession, GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
+    paging::facets::FindFacets,
     queue::{
-        self, CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
+        CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
         GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
         QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
         WatchDeliveries,
     },
-    read::{
-        all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
-        facets::FindFacets,
-    },
+    read::all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
     space::GetSpace,
+    types::outcome::Advanced,
 };
-use willow_model::{Id, Revision};
+use input::Input;
 
-/// A read, and the way in which a space answers it.
-pub trait Answer {
-    /// The reply type.
-    type Reply;
-    /// The progress between two steps. It contains no references to the machine. `()` if a single step is enough.
-    type Progress: Default;
-
-    /// Continues with the answer, and reads about `lookup.rows` rows.
-    ///
-    /// # Errors
-    /// If the space refuses the read, for example because a resource does not exist.
-    fn answer(&self, progress: &mut Self::Progress, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply>;
-}
+pub use crate::answer::{Answer, Answered, Lookup, Step};
 
 /// A read that can be sent: it is part of [`Read`], and its reply is part of [`ReadReply`].
 pub trait ReadOperation: Answer + Into<Read> {
     /// Extracts the reply. `None` if it belongs to another read.
     fn reply(reply: ReadReply) -> Option<Self::Reply>;
-}
 
-/// The result of a step.
-pub type Answered<T> = Result<Step<T>, Refusal>;
-
-/// The progress of an answer.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Step<T> {
-    /// The read needs another step.
-    Continue,
-    /// A round robin has found the next matches. It continues after this command has moved the cursor. See
-    /// [`Reading::cursor_moved`].
-    MoveCursor(AdvanceCursor),
-    /// There is nothing to answer yet. The read continues whenever something has changed. See [`Reading::stop_waiting`].
-    Wait {
-        /// How long the read may wait in all, in ms.
-        ms: u64,
-    },
-    /// The answer is complete.
-    Done(T),
-}
-
-/// The inputs of a read besides the request.
-#[derive(Clone, Copy, Debug)]
-pub struct Lookup<'a> {
-    /// The key for the MAC of page tokens.
-    pub(crate) secret: &'a [u8; 32],
-    /// Random bits for `pick: random`, from the server.
-    pub(crate) seed: u64,
-    /// The current time, for converting deadlines to durations.
-    pub(crate) now_ms: u64,
-    /// The latest revision, which shows how recent the answer is.
-    pub(crate) revision: Revision,
-    /// Approximate number of rows that this step may read.
-    pub(crate) rows: usize,
-    /// The round-robin cursors.
-    pub(crate) cursors: &'a Cursors,
-    /// The result of [`Step::MoveCursor`].
-    pub(crate) advanced: Option<Advanced>,
-    /// Whether a read that waits must answer now.
-    pub(crate) waits_no_longer: bool,
-    /// What has changed lately, and the number of the space. `None` if the space is read without its machine.
-    pub(crate) changes: Option<(&'a Changes, SpaceNumber)>,
+    /// Calls [`Answer::answer`] with its part of the space.
+    ///
+    /// # Errors
+    /// If the space refuses the read.
+    fn answer_in(&self, progress: &mut Self::Progress, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply>;
 }
 
 /// Defines all reads: the requests, their replies, and their progress.
@@ -135,7 +86,7 @@ macro_rules! reads {
         impl State {
             fn step(&mut self, space: &Space, lookup: Lookup<'_>) -> Answered<ReadReply> {
                 Ok(match self {
-                    $(Self::$name(read, progress) => match read.answer(progress, space, lookup)? {
+                    $(Self::$name(read, progress) => match read.answer_in(progress, space, lookup)? {
                         Step::Continue => Step::Continue,
                         Step::MoveCursor(command) => Step::MoveCursor(command),
                         Step::Wait { ms } => Step::Wait { ms },
@@ -155,6 +106,15 @@ macro_rules! reads {
             impl ReadOperation for $name {
                 fn reply(reply: ReadReply) -> Option<Self::Reply> {
                     if let ReadReply::$name(reply) = reply { Some(reply) } else { None }
+                }
+
+                fn answer_in(
+                    &self,
+                    progress: &mut Self::Progress,
+                    space: &Space,
+                    lookup: Lookup<'_>,
+                ) -> Answered<Self::Reply> {
+                    self.answer(progress, Input::of(space), lookup)
                 }
             }
         )*
@@ -297,7 +257,7 @@ impl Read {
             Self::QueryJournal(QueryJournal { queue: Some(queue), .. }) => queue,
             _ => return None,
         };
-        Some(queue::id_of(queue))
+        Some(id_of(queue))
     }
 }
 
@@ -363,7 +323,7 @@ impl Machine {
     ///
     /// # Errors
     /// If the space refuses the read.
-    pub fn read<R: Answer>(&self, read: &R) -> Result<R::Reply, Refusal> {
+    pub fn read<R: ReadOperation>(&self, read: &R) -> Result<R::Reply, Refusal> {
         self.default_space().read(read)
     }
 }
@@ -374,11 +334,11 @@ impl Space {
     ///
     /// # Errors
     /// If the space refuses the read.
-    pub fn read<R: Answer>(&self, read: &R) -> Result<R::Reply, Refusal> {
+    pub fn read<R: ReadOperation>(&self, read: &R) -> Result<R::Reply, Refusal> {
         let mut lookup = self.lookup(0);
         let mut progress = R::Progress::default();
         loop {
-            match read.answer(&mut progress, self, lookup)? {
+            match read.answer_in(&mut progress, self, lookup)? {
                 Step::Continue => {}
                 Step::MoveCursor(command) => lookup.advanced = Some(self.next_of_cursor(&command)),
                 Step::Wait { .. } => lookup.waits_no_longer = true,
@@ -403,6 +363,8 @@ impl Space {
 }
 
 pub mod all_spaces;
+pub(crate) mod collections;
 pub mod facets;
+mod input;
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,7 @@
 
 pub(crate) mod journal;
 pub(crate) mod placement;
-pub(crate) mod repeat;
+pub(crate) mod retry;
 
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
@@ -10,21 +10,23 @@ use willow_model::Revision;
 use crate::{
     Command, Context, Effect, Outcome, Refusal, Reply, Request, WaiterId,
     access::{AccessControl, Fences},
+    answer::{Answer, Answered, Lookup, Step},
     catalogue::Catalogue,
     command::Initialize,
     context::{jobs::Job, timer::Timer},
-    cursor::Cursors,
+    cursor::{AdvanceCursor, Cursors, Match},
     dedup::{Dedup, RequestStatus},
     journal::Journal,
     limiter::{Limiter, state::rows::Rule},
     limits,
     locker::Locker,
-    machine::{detach::MovedSpace, snapshot::SpaceSnapshot},
     queue::Queues,
-    read::{Answer, Answered, Lookup, Step},
     space_list::SpaceList,
-    table::{Slot, Table},
+    table::{Row, Slot, Table},
+    types::outcome::Advanced,
 };
+
+pub use crate::ids::SpaceNumber;
 
 /// The identity of the cluster. The first command sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,21 +50,13 @@ pub struct SpaceView {
 }
 
 impl Answer for GetSpace {
+    type Input<'a> = &'a Space;
     type Reply = SpaceView;
     type Progress = ();
 
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<SpaceView> {
         Ok(Step::Done(SpaceView { revision: lookup.revision, waiting: space.waiting() as u64 }))
     }
-}
-
-/// Identifies a space. A number is never used twice.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct SpaceNumber(pub u64);
-
-impl SpaceNumber {
-    /// The space `default`, which always exists.
-    pub const DEFAULT: Self = Self(0);
 }
 
 /// The replicated state of one space.
@@ -172,17 +166,17 @@ impl Space {
         // When a lease ends, randomness (for backoff) comes from the revision.
         self.cx.entropy = u128::from(self.cx.revision);
         match timer {
-            Timer::Session(slot) => self.locker.session_expired(slot, &mut self.cx),
-            Timer::LockWait(slot) => self.locker.wait_expired(slot, &mut self.cx),
-            Timer::Hold(slot) => self.limiter.hold_expired(slot, &mut self.cx),
-            Timer::IncrementWait(slot) => self.limiter.wait_expired(slot, &mut self.cx),
-            Timer::ItemLease(slot) => self.queues.lease_expired(slot, &mut self.limiter, &mut self.cx),
-            Timer::ItemDue(slot) => self.queues.item_due(slot, &mut self.limiter, &mut self.cx),
-            Timer::ItemExpiry(slot) => self.queues.item_expired(slot, &mut self.limiter, &mut self.cx),
-            Timer::ConsumerWait(slot) => self.queues.wait_expired(slot, &mut self.cx),
-            Timer::CallerAway(slot) => self.stays_away(slot),
-            Timer::Starts(slot) => self.limiter.starts_due(slot, &mut self.cx),
-            Timer::FairKey(slot) => self.queues.check_fair_key(slot, &mut self.cx),
+            Timer::Session(slot) => self.locker.session_expired(slot.row(), &mut self.cx),
+            Timer::LockWait(slot) => self.locker.wait_expired(slot.row(), &mut self.cx),
+            Timer::Hold(slot) => self.limiter.hold_expired(slot.row(), &mut self.cx),
+            Timer::IncrementWait(slot) => self.limiter.wait_expired(slot.row(), &mut self.cx),
+            Timer::ItemLease(slot) => self.queues.lease_expired(slot.row(), &mut self.limiter, &mut self.cx),
+            Timer::ItemDue(slot) => self.queues.item_due(slot.row(), &mut self.limiter, &mut self.cx),
+            Timer::ItemExpiry(slot) => self.queues.item_expired(slot.row(), &mut self.limiter, &mut self.cx),
+            Timer::ConsumerWait(slot) => self.queues.wait_expired(slot.row(), &mut self.cx),
+            Timer::CallerAway(slot) => self.stays_away(slot.row()),
+            Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
+            Timer::FairKey(slot) => self.queues.check_fair_key(slot.row(), &mut self.cx),
         }
     }
 
@@ -195,14 +189,16 @@ impl Space {
             // A step always costs something, even if it read nothing. So this loop ends.
             self.cx.work.spend(1);
             match job {
-                Job::Queue(slot) => self.queues.continue_job(slot, &mut self.limiter, &mut self.cx),
-                Job::LimitLine(row) => self.limiter.continue_line(row, &mut self.cx),
-                Job::Rule(slot) => self.continue_rule(slot),
-                Job::Override(slot) => self.limiter.continue_override(slot, &mut self.cx),
-                Job::GoneBucket(row) => self.limiter.report_gone_bucket(row),
-                Job::LostDeliveries(slot) => self.queues.continue_returning(slot, &mut self.limiter, &mut self.cx),
-                Job::LockLine(slot) => self.locker.line_step(slot, &mut self.cx),
-                Job::Session(slot) => self.locker.session_step(slot, &mut self.cx),
+                Job::Queue(slot) => self.queues.continue_job(slot.row(), &mut self.limiter, &mut self.cx),
+                Job::LimitLine(row) => self.limiter.continue_line(row.row(), &mut self.cx),
+                Job::Rule(slot) => self.continue_rule(slot.row()),
+                Job::Override(slot) => self.limiter.continue_override(slot.row(), &mut self.cx),
+                Job::GoneBucket(row) => self.limiter.report_gone_bucket(row.row()),
+                Job::LostDeliveries(slot) => {
+                    self.queues.continue_returning(slot.row(), &mut self.limiter, &mut self.cx)
+                }
+                Job::LockLine(slot) => self.locker.line_step(slot.row(), &mut self.cx),
+                Job::Session(slot) => self.locker.session_step(slot.row(), &mut self.cx),
             }
             self.follow_up();
         }
@@ -215,7 +211,7 @@ impl Space {
 
     /// Executes a command, unless it was executed before.
     pub(crate) fn execute(&mut self, request_id: Option<Request>, entropy: u128, command: Command) -> Reply {
-        if let Some(space) = self.queues.moved_to(&command) {
+        if let Some(space) = self.queues.moved_to(|| command.queue()) {
             return Err(Refusal::QueueMoved { space });
         }
         self.cx.entropy = entropy;
@@ -231,7 +227,7 @@ impl Space {
             },
         };
         if let Ok(Outcome::Waiting(waiter)) = reply {
-            self.refuse_circle(waiter);
+            self.refuse_deadlock(waiter);
         }
         self.follow_up();
         reply
@@ -259,7 +255,7 @@ impl Space {
 
     fn apply(&mut self, command: Command) -> Reply {
         if command.may_wait() {
-            self.make_room_to_wait();
+            self.make_capacity_to_wait();
         }
         match command {
             Command::Initialize(command) => self.initialize(&command),
@@ -282,7 +278,10 @@ impl Space {
             Command::Catalogue(command) => Ok(Outcome::Catalogue(self.catalogue.apply(command)?)),
             Command::SpaceList(command) => self.change_spaces(command),
             Command::Group(command) => Ok(Outcome::Group(self.change_groups(command)?)),
-            Command::Access(command) => self.access.apply(*command, self.cx.now_ms, self.cx.version),
+            Command::Access(command) => {
+                let identity = self.access.apply(*command, self.cx.now_ms, self.cx.version)?;
+                Ok(identity.map_or(Outcome::Done, |identity| Outcome::Identity(Box::new(identity))))
+            }
         }
     }
 
@@ -309,4 +308,54 @@ impl Space {
         self.cluster = Cluster { id: command.cluster, secret: command.secret };
         Ok(Outcome::Done)
     }
+}
+
+impl Space {
+    /// The next place of a cursor, without moving it.
+    pub(crate) fn next_of_cursor(&self, command: &AdvanceCursor) -> Advanced {
+        Advanced { id: command.pick(self.cursors.last(&command.name)).map(|next| next.id) }
+    }
+
+    pub(crate) fn advance_cursor(&mut self, command: AdvanceCursor) -> Advanced {
+        let next = command.pick(self.cursors.last(&command.name));
+        if let Some(Match { stop, .. }) = next {
+            self.cursors.advance(command.name, stop, &mut self.cx);
+        }
+        Advanced { id: next.map(|next| next.id) }
+    }
+}
+
+/// A space that was detached, and the Raft group that has it now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MovedSpace {
+    pub(crate) space: SpaceNumber,
+    pub(crate) group: u32,
+}
+
+impl Row for MovedSpace {
+    type Key = SpaceNumber;
+    fn key(&self) -> SpaceNumber {
+        self.space
+    }
+}
+
+/// Which snapshot a space takes part in. A space does not notice a new snapshot before it changes or is read. So a
+/// snapshot begins at once, however many spaces there are.
+#[derive(Debug, Default)]
+pub(crate) struct SpaceSnapshot {
+    pub(crate) number: u64,
+    /// The header at the beginning of the snapshot, until it is read. If there is none, the snapshot has read this space,
+    /// or is older than it.
+    pub(crate) header: Option<SpaceHeader>,
+}
+
+/// The state of a space that is not in a table.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SpaceHeader {
+    pub(crate) now_ms: u64,
+    pub(crate) clock_ms: u64,
+    pub(crate) revision: u64,
+    pub(crate) last_job: Option<Job>,
+    pub(crate) is_changing_leader: bool,
+    pub(crate) requests_recorded: u64,
 }

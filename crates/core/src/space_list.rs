@@ -8,16 +8,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::SpaceState;
 use willow_model::{Id, Revision};
 
 use crate::{
-    Outcome, Reply, SpaceNumber,
+    SpaceNumber,
     catalogue::FIRST_GROUP,
+    ids::queue_id,
     limits,
-    queue::queue_id,
     table::{Row, Table},
 };
+
+pub use willow_model::words::SpaceState;
 
 /// The name of the space that always exists. It is not in the list.
 pub const DEFAULT_NAME: &str = "default";
@@ -311,8 +312,8 @@ impl SpaceList {
         self.spaces.get_mut(slot).map(change)
     }
 
-    /// See [`crate::Space::change_spaces`] for what also changes the groups.
-    pub(crate) fn apply(&mut self, command: Command) -> Reply {
+    /// Returns the new record, if the command has one. See [`crate::Space::change_spaces`] for what also changes the groups.
+    pub(crate) fn apply(&mut self, command: Command) -> Result<Option<SpaceRecord>, Error> {
         let record = match command {
             Command::Isolate { name, .. } | Command::IsolateQueue(IsolateQueue { name, .. }) => {
                 self.find(&name).cloned().ok_or(Error::NoSuchSpace { name })?
@@ -320,17 +321,17 @@ impl SpaceList {
             Command::Create { name, group } => self.create(name, group)?,
             Command::Activate { space } => {
                 let creating = self.iter().find(|record| record.space == space && record.state == SpaceState::Creating);
-                let Some(creating) = creating.map(|record| record.name.clone()) else { return Ok(Outcome::Done) };
+                let Some(creating) = creating.map(|record| record.name.clone()) else { return Ok(None) };
                 self.set_state(creating, SpaceState::Active)?
             }
-            Command::Delete { name } if &*name == DEFAULT_NAME => return Err(Error::IsDefault.into()),
+            Command::Delete { name } if &*name == DEFAULT_NAME => return Err(Error::IsDefault),
             Command::Delete { name } => self.set_state(name, SpaceState::Deleting)?,
             Command::Forget { space, revision } => {
                 self.forget(space, revision);
-                return Ok(Outcome::Done);
+                return Ok(None);
             }
         };
-        Ok(Outcome::Space(record))
+        Ok(Some(record))
     }
 
     pub(crate) fn create(&mut self, name: Box<str>, group: u32) -> Result<SpaceRecord, Error> {
@@ -404,12 +405,6 @@ fn is_name(name: &str) -> bool {
         && name.bytes().next().is_some_and(|first| first.is_ascii_alphanumeric())
 }
 
-impl From<Command> for crate::Command {
-    fn from(command: Command) -> Self {
-        Self::SpaceList(command)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -445,9 +440,9 @@ mod tests {
     fn the_space_default_is_always_there() {
         let mut list = SpaceList::default();
         assert_eq!(create(&mut list, "default"), Err(Error::AlreadyExists { name: "default".into() }));
-        assert_eq!(list.apply(Command::Delete { name: "default".into() }), Err(Error::IsDefault.into()));
+        assert_eq!(list.apply(Command::Delete { name: "default".into() }), Err(Error::IsDefault));
         let missing = Error::NoSuchSpace { name: "x".into() };
-        assert_eq!(list.apply(Command::Delete { name: "x".into() }), Err(missing.into()));
+        assert_eq!(list.apply(Command::Delete { name: "x".into() }), Err(missing));
     }
 
     #[test]

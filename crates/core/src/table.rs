@@ -407,5 +407,6 @@ impl<V: Row> Snapshot for Table<V> {
 }
 
 pub(crate) mod chunked;
+pub(crate) mod tag;
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,16 @@
 //! These types are below all services, because a wait ends long after its command, in whichever code frees the resource. Each
 //! service exports its own part.
 
+pub(crate) mod chain;
+pub(crate) mod dequeue;
 pub mod effect;
+pub(crate) mod item;
+pub(crate) mod journal;
+pub(crate) mod limit;
 pub(crate) mod limit_error;
+pub(crate) mod lock;
 pub(crate) mod lock_error;
 pub mod outcome;
+pub(crate) mod queue;
 pub(crate) mod queue_error;
+pub(crate) mod queue_outcome;

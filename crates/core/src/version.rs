@@ -10,8 +10,6 @@
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use crate::{Batch, Command, machine};
-
 /// A version of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogVersion(pub u32);
@@ -32,18 +30,6 @@ impl LogVersion {
     #[must_use]
     pub fn layout(self) -> Layout {
         if self.has(Feature::GrowingStructs) { Layout::Growing } else { Layout::Fixed }
-    }
-
-    /// Checks that a build which can follow this version can apply the batch.
-    ///
-    /// # Errors
-    /// If the batch raises the version further.
-    pub fn check(self, batch: &Batch) -> Result<(), TooNew> {
-        let raised = batch.envelopes.iter().filter_map(|envelope| match envelope.command {
-            Command::Machine(machine::Command::RaiseVersion { to }) => Some(to),
-            _ => None,
-        });
-        raised.max().map_or(Ok(()), |to| self.check_version(to))
     }
 
     /// Checks that a build which can follow this version can follow `other`.

@@ -20,7 +20,7 @@ pub(crate) const PROGRAM_PACKAGES: [&str; 4] =
 const SLOW: &[&str] = &[
     "_model::",
     "work::",
-    "queue_shares::",
+    "queue::shares::",
     "backups::tests::",
     "isolate::tests::",
     "membership_tests::",

@@ -9,7 +9,10 @@ use std::{
 };
 
 use super::{
-    AccessControl, Identity, Issuer, Proof, Right, Token, TokenHash, TokenUse, has_value, token_uses::is_news,
+    AccessControl, Issuer, Token, TokenHash, TokenUse, has_value,
+    identity::{Identity, Right},
+    token::Proof,
+    token_uses::is_news,
 };
 
 /// All identities, by their proofs.

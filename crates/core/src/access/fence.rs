@@ -10,14 +10,8 @@
 use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
-use super::{IdentityNumber, Right};
-use crate::{
-    Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
-    table::{Row, Table},
-};
-
-/// Waits that one entry ends. Each takes about 10 µs.
-const WAITS_ENDED: usize = 500;
+use super::identity::{IdentityNumber, Right};
+use crate::table::{Row, Table};
 
 /// What counts of the rights of an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,23 +34,19 @@ impl Row for Fence {
 pub(crate) struct Fences(pub(crate) Table<Fence>);
 
 impl Fences {
-    /// Refuses rights that do not count any more.
-    pub(crate) fn check(&self, right: Right) -> Result<(), Refusal> {
-        match self.0.by_key(&right.identity) {
-            Some(fence) if right.epoch < fence.oldest.epoch && !bugs::is_on(Bug::LostRightsCount) => {
-                Err(Refusal::RightsChanged)
-            }
-            _ => Ok(()),
-        }
+    /// Whether these rights do not count any more.
+    pub(crate) fn refuses(&self, right: Right) -> bool {
+        let is_older = self.0.by_key(&right.identity).is_some_and(|fence| right.epoch < fence.oldest.epoch);
+        is_older && !bugs::is_on(Bug::LostRightsCount)
     }
 
     /// Whether this fence is new, or some waits from before it are left.
-    fn is_needed(&self, right: Right) -> bool {
+    pub(crate) fn is_needed(&self, right: Right) -> bool {
         let known = self.0.by_key(&right.identity);
         known.is_none_or(|fence| right.epoch > fence.oldest.epoch || fence.is_ending_waits)
     }
 
-    fn set(&mut self, right: Right, is_ending_waits: bool) {
+    pub(crate) fn set(&mut self, right: Right, is_ending_waits: bool) {
         if let Some(fence) = self.0.slot(&right.identity).and_then(|slot| self.0.get_mut(slot)) {
             fence.oldest.epoch = fence.oldest.epoch.max(right.epoch);
             fence.is_ending_waits = is_ending_waits;
@@ -72,42 +62,5 @@ impl Fences {
             copy.0.insert(*fence);
         }
         copy
-    }
-}
-
-impl Machine {
-    /// Those of these fences that the machine does not have yet.
-    #[must_use]
-    pub fn missing_fences(&self, wanted: impl Iterator<Item = Right>) -> Vec<Right> {
-        wanted.filter(|right| self.default.fences.is_needed(*right)).collect()
-    }
-
-    pub(crate) fn fence(&mut self, right: Right) -> Reply {
-        // A repeat must not end the waits that the identity has begun with the rights it has now.
-        if !self.default.fences.is_needed(right) {
-            return Ok(Outcome::Cancelled { undone: false });
-        }
-        let has_waits = |space: &Space| space.dedup.waits_of(right.identity).next().is_some();
-        let others = self.others.iter().filter(|(_, other)| has_waits(&other.space)).map(|(number, _)| *number);
-        let spaces: Vec<_> = others.chain([SpaceNumber::DEFAULT]).collect();
-        let mut left = if bugs::is_on(Bug::WaitOutlivesRights) { 0 } else { WAITS_ENDED };
-        for space in spaces {
-            left -= self.in_space(space, |space| space.end_waits_of(right.identity, left)).unwrap_or(0);
-        }
-        let is_ending_waits = left == 0 && !bugs::is_on(Bug::WaitOutlivesRights);
-        self.change_default(|default| default.fences.set(right, is_ending_waits));
-        Ok(Outcome::Cancelled { undone: is_ending_waits })
-    }
-}
-
-impl Space {
-    /// Ends waits of an identity, but at most this many. Returns their number.
-    fn end_waits_of(&mut self, identity: IdentityNumber, most: usize) -> usize {
-        let waits: Vec<_> = self.dedup.waits_of(identity).take(most).collect();
-        for waiter in &waits {
-            self.end_wait(*waiter);
-            self.follow_up();
-        }
-        waits.len()
     }
 }

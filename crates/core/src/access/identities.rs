@@ -5,127 +5,18 @@
 //!                                                                               does not count any more
 //! ```
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use super::{Grant, Issuer, LogIn, NewToken, NotAllowed, Person, Token, TokenHash, TokenUse, validate::check};
-use crate::{
-    Feature, LogVersion, Outcome, Refusal, Reply,
-    table::{Row, Table},
+use super::{
+    AccessControl, Grant, Issuer, LastNumber, LogIn, NewToken, TokenHash, TokenUse,
+    identity::{Change, Error, IDENTITIES, Identity, IdentityNumber, Quotas, Right, TOKENS, is_name, too_much},
+    token::Proof,
+    validate::check,
 };
-
-/// Most identities in a cluster.
-const IDENTITIES: usize = 10_000;
-/// Most grants of an identity.
-pub const GRANTS: usize = 32;
-/// Most certificates of an identity, and most sets of claims.
-pub const PROOFS: usize = 30;
-/// Most bytes in the name of an identity or an issuer.
-pub(super) const NAME_BYTES: usize = 128;
-/// Most bytes in a name, a URL or a claim.
-pub(super) const TEXT_BYTES: usize = 512;
-/// Valid tokens that an identity may have: the one that is in use, and the one that replaces it.
-pub(super) const TOKENS: usize = 2;
-
-/// The number of an identity. It is never used again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct IdentityNumber(pub u32);
-
-/// The rights of an identity at some time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Right {
-    /// Whose rights.
-    pub identity: IdentityNumber,
-    /// Rises when the identity loses rights.
-    pub epoch: u32,
-}
-
-impl Right {
-    /// What counts after the identity was deleted: nothing.
-    #[must_use]
-    pub const fn deleted(self) -> Self {
-        Self { epoch: u32::MAX, ..self }
-    }
-}
-
-/// A way to prove an identity.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Proof {
-    /// A secret text.
-    Token(Token),
-    /// A client certificate with this name.
-    Certificate(Box<str>),
-    /// A signed token (JWT) of an issuer, with these claims.
-    Claims {
-        /// The name of the [`Issuer`].
-        issuer: Box<str>,
-        /// Each claim must have this value. A value that ends with `*` is the beginning of it.
-        claims: BTreeMap<Box<str>, Box<str>>,
-    },
-}
-
-/// Limits for an identity, so that it cannot take everything from the others. `None` for no limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Quotas {
-    /// Calls per second, at each node.
-    pub calls_per_second: Option<u32>,
-    /// Calls at the same time, at each node. Waiting calls count, too.
-    pub calls_at_once: Option<u32>,
-}
-
-/// Who has changed something, and when.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
-    /// The name of the identity. Empty if access control was off.
-    pub by: Box<str>,
-    /// In ms since the Unix epoch.
-    pub at_ms: u64,
-}
-
-/// An identity.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
-    /// Unique in the cluster.
-    pub name: Box<str>,
-    /// See [`Right`].
-    pub right: Right,
-    /// What it may do. Each call needs this, so it is shared.
-    pub grants: Arc<[Grant]>,
-    /// How it proves who it is.
-    pub proofs: Vec<Proof>,
-    /// Its limits.
-    pub quotas: Quotas,
-    /// The last change.
-    pub changed: Change,
-    /// Set if it is a person who has logged in. Their tokens are their logins, and their grants are those of their groups.
-    #[serde(rename = "+7 person")]
-    pub person: Option<Box<Person>>,
-}
-
-impl Row for Identity {
-    type Key = Box<str>;
-    fn key(&self) -> Box<str> {
-        self.name.clone()
-    }
-}
-
-impl Identity {
-    /// Its tokens.
-    pub fn tokens(&self) -> impl Iterator<Item = &Token> {
-        self.proofs.iter().filter_map(|proof| if let Proof::Token(token) = proof { Some(token) } else { None })
-    }
-}
-
-/// The last number that was given to an identity. There is one row at most.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LastNumber(IdentityNumber);
-
-impl Row for LastNumber {
-    type Key = ();
-    fn key(&self) {}
-}
+use crate::{Feature, LogVersion};
 
 /// A change of access control.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -218,74 +109,6 @@ pub struct UpdateIdentity {
     pub by: Box<str>,
 }
 
-/// Why access control was not changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum Error {
-    /// A grant is not valid.
-    #[error(transparent)]
-    Grant(#[from] NotAllowed),
-    /// The name is taken.
-    #[error("there is already an identity {name}; change it, or choose another name")]
-    AlreadyExists {
-        /// The name.
-        name: Box<str>,
-    },
-    /// No identity has this name.
-    #[error("there is no identity {name}")]
-    NoSuchIdentity {
-        /// The name.
-        name: Box<str>,
-    },
-    /// No issuer has this name.
-    #[error("there is no issuer {name}")]
-    NoSuchIssuer {
-        /// The name.
-        name: Box<str>,
-    },
-    /// Without an administrator, nobody could change access control any more.
-    #[error(
-        "this would leave the cluster without an administrator; create one first, with the role admin everywhere and \
-         a token that does not expire, or a certificate"
-    )]
-    NoAdministrator,
-    /// Somebody else was faster.
-    #[error("access control is on now; authenticate the request")]
-    NotFirst,
-    /// The name cannot be a part of a URL.
-    #[error("a name must have 1 to 128 characters: letters, digits, `-`, `_`, `.`, `@` and `:`")]
-    BadName,
-    /// Something is too long, or there is too much of it.
-    #[error("{what}")]
-    TooMuch {
-        /// What, and the limit.
-        what: Box<str>,
-    },
-    /// A person gets nothing of their own.
-    #[error(
-        "{name} is a person who logs in, and has only what their groups have; change a group, or create another identity"
-    )]
-    IsPerson {
-        /// The name.
-        name: Box<str>,
-    },
-    /// A person logs in, and their name belongs to somebody else.
-    #[error("another identity has the name {name}; you can log in when an administrator has deleted it")]
-    NameOfAnother {
-        /// The name.
-        name: Box<str>,
-    },
-}
-
-/// All identities and issuers.
-#[derive(Debug, Default)]
-pub struct AccessControl {
-    pub(crate) identities: Table<Identity>,
-    pub(crate) issuers: Table<Issuer>,
-    pub(crate) last_number: Table<LastNumber>,
-    /// See [`AccessControl::state`]. Derived.
-    state: u64,
-}
-
 impl AccessControl {
     /// These identities and issuers.
     pub(crate) fn with(
@@ -358,12 +181,9 @@ impl AccessControl {
         self.issuers.iter().map(|(_, issuer)| issuer)
     }
 
-    /// Refuses rights that do not count any more. Only the catalogue knows all identities.
-    pub(crate) fn check(&self, right: Right) -> Result<(), Refusal> {
-        if !self.is_on() || self.identities().any(|identity| identity.right == right) {
-            return Ok(());
-        }
-        Err(Refusal::RightsChanged)
+    /// Whether these rights still count. Only the catalogue knows all identities.
+    pub(crate) fn is_current(&self, right: Right) -> bool {
+        !self.is_on() || self.identities().any(|identity| identity.right == right)
     }
 
     /// Another number after each change.
@@ -386,7 +206,13 @@ impl AccessControl {
         self.state = u64::from_le_bytes(state);
     }
 
-    pub(crate) fn apply(&mut self, command: Command, now_ms: u64, version: LogVersion) -> Reply {
+    /// Returns the new record, if the command is about one identity.
+    pub(crate) fn apply(
+        &mut self,
+        command: Command,
+        now_ms: u64,
+        version: LogVersion,
+    ) -> Result<Option<Identity>, Error> {
         // Each node makes a new directory then. The uses of tokens are not worth one.
         self.state = self.state.wrapping_add(u64::from(!matches!(command, Command::NoteUses(_))));
         let identity = match command {
@@ -406,26 +232,26 @@ impl AccessControl {
             }
             Command::PutIssuer(issuer) => {
                 self.put_issuer(issuer)?;
-                return Ok(Outcome::Done);
+                return Ok(None);
             }
             Command::DeleteIssuer { name } => {
                 self.delete_issuer(name)?;
-                return Ok(Outcome::Done);
+                return Ok(None);
             }
             Command::NoteUses(uses) => {
                 self.note_uses(&uses, now_ms);
-                return Ok(Outcome::Done);
+                return Ok(None);
             }
             Command::LogIn(log_in) => {
                 self.log_in(log_in, now_ms, version)?;
-                return Ok(Outcome::Done);
+                return Ok(None);
             }
             Command::LogOut { name, token } => {
                 self.log_out(&name, token, version);
-                return Ok(Outcome::Done);
+                return Ok(None);
             }
         };
-        Ok(Outcome::Identity(Box::new(identity)))
+        Ok(Some(identity))
     }
 
     fn create(&mut self, create: CreateIdentity, now_ms: u64) -> Result<Identity, Error> {
@@ -539,33 +365,6 @@ impl AccessControl {
     fn check_administrators(&self, slot: u32, changed: Option<&Identity>) -> Result<(), Error> {
         let others = self.identities.iter().filter(|(other, _)| other.doc() != slot).map(|(_, identity)| identity);
         if others.chain(changed).any(Identity::can_administrate) { Ok(()) } else { Err(Error::NoAdministrator) }
-    }
-}
-
-impl Identity {
-    /// Whether it can change access control now and later. A token that ends does not count.
-    fn can_administrate(&self) -> bool {
-        let lasts = |proof: &Proof| match proof {
-            Proof::Token(token) => token.ends_ms.is_none(),
-            Proof::Certificate(_) | Proof::Claims { .. } => true,
-        };
-        self.proofs.iter().any(lasts) && Grant::allow_everything(&self.grants)
-    }
-}
-
-pub(super) fn too_much(what: String) -> Error {
-    Error::TooMuch { what: what.into() }
-}
-
-/// A name stands in URLs as it is.
-pub(super) fn is_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@:".contains(&byte);
-    (1..=NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) && !matches!(name, "." | "..")
-}
-
-impl From<Command> for crate::Command {
-    fn from(command: Command) -> Self {
-        Self::Access(Box::new(command))
     }
 }
 

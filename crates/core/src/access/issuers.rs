@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AccessControl, Error,
-    identities::{TEXT_BYTES, is_name, too_much},
+    AccessControl,
+    identity::{Error, TEXT_BYTES, is_name, too_much},
 };
 use crate::table::Row;
 

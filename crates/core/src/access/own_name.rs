@@ -3,7 +3,7 @@
 //! Identities that may not see everything must not notice the names of others. So the server puts their number before each
 //! name that they choose. The machine then also knows whose name it is.
 
-use super::IdentityNumber;
+use super::identity::IdentityNumber;
 
 /// Begins a name that belongs to an identity, or to Willow. The server refuses it at the beginning of a name that a caller sends.
 pub(crate) const MARK: char = '\0';

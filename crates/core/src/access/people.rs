@@ -18,8 +18,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AccessControl, Change, Error, GRANTS, Grant, Identity, NewToken, Proof, Quotas, TokenHash,
-    identities::{NAME_BYTES, TEXT_BYTES, too_much},
+    AccessControl, Grant, NewToken, TokenHash,
+    identity::{Change, Error, GRANTS, Identity, NAME_BYTES, Person, Quotas, TEXT_BYTES, too_much},
+    token::Proof,
 };
 use crate::{Feature, LogVersion, table::Slot};
 
@@ -32,17 +33,6 @@ const LOGINS: usize = 20;
 
 /// What a provider says about somebody: the values of each claim. Most claims have one.
 pub type Claims = BTreeMap<Box<str>, Vec<Box<str>>>;
-
-/// Says that an identity is a person who has logged in.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Person {
-    /// The name of the issuer at which they log in.
-    pub provider: Box<str>,
-    /// The claim `sub`. Unlike a name, nobody else ever gets it.
-    pub subject: Box<str>,
-    /// The names of the identities whose grants they have, in order.
-    pub groups: Vec<Box<str>>,
-}
 
 /// Gives a person a token. A node has checked that the provider vouches for them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

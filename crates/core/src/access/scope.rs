@@ -5,8 +5,8 @@ use std::{cell::LazyCell, sync::Arc};
 use willow_model::{Id, KeyValues, ValueRef};
 use willow_query::{Filter, Query};
 
-use super::{GRANTS, Grant, Permission};
-use crate::{ids::Selector, queue::queue_id};
+use super::{Grant, Permission, identity::GRANTS};
+use crate::ids::{Selector, queue_id};
 
 /// What a caller may do with a permission in a space.
 #[derive(Clone, Debug)]

@@ -1,8 +1,8 @@
 //! Tokens: secret texts that prove an identity. Only their hashes are stored.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
-use super::Proof;
+use serde::{Deserialize, Serialize};
 
 /// The hash of a token. A token has 256 random bits, so the hash needs no salt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -49,4 +49,20 @@ impl NewToken {
         let ends_ms = self.ends_in_ms.map(|ends_in_ms| now_ms.saturating_add(ends_in_ms));
         Proof::Token(Token { hash: self.hash, made_ms: now_ms, ends_ms, used_ms: None })
     }
+}
+
+/// A way to prove an identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Proof {
+    /// A secret text.
+    Token(Token),
+    /// A client certificate with this name.
+    Certificate(Box<str>),
+    /// A signed token (JWT) of an issuer, with these claims.
+    Claims {
+        /// The name of the [`Issuer`].
+        issuer: Box<str>,
+        /// Each claim must have this value. A value that ends with `*` is the beginning of it.
+        claims: BTreeMap<Box<str>, Box<str>>,
+    },
 }

@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{AccessControl, Proof, TokenHash};
+use super::{AccessControl, TokenHash, token::Proof};
 
 /// The next use of a token is news only after this time, in ms.
 const KNOWN_FOR_MS: u64 = 3600 * 1000;

@@ -1,8 +1,9 @@
 //! The bounds of an identity.
 
 use super::{
-    Error, GRANTS, Grant, Identity, PROOFS, Proof,
-    identities::{TEXT_BYTES, TOKENS, too_much},
+    Grant,
+    identity::{Error, GRANTS, Identity, PROOFS, TEXT_BYTES, TOKENS, too_much},
+    token::Proof,
 };
 
 /// Most claims in a set.

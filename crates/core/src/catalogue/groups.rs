@@ -331,7 +331,7 @@ mod tests {
 
     /// Somebody isolates and deletes spaces for ever.
     #[test]
-    fn removed_groups_need_no_room_and_their_numbers_do_not_return() {
+    fn removed_groups_need_no_capacity_and_their_numbers_do_not_return() {
         let mut catalogue = catalogue(1);
         let stays = create(&mut catalogue, 1, &[1]).unwrap().group;
         let count = 2 * TOMBSTONES as u32;

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use super::{Awaited, Chain, End, search::Search};
+use super::search::Search;
 use crate::{
-    Space, WaiterId, limits,
-    read::{Answer, Answered, Lookup, Step},
+    Space, WaiterId,
+    answer::{Answer, Answered, Lookup, Step},
+    limits,
+    types::chain::{Awaited, Chain, End},
 };
 
 /// Circles in one answer.
-const CIRCLES: usize = 20;
+const DEADLOCKS: usize = 20;
 /// Steps of one answer. Together, they take about a second.
 const STEPS: usize = 1000;
 
@@ -38,19 +40,20 @@ pub struct DeadlockSearch {
 }
 
 impl Answer for FindDeadlocks {
+    type Input<'a> = &'a Space;
     type Reply = Deadlocks;
     type Progress = DeadlockSearch;
 
     fn answer(&self, progress: &mut DeadlockSearch, space: &Space, lookup: Lookup<'_>) -> Answered<Deadlocks> {
         let DeadlockSearch { next, steps, found } = progress;
         // Each wait gets as many rows as a call that begins to wait.
-        let mut search = Search::new(space, lookup.now_ms, limits::CIRCLE_ROWS + lookup.rows);
+        let mut search = Search::new(space, lookup.now_ms, limits::DEADLOCK_ROWS + lookup.rows);
         while let Some(waiter) = space.cx.links.first_from(*next) {
-            if *steps == STEPS || found.circles.len() == CIRCLES {
+            if *steps == STEPS || found.circles.len() == DEADLOCKS {
                 found.is_cut_short = true;
                 break;
             }
-            if search.rows <= limits::CIRCLE_ROWS {
+            if search.rows <= limits::DEADLOCK_ROWS {
                 *steps += 1;
                 return Ok(Step::Continue);
             }

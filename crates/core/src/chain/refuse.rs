@@ -1,36 +1,20 @@
 //! Ends a wait that would close a circle.
 
-use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
-use super::{Chain, End, Holding, search::Search};
-use crate::{Refusal, Space, WaiterId, limiter, limits, locker};
-
-/// The refusal of a call that would wait for itself.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Circle {
-    /// What the call would have heard at the end of its wait.
-    pub denial: Denial,
-    /// Begins with what the call wants, and ends with its caller.
-    pub chain: Chain,
-}
-
-/// Why a wait has ended without a grant.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Denial {
-    /// The lock is held.
-    Lock(locker::Error),
-    /// The limit is reached.
-    Limit(limiter::Error),
-}
+use super::{Holding, search::Search};
+use crate::{
+    Refusal, Space, WaiterId, limits,
+    types::chain::{Chain, Circle, Denial, End},
+};
 
 impl Space {
     /// Refuses a wait that has just begun, or whose caller has just come back, if it closes a circle.
-    pub(crate) fn refuse_circle(&mut self, waiter: WaiterId) {
+    pub(crate) fn refuse_deadlock(&mut self, waiter: WaiterId) {
         if !self.cx.links.around(waiter).iter().any(|holding| self.is_awaited(*holding)) {
             return;
         }
-        let rows = self.cx.work.left().clamp(limits::CIRCLE_ROWS_MIN, limits::CIRCLE_ROWS);
+        let rows = self.cx.work.left().clamp(limits::DEADLOCK_ROWS_MIN, limits::DEADLOCK_ROWS);
         let mut search = Search::new(self, self.cx.now_ms, rows);
         search.look_at(waiter);
         let links = search.circle_of(waiter).filter(|_| !bugs::is_on(Bug::CircleNotSeen));

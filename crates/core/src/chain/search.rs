@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
-use super::{Awaited, Holding, Link, Party, PartyKind};
+use super::Holding;
 use crate::{
     Space, WaiterId,
     limiter::{BucketNumber, LimitNeed},
     locker::LockNeed,
+    types::chain::{Awaited, Link, Party, PartyKind},
 };
 
 /// What it costs to find out what a wait needs, in rows.
@@ -25,17 +26,7 @@ const COST_OF_LINK: usize = 8;
 /// What it costs to find out what a holding uses, in rows.
 const COST_OF_HOLDING: usize = 4;
 
-/// Something that a wait needs, and cannot have now.
-#[derive(Debug)]
-pub(crate) struct Need {
-    pub(crate) resource: Resource,
-    /// How much others may keep, so that there is room for the wait. `None` if room does not depend on what others give back.
-    pub(crate) others_may_keep: Option<u128>,
-    /// Whether only the line is in the way.
-    pub(crate) has_room: bool,
-    /// Who must get a lock before it. Only the first in line counts, so that long lines cost nothing.
-    pub(crate) first_in_line: Option<WaiterId>,
-}
+pub(super) type Need = crate::types::chain::Need<Resource>;
 
 /// A lock or a limit, as a wait needs it.
 #[derive(Debug)]
@@ -131,11 +122,12 @@ impl<'a> Search<'a> {
         if cx.callers.is_away(waiter) {
             return Vec::new();
         }
-        locker.needs_of(waiter).unwrap_or_else(|| {
-            let (needs, limits) = limiter.needs_of(waiter, self.now_ms);
-            self.spend(COST_OF_LIMIT * limits);
-            needs
-        })
+        if let Some(needs) = locker.needs_of(waiter) {
+            return needs.into_iter().map(|need| need.map(Resource::Lock)).collect();
+        }
+        let (needs, limits) = limiter.needs_of(waiter, self.now_ms);
+        self.spend(COST_OF_LIMIT * limits);
+        needs.into_iter().map(|need| need.map(Resource::Limit)).collect()
     }
 
     /// Notes a wait, and adds those to `open` that could make it stuck.

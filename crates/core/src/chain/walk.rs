@@ -5,12 +5,16 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use super::{Chain, End, Holding, Link, Need, Party, PartyKind, Resource, search::Search};
+use super::{
+    Holding,
+    search::{Need, Resource, Search},
+};
 use crate::{
     Space, WaiterId,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
     limits,
-    read::{Answer, Answered, Lookup, Step},
+    types::chain::{Chain, End, Link, Party, PartyKind},
 };
 
 /// Stands for the item or the lock that a chain begins with. No wait has this id.
@@ -37,13 +41,14 @@ pub struct GetLockChain {
 }
 
 impl Answer for GetItemChain {
+    type Input<'a> = &'a Space;
     type Reply = Chain;
     type Progress = ();
 
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Chain> {
         let mut walk = Walk::new(space, lookup);
         let start = match space.queues.needs_of(&self.queue, self.item, &space.limiter, lookup.now_ms)? {
-            Some(needs) => Ok(walk.begin_with(needs)),
+            Some(needs) => Ok(walk.begin_with(needs.into_iter().map(|need| need.map(Resource::Limit)).collect())),
             None => walk.wait_within(Holding::Item(self.item)),
         };
         Ok(Step::Done(walk.follow(start)))
@@ -51,12 +56,13 @@ impl Answer for GetItemChain {
 }
 
 impl Answer for GetLockChain {
+    type Input<'a> = &'a Space;
     type Reply = Chain;
     type Progress = ();
 
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Chain> {
         let mut walk = Walk::new(space, lookup);
-        let start = walk.begin_with(vec![space.locker.need_of_newcomer(self.lock)?]);
+        let start = walk.begin_with(vec![space.locker.need_of_newcomer(self.lock)?.map(Resource::Lock)]);
         Ok(Step::Done(walk.follow(Ok(start))))
     }
 }
@@ -69,7 +75,7 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     fn new(space: &'a Space, lookup: Lookup<'_>) -> Self {
-        let search = Search::new(space, lookup.now_ms, limits::CIRCLE_ROWS);
+        let search = Search::new(space, lookup.now_ms, limits::DEADLOCK_ROWS);
         Self { search, links: Vec::new(), visited: BTreeSet::new() }
     }
 
@@ -107,7 +113,7 @@ impl<'a> Walk<'a> {
         }
         let need = self.search.first_need(waiter).ok_or(End::Works)?;
         let awaited = self.search.awaited(need);
-        let (party, next) = match need.first_in_line.filter(|_| need.has_room) {
+        let (party, next) = match need.first_in_line.filter(|_| need.has_capacity) {
             Some(first) => (Some(self.search.first_in_line(first)), Ok(first)),
             None => match self.user_in_the_way(need) {
                 Ok(holding) => (self.search.party(holding), self.wait_within(holding)),
@@ -123,7 +129,7 @@ impl<'a> Walk<'a> {
     fn user_in_the_way(&self, need: &Need) -> Result<Holding, Option<Party>> {
         let space = self.search.space;
         let (holdings, counter) = match &need.resource {
-            _ if need.has_room => (Vec::new(), None),
+            _ if need.has_capacity => (Vec::new(), None),
             Resource::Lock(need) => (space.locker.holders_in_the_way(need).take(USERS).collect(), None),
             Resource::Limit(need) => {
                 let users = space.limiter.users_in_the_way(need, USERS);
@@ -157,7 +163,7 @@ impl<'a> Walk<'a> {
         let Some(party) = self.search.party(holding) else { return Err(End::Works) };
         let name = party.name.ok_or(End::Unnamed)?;
         let Space { cx, locker, limiter, .. } = self.search.space;
-        let others = cx.callers.here().take(limits::CIRCLE_ROWS / 4);
+        let others = cx.callers.here().take(limits::DEADLOCK_ROWS / 4);
         let mut unlinked = others.filter(|waiter| cx.links.around(*waiter).is_empty());
         let has_name = |waiter| locker.name_of_waiter(waiter).or_else(|| limiter.name_of_waiter(waiter)) == Some(&name);
         Err(if unlinked.any(has_name) { End::Unlinked } else { End::Works })

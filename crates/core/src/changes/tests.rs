@@ -5,15 +5,20 @@ use std::fmt::Debug;
 use willow_model::{Origin, Revision};
 
 use super::*;
+use crate::SpaceNumber;
 use crate::{
     Batch, Command, Envelope, Listing, Machine, Outcome, Reading, Reply,
-    locker::{self, Acquire, Acquired, Downgrade, HeartbeatSession, LockRequest, Mode, QueryLocks, Release},
+    locker::{self, Acquire, Downgrade, HeartbeatSession, LockRequest, QueryLocks, Release},
     machine::snapshot::Restore,
-    queue::{
-        self, Ack, Backoff, CreateQueue, Delivered, Dequeue, Enqueue, ItemOptions, ItemState, Nack, NewItem, Order,
-        Position, Purge, QueryItems, QueueConfig,
-    },
+    queue::{self, Ack, CreateQueue, Enqueue, ItemState, Nack, Position, Purge, QueryItems},
     read::ReadOperation,
+    types::{
+        dequeue::{Dequeue, Order},
+        item::{Backoff, ItemOptions, NewItem},
+        lock::{Acquired, Mode},
+        queue::QueueConfig,
+        queue_outcome::Delivered,
+    },
 };
 
 /// A machine that is used at random.

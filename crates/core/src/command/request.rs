@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 
-use crate::{Command, Feature, LogVersion, access::IdentityNumber, limits, queue};
+use crate::{Command, Feature, LogVersion, access::identity::IdentityNumber, limits, queue};
 
 /// Identifies a command in the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::timer::{Timer, Timers};
 use crate::{
     WaiterId, limits,
-    table::{Row, Table},
+    table::{Row, Table, tag::tagged},
 };
 
 /// Stands for the end of a wait that a new leader has set aside. The time of the machine may have stood still for long, so the first
@@ -34,6 +34,8 @@ pub(crate) struct Away {
     #[serde(rename = "+4 is_in_line")]
     pub(crate) is_in_line: bool,
 }
+
+tagged!(Away: Away);
 
 impl Row for Away {
     type Key = WaiterId;
@@ -120,7 +122,7 @@ impl Callers {
         }
         let slot = self.away.insert(Away { waiter, until_ms, is_in_line });
         self.by_end.insert((until_ms, waiter));
-        timers.set(until_ms, Timer::CallerAway(slot));
+        timers.set(until_ms, Timer::CallerAway(slot.tag()));
         true
     }
 
@@ -129,8 +131,8 @@ impl Callers {
         let Some(slot) = self.away.slot(&waiter) else { return false };
         let Some(Away { until_ms, .. }) = self.away.remove(slot) else { return false };
         self.by_end.remove(&(until_ms, waiter));
-        if timers.is_set(until_ms, Timer::CallerAway(slot)) {
-            timers.clear(until_ms, Timer::CallerAway(slot));
+        if timers.is_set(until_ms, Timer::CallerAway(slot.tag())) {
+            timers.clear(until_ms, Timer::CallerAway(slot.tag()));
         }
         self.here.insert(waiter);
         true
@@ -145,10 +147,10 @@ impl Callers {
         self.by_end.remove(&(before_ms, waiter));
         self.by_end.insert((until_ms, waiter));
         // While this very time is being handled, it is not set.
-        if timers.is_set(before_ms, Timer::CallerAway(slot)) {
-            timers.clear(before_ms, Timer::CallerAway(slot));
+        if timers.is_set(before_ms, Timer::CallerAway(slot.tag())) {
+            timers.clear(before_ms, Timer::CallerAway(slot.tag()));
         }
-        timers.set(until_ms, Timer::CallerAway(slot));
+        timers.set(until_ms, Timer::CallerAway(slot.tag()));
     }
 
     /// Whether no further wait is possible.
@@ -165,7 +167,7 @@ impl Callers {
     pub(crate) fn rebuild(&mut self, timers: &mut Timers) {
         for (slot, away) in self.away.iter() {
             self.by_end.insert((away.until_ms, away.waiter));
-            timers.set(away.until_ms, Timer::CallerAway(slot));
+            timers.set(away.until_ms, Timer::CallerAway(slot.tag()));
         }
     }
 }

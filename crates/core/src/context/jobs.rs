@@ -10,32 +10,27 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    limiter::state::rows::{LineRow, Override, Rule, WatchedBucket},
-    locker::rows::{Lock, SessionRow},
-    queue::state::rows::{LostDeliveries, QueueRow},
-    table::Slot,
-};
+use crate::table::{Slot, tag};
 
 /// A job, with the row that it belongs to. The row says how far the job is. Each entry does a few steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Job {
     /// A queue is purged, searched or deleted.
-    Queue(Slot<QueueRow>),
+    Queue(Slot<tag::Queue>),
     /// There may be room for more waiters in a line of the Limiter.
-    LimitLine(Slot<LineRow>),
+    LimitLine(Slot<tag::LimitLine>),
     /// A rule is created, changed or deleted.
-    Rule(Slot<Rule>),
+    Rule(Slot<tag::Rule>),
     /// An override is created or deleted.
-    Override(Slot<Override>),
+    Override(Slot<tag::Override>),
     /// The queue watches a bucket that is gone, and has to be told.
-    GoneBucket(Slot<WatchedBucket>),
+    GoneBucket(Slot<tag::WatchedBucket>),
     /// Items whose delivery did not reach the consumer go back to their channels.
-    LostDeliveries(Slot<LostDeliveries>),
+    LostDeliveries(Slot<tag::LostDeliveries>),
     /// A lock may be free for more waiters in its line.
-    LockLine(Slot<Lock>),
+    LockLine(Slot<tag::Lock>),
     /// A session has ended but still holds locks, or it waits for a lock that it holds by now.
-    Session(Slot<SessionRow>),
+    Session(Slot<tag::Session>),
 }
 
 /// All jobs. They are derived from the rows to which they belong, and rebuilt on restore.

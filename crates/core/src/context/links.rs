@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{Id, Revision};
 
-use crate::WaiterId;
-use crate::chain::Holding;
+use crate::{WaiterId, chain::Holding};
 
 /// The waits whose callers have said what they run within. Derived from the rows of these waits.
 #[derive(Debug, Default)]

@@ -2,43 +2,36 @@
 
 use std::collections::BTreeSet;
 
-use super::callers::Away;
 use crate::{
-    limiter::state::rows::{BucketStarts, Hold, Waiter as IncrementWaiter},
     limits,
-    locker::rows::{SessionRow, Waiter as LockWaiter},
-    queue::{
-        FairKey,
-        state::rows::{Consumer, Item},
-    },
-    table::Slot,
+    table::{Slot, tag},
 };
 
 /// A kind of deadline, with its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// A session's lease ends.
-    Session(Slot<SessionRow>),
+    Session(Slot<tag::Session>),
     /// A waiter for a lock has waited as long as it wanted.
-    LockWait(Slot<LockWaiter>),
+    LockWait(Slot<tag::LockWaiter>),
     /// A hold's lease ends.
-    Hold(Slot<Hold>),
+    Hold(Slot<tag::Hold>),
     /// A waiting increment has waited as long as it wanted.
-    IncrementWait(Slot<IncrementWaiter>),
+    IncrementWait(Slot<tag::IncrementWaiter>),
     /// A delivered item's lease ends.
-    ItemLease(Slot<Item>),
+    ItemLease(Slot<tag::Item>),
     /// A delayed item becomes due.
-    ItemDue(Slot<Item>),
+    ItemDue(Slot<tag::Item>),
     /// An item expires.
-    ItemExpiry(Slot<Item>),
+    ItemExpiry(Slot<tag::Item>),
     /// A waiting consumer has waited as long as it wanted.
-    ConsumerWait(Slot<Consumer>),
+    ConsumerWait(Slot<tag::Consumer>),
     /// A caller that left has not come back in time.
-    CallerAway(Slot<Away>),
+    CallerAway(Slot<tag::Away>),
     /// Something has left the window of a rule.
-    Starts(Slot<BucketStarts>),
+    Starts(Slot<tag::BucketStarts>),
     /// A queue checks whether consumers still want the values of a key to take turns.
-    FairKey(Slot<FairKey>),
+    FairKey(Slot<tag::FairKey>),
 }
 
 impl Timer {

@@ -6,9 +6,14 @@ use willow_model::{Id, Kind, Revision};
 
 use crate::{
     LogVersion, Outcome,
-    limiter::{self, CounterView, HoldView, Incremented},
+    ids::id_of,
+    limiter::{self},
     locker,
-    queue::{self, Delivered, Enqueued, How, Settled},
+    queue::{self},
+    types::{
+        limit::{CounterView, HoldView, Incremented},
+        queue_outcome::{Delivered, Enqueued, How, Settled},
+    },
 };
 
 /// An answer without the parts that are stored elsewhere.
@@ -186,7 +191,7 @@ fn items(answers: &[Result<Enqueued, queue::Error>]) -> Vec<RecordedItem> {
 
 /// The original answers to an enqueue.
 pub(crate) fn enqueued(recorded: Vec<RecordedItem>, command: &queue::Enqueue) -> Vec<Result<Enqueued, queue::Error>> {
-    let queue = queue::id_of(&command.queue);
+    let queue = id_of(&command.queue);
     let (mut revision, mut updated) = (0_u64, None);
     let channel = |item: &queue::NewItem| Id::derive(Kind::Channel, Some(queue), item.key_values.as_bytes());
     let answer = |(recorded, new): (RecordedItem, &queue::NewItem)| {

@@ -3,10 +3,11 @@ use willow_model::Revision;
 use super::*;
 use crate::{
     Batch, Command, Envelope, Machine, Refusal, SpaceNumber,
-    cursor::Advanced,
-    locker::{CreateSession, EndSession, SessionId},
-    machine::{self, AddSpace},
+    command::machine::AddSpace,
+    locker::{CreateSession, EndSession},
+    machine::{self},
     queue,
+    types::{lock::SessionId, outcome::Advanced},
 };
 
 const NEWEST: LogVersion = LogVersion::NEWEST;
@@ -194,7 +195,7 @@ fn failure_20_batches_are_remembered_compactly() {
     };
     let items: Vec<queue::NewItem> = (0..1000).map(|number| new(if number % 2 == 0 { "a" } else { "b" })).collect();
     let command = queue::Enqueue { queue: crate::limiter::Selector::Name("q".into()), items };
-    let queue = queue::id_of(&command.queue);
+    let queue = crate::ids::id_of(&command.queue);
     let answer = |(number, item): (u64, &queue::NewItem)| {
         let channel = willow_model::Id::derive(willow_model::Kind::Channel, Some(queue), item.key_values.as_bytes());
         let revision = Revision(1_000_000 + number);

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Kind};
+use super::{Entry, Journal, Kind};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
-    read::{Answer, Answered, Lookup, Step},
+    queue::Queues,
 };
 
 /// Reads entries of the journal, the newest first. The journal is so small that this takes only one step.
@@ -25,14 +25,14 @@ pub struct QueryJournal {
 }
 
 impl Answer for QueryJournal {
+    type Input<'a> = (&'a Journal, &'a Queues);
     type Reply = Vec<Entry>;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<Vec<Entry>> {
+    fn answer(&self, (): &mut (), (journal, queues): Self::Input<'_>, _: Lookup<'_>) -> Answered<Vec<Entry>> {
         if let Some(queue) = &self.queue {
-            space.queues.check_is_here(queue)?;
+            queues.check_is_here(queue)?;
         }
-        let journal = &space.journal;
         let [things, queues] = [&self.thing, &self.queue].map(|of| of.as_ref().map(|of| journal.ids_of(of)));
         let is_of_kind =
             |entry: &&Entry| self.kind.is_none_or(|kind| [entry.kind, entry.kind.parent()].contains(&kind));

@@ -1,4 +1,6 @@
 use super::*;
+use crate::queue::Taint;
+use willow_model::KeyValues;
 
 fn entry(identity: u32, kind: Kind, action: Action, name: &str) -> Entry {
     let id = Some(Id::derive(willow_model::Kind::Queue, None, name.as_bytes()));

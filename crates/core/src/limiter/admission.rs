@@ -4,7 +4,7 @@
 pub(super) mod claim;
 pub(super) mod denial;
 pub(super) mod fairness;
-pub(super) mod give_back;
+pub(super) mod preemption;
 pub(super) mod shares;
 pub(super) mod wait;
 pub(super) mod waiting_items;
@@ -23,38 +23,10 @@ use super::{
         counters::Amounts,
         rows::{Counter, Hold, LimitRef},
         stage::CounterVersion,
+        target::{AppliedLimit, Target},
     },
 };
 use crate::{Context, Feature, WaiterId, context::timer::Timer, limits, table::Slot};
-
-/// A limit that applies to a counter.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct AppliedLimit {
-    pub(super) limit: LimitRef,
-    /// False while the limit is created or deleted: then it counts, but denies nothing.
-    pub(super) is_in_force: bool,
-    /// `None` if this bucket does not exist yet.
-    pub(super) bucket: Option<Slot<Bucket>>,
-    /// If the limit has a window: what has begun in it.
-    pub(super) begun: Option<u128>,
-    /// Where the bucket's part of [`Target::values`] ends. It begins where the one before ends.
-    pub(super) end: usize,
-}
-
-/// A counter to which an amount is to be added.
-#[derive(Debug)]
-pub(super) struct Target {
-    pub(super) id: Id,
-    pub(super) key_values: KeyValues,
-    /// Its slot, if it exists.
-    pub(super) counter: Option<Slot<Counter>>,
-    /// In the order in which they are checked.
-    pub(super) limits: Vec<AppliedLimit>,
-    /// The values of the buckets of a new counter, one after the other. Empty if the counter exists.
-    pub(super) values: Vec<u8>,
-    /// The time of this state.
-    pub(super) now_ms: u64,
-}
 
 /// An increment that is to be done.
 #[derive(Clone, Debug)]
@@ -156,7 +128,8 @@ impl Limiter {
             return true;
         }
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
-        self.has_room_for(self.used(applied), line, terms, amount, age) && !self.is_behind(target, applied, amount, age)
+        self.has_capacity_for(self.used(applied), line, terms, amount, age)
+            && !self.is_behind(target, applied, amount, age)
     }
 
     /// The first limit that blocks the request.
@@ -234,7 +207,7 @@ impl Limiter {
         let hold = Hold { id, counter, amount, ttl_ms, expires_ms, give_back_ms: None, owner, since_ms };
         let hold = self.counters.holds.insert(hold);
         self.counters.holds_by_end.insert((counter, expires_ms, hold));
-        cx.timers.set(expires_ms, Timer::Hold(hold));
+        cx.timers.set(expires_ms, Timer::Hold(hold.tag()));
         HoldView { id, expires_in_ms: ttl_ms }
     }
 

@@ -1,7 +1,7 @@
 //! The commands of the Limiter, one per file: its request, its reply, and the function that applies it.
 
 pub(super) mod create_override;
-pub(super) mod create_rule;
+pub(crate) mod create_rule;
 pub(super) mod decrement;
 pub(super) mod delete_override;
 pub(super) mod delete_rule;

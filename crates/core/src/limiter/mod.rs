@@ -22,44 +22,50 @@
 
 mod admission;
 mod command;
-mod commands;
-mod reads;
-mod repeat;
+pub(crate) mod commands;
+pub(crate) mod reads;
+mod retry;
 mod rules;
 pub(crate) mod state;
 
-pub use crate::types::limit_error::Error;
 pub(crate) use admission::claim::Claim;
-pub use admission::denial::{Blocking, Lent, Retry};
-pub(crate) use admission::give_back::NextItem;
-pub use command::{Command, Outcome};
+pub(crate) use admission::preemption::NextItem;
+pub use command::Command;
 pub use commands::create_override::CreateOverride;
-pub use commands::create_rule::{CreateRule, Limit, RuleMode};
+pub use commands::create_rule::{CreateRule, RuleMode};
 pub use commands::decrement::Decrement;
 pub use commands::delete_override::DeleteOverride;
 pub use commands::delete_rule::DeleteRule;
-pub use commands::heartbeat_hold::{HeartbeatHold, Renewal};
-pub use commands::increment::{HoldView, Increment, Incremented};
+pub use commands::heartbeat_hold::HeartbeatHold;
 pub use commands::release_hold::ReleaseHold;
 pub use commands::set_counter::SetCounter;
 pub use commands::update_override::UpdateOverride;
 pub use commands::update_rule::UpdateRule;
 pub(crate) use reads::awaited::{AwaitedPosition, BucketOfLimit};
 pub use reads::check_hold::CheckHold;
-pub use reads::explain::{EXPLAINED_RULES, ExplainLimits, Explanation, LimitExplanation, RuleExplanation, Verdict};
 pub(crate) use reads::needs::{BucketNumber, LimitNeed};
-pub use reads::query_buckets::{BucketView, QueryBuckets};
+pub use reads::query_buckets::{BlockedItems, BucketView, QueryBuckets};
 pub use reads::query_holds::{ListedHold, QueryHolds};
 pub use reads::users::NamedBucket;
 pub(crate) use reads::users::UsersHold;
-pub use reads::views::{
-    CounterView, GetCounter, GetOverride, GetRule, OverrideView, QueryCounters, QueryOverrides, QueryRules, RuleView,
-    State,
+pub use reads::views::{GetCounter, GetOverride, GetRule, QueryCounters, QueryOverrides, QueryRules};
+pub use reads::{
+    explain::{Explanation, LimitExplanation, RuleExplanation, Verdict},
+    gather::{EXPLAINED_RULES, ExplainLimits},
 };
 pub(crate) use rules::copy::RuleCopy;
 pub use state::calendar::{CalendarPeriod, Zone};
 
-pub use crate::ids::Selector;
+pub use crate::{
+    ids::Selector,
+    types::{
+        limit::{
+            Blocking, CounterView, HoldView, Increment, Incremented, Lent, Limit, Outcome, OverrideView, Renewal,
+            Retry, RuleView, State,
+        },
+        limit_error::Error,
+    },
+};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -85,7 +91,7 @@ pub struct Limiter {
     lines: Table<state::rows::LineRow>,
     watched: Table<state::rows::WatchedBucket>,
     starts: Table<state::rows::BucketStarts>,
-    item_scans: Table<admission::waiting_items::ItemScan>,
+    item_scans: Table<state::rows::ItemScan>,
     /// Derived, like all below.
     buckets: state::bucket::Buckets,
     /// Buckets whose ids the queue has been given.
@@ -161,7 +167,7 @@ impl Limiter {
         self.rebuild_counters();
         for (slot, hold) in self.counters.holds.iter() {
             self.counters.holds_by_end.insert((hold.counter, hold.expires_ms, slot));
-            cx.timers.set(hold.expires_ms, Timer::Hold(slot));
+            cx.timers.set(hold.expires_ms, Timer::Hold(slot.tag()));
         }
         self.rebuild_lines(cx);
         self.rebuild_watches(cx);

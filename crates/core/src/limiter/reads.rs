@@ -3,10 +3,10 @@
 pub(super) mod awaited;
 pub(super) mod check_hold;
 pub(super) mod explain;
-pub(super) mod gather;
+pub(crate) mod gather;
 pub(super) mod needs;
 pub(super) mod query_buckets;
 pub(super) mod query_holds;
 pub(super) mod settings;
 pub(super) mod users;
-pub(super) mod views;
+pub(crate) mod views;

@@ -1,9 +1,10 @@
 //! The rows that the Limiter stores, and the usage of buckets and windows.
 
 pub(super) mod bucket;
-pub(super) mod calendar;
+pub(crate) mod calendar;
 pub(super) mod counters;
 pub(crate) mod rows;
 pub(super) mod stage;
 pub(super) mod starts;
+pub(super) mod target;
 pub(super) mod window;

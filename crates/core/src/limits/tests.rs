@@ -13,15 +13,20 @@ use willow_query::{Pick, Query};
 use super::*;
 use crate::{
     Batch, CallId, Command, Envelope, Machine, Outcome, Reading, Refusal, Reply, Request, RequestId, SpaceNumber,
+    answer::Step,
     command::CallerGone,
-    limiter::{self, CreateOverride, CreateRule, DeleteRule, Increment, Limit, RuleMode, Selector},
-    locker::{self, Acquire, CreateSession, EndSession, LockRequest, Mode, QueryLocks, Release, SessionId},
+    limiter::{self, CreateOverride, CreateRule, DeleteRule, RuleMode, Selector},
+    locker::{self, Acquire, CreateSession, EndSession, LockRequest, QueryLocks, Release},
     machine::snapshot::Restore,
-    queue::{
-        self, Backoff, CreateQueue, Dequeue, Enqueue, How, ItemOptions, NewItem, Order, Pause, PauseKind, Period,
-        Position, QueueConfig, TaintEffect,
+    queue::{self, CreateQueue, Enqueue, Pause, PauseKind, Position, TaintEffect},
+    types::{
+        dequeue::{Dequeue, Order},
+        item::{Backoff, ItemOptions, NewItem, Period},
+        limit::{Increment, Limit},
+        lock::{Mode, SessionId},
+        queue::QueueConfig,
+        queue_outcome::How,
     },
-    read::Step,
 };
 
 /// Longer than any test takes.
@@ -212,7 +217,7 @@ fn the_number_of_waiters_is_limited_across_services() {
 
 /// Callers that have left must not prevent others from waiting: the one that has been away longest makes room.
 #[test]
-fn callers_that_are_away_make_room_for_others() {
+fn callers_that_are_away_make_capacity_for_others() {
     let mut world = World::default();
     world.queue();
     let wait = || dequeue(Order::Oldest, WAIT_MS);

@@ -13,7 +13,7 @@ use super::{
     serve::Changes,
     session::{check_label, check_ttl},
 };
-use crate::{Context, Feature, LogVersion, Refusal, Reply, limits, table::Slot};
+use crate::{Context, Feature, LogVersion, Refusal, Reply, limits, table::Slot, types::lock::Acquired};
 
 /// Acquires all `locks` or none.
 ///
@@ -47,19 +47,6 @@ pub struct LockRequest {
     /// How to hold it.
     pub mode: Mode,
 }
-
-/// The result of an acquire.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Acquired {
-    /// The session that holds the locks.
-    pub session: SessionId,
-    /// Remaining lease, in ms.
-    pub expires_in_ms: u64,
-    /// The locks, in the order of the request.
-    pub locks: Vec<Grant>,
-}
-
-operation!(Lock: Acquire -> Acquired, Outcome::Acquired(acquired) => acquired);
 
 impl Locker {
     pub(super) fn acquire(&mut self, command: Acquire, cx: &mut Context) -> Reply {
@@ -191,4 +178,19 @@ fn check(command: &Acquire, version: LogVersion) -> Result<Vec<Id>, Error> {
     let ids: Vec<Id> = command.locks.iter().map(|request| id(&request.key_values)).collect();
     let distinct: BTreeSet<Id> = ids.iter().copied().collect();
     if distinct.len() == ids.len() { Ok(ids) } else { Err(Error::DuplicateLock) }
+}
+
+impl Locker {
+    /// Starts a session for an acquire that is granted at once.
+    pub(super) fn start_session(&mut self, command: &Acquire, cx: &mut Context) -> Slot<SessionRow> {
+        let ttl_ms = command.ttl_ms.unwrap_or(limits::LEASE_DEFAULT_MS);
+        self.insert_session(ttl_ms, Some(cx.after(ttl_ms)), command.owner.clone(), true, cx)
+    }
+
+    /// Starts a session for an acquire that waits. Its lease starts with the grant, because nobody knows the session
+    /// before.
+    pub(super) fn start_waiting_session(&mut self, command: &Acquire, cx: &mut Context) -> Slot<SessionRow> {
+        let ttl_ms = command.ttl_ms.unwrap_or(limits::LEASE_DEFAULT_MS);
+        self.insert_session(ttl_ms, None, command.owner.clone(), true, cx)
+    }
 }

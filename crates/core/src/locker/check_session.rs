@@ -7,8 +7,8 @@ use willow_query::Filter;
 
 use super::SessionId;
 use crate::{
-    Space,
-    read::{Answer, Answered, Lookup, Step},
+    answer::{Answer, Answered, Lookup, Step},
+    locker::Locker,
     table::Slot,
 };
 
@@ -23,12 +23,12 @@ pub struct CheckSession {
 }
 
 impl Answer for CheckSession {
+    type Input<'a> = &'a Locker;
     type Reply = bool;
     /// The row of the last lock that was checked.
     type Progress = Option<u32>;
 
-    fn answer(&self, last: &mut Option<u32>, space: &Space, lookup: Lookup<'_>) -> Answered<bool> {
-        let locker = &space.locker;
+    fn answer(&self, last: &mut Option<u32>, locker: &Locker, lookup: Lookup<'_>) -> Answered<bool> {
         let session = locker.sessions.slot(&self.session).and_then(|slot| locker.sessions.get(slot));
         let Some(session) = session else { return Ok(Step::Done(true)) };
         let after = last.map_or(Unbounded, |last| Excluded(Slot::of_doc(last)));

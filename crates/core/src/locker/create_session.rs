@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Locker, Outcome, SessionId,
+    Locker, Outcome,
     session::{check_label, check_ttl},
 };
-use crate::{Context, Reply};
+use crate::{Context, Reply, types::lock::Session};
 
 /// Starts a session. Its id is the envelope's entropy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,17 +16,6 @@ pub struct CreateSession {
     /// The name of the holder, shown to people.
     pub owner: Option<Box<str>>,
 }
-
-/// A session, as shown to its owner.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Session {
-    /// The secret id.
-    pub session: SessionId,
-    /// Remaining lease, in ms.
-    pub expires_in_ms: u64,
-}
-
-operation!(Lock: CreateSession -> Session, Outcome::Session(session) => session);
 
 impl Locker {
     pub(super) fn create_session(&mut self, command: CreateSession, cx: &mut Context) -> Reply {

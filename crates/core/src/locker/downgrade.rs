@@ -17,8 +17,6 @@ pub struct Downgrade {
     pub token: Option<Revision>,
 }
 
-operation!(Lock: Downgrade -> Grant, Outcome::Downgraded(grant) => grant);
-
 impl Locker {
     pub(super) fn downgrade(&mut self, command: &Downgrade, cx: &mut Context) -> Reply {
         let (slot, token) = self.find_grant(command.lock, command.session, command.token, cx.now_ms)?;

@@ -12,8 +12,6 @@ pub struct EndSession {
     pub session: SessionId,
 }
 
-operation!(Lock: EndSession -> u32, Outcome::Ended { released } => released);
-
 impl Locker {
     pub(super) fn end_session(&mut self, command: &EndSession, cx: &mut Context) -> Reply {
         let slot = self.live_session(command.session, cx.now_ms)?;

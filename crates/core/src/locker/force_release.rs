@@ -17,8 +17,6 @@ pub struct ForceRelease {
     pub reason: Option<Box<str>>,
 }
 
-operation!(Lock: ForceRelease -> u32, Outcome::Forced { holders } => holders);
-
 impl Locker {
     pub(super) fn force_release(&mut self, command: ForceRelease, cx: &mut Context) -> Reply {
         check_label("by", command.by.as_deref())?;

@@ -1,6 +1,5 @@
 //! Decides who may have a lock, and grants it.
 
-use serde::{Deserialize, Serialize};
 use willow_model::{
     Id, Revision,
     bugs::{self, Bug},
@@ -12,37 +11,11 @@ use super::{
     rows::{Lock, SessionRow, Waiter, Want},
     serve::Changes,
 };
-use crate::{Context, Feature, LogVersion, limits, table::Slot};
-
-/// How a lock is held.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Mode {
-    /// By one session only.
-    Exclusive,
-    /// Together with other shared holders.
-    Shared,
-    /// Together with others, up to `max_permits` permits in all.
-    Semaphore {
-        /// Permits of this holder or waiter, at least 1.
-        permits: u32,
-        /// How many permits may be in use together with these. Each caller brings its own number, so the size of a semaphore
-        /// changes with the programs that use it.
-        max_permits: u32,
-    },
-}
-
-/// A lock that a session holds.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Grant {
-    /// The id of the lock.
-    pub lock: Id,
-    /// The fencing token. It is larger than that of any earlier grant.
-    pub token: Revision,
-    /// How it is held.
-    pub mode: Mode,
-    /// How many releases are needed to free it.
-    pub depth: u32,
-}
+use crate::{
+    Context, Feature, LogVersion, limits,
+    table::Slot,
+    types::lock::{Grant, Mode},
+};
 
 /// Whether a session can have a lock in some mode now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

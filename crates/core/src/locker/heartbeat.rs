@@ -24,9 +24,6 @@ pub struct HeartbeatLock {
     pub token: Option<Revision>,
 }
 
-operation!(Lock: HeartbeatSession -> u64, Outcome::Renewed { expires_in_ms } => expires_in_ms);
-operation!(Lock: HeartbeatLock -> u64, Outcome::Renewed { expires_in_ms } => expires_in_ms);
-
 impl Locker {
     pub(super) fn heartbeat_session(&mut self, command: &HeartbeatSession, cx: &mut Context) -> Reply {
         let slot = self.live_session(command.session, cx.now_ms)?;

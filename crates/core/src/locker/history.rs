@@ -11,20 +11,22 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::GrantEnd;
 use willow_model::{Id, Key, KeyValues, Kind, Revision, ValueRef, fields};
 use willow_query::{Direction, Missing, OrderBy, Query};
 
 use super::{Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
-    Context, Feature, Space, limits,
+    Context, Feature,
+    answer::{Answer, Answered, Lookup},
+    limits,
     paging::{
-        indexed::{Listing, PageRead, Shown},
+        Listing, PageRead, Shown,
         scanned_rows::{ScannedRow, ScannedRows},
     },
-    read::{Answer, Answered, Lookup},
     table::{Row, Slot, Table},
 };
+
+pub use willow_model::words::GrantEnd;
 
 /// Memory of a lock's history besides its key values and its grants.
 const ROW_BYTES: usize = 200;
@@ -180,11 +182,11 @@ struct GrantRow<'a> {
 }
 
 impl Answer for QueryLockHistory {
+    type Input<'a> = &'a Locker;
     type Reply = Listing<PastHolder>;
     type Progress = PageRead<PastHolder>;
 
-    fn answer(&self, page: &mut PageRead<PastHolder>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let locker = &space.locker;
+    fn answer(&self, page: &mut PageRead<PastHolder>, locker: &Locker, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
         let query = if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(latest_first(&self.query)) };
         // Even numbers are slots of histories, and odd ones are slots of locks.

@@ -26,31 +26,31 @@ mod holders;
 mod needs;
 mod query_sessions;
 mod release;
-mod repeat;
+mod retry;
 pub(crate) mod rows;
 mod serve;
 mod session;
-mod view;
+pub(crate) mod view;
 mod wait;
 
-pub use crate::types::lock_error::Error;
-pub use acquire::{Acquire, Acquired, LockRequest};
+pub use crate::types::{
+    lock::{Acquired, Grant, HolderView, Mode, Outcome, Session, SessionId},
+    lock_error::Error,
+};
+pub use acquire::{Acquire, LockRequest};
 pub use check_session::CheckSession;
-pub use command::{Command, Outcome};
-pub use create_session::{CreateSession, Session};
+pub use command::Command;
+pub use create_session::CreateSession;
 pub use downgrade::Downgrade;
 pub use end_session::EndSession;
 pub use force_release::ForceRelease;
-pub use grant::{Grant, Mode};
 pub use heartbeat::{HeartbeatLock, HeartbeatSession};
 pub use history::{GrantEnd, PastHolder, QueryLockHistory};
 pub(crate) use needs::LockNeed;
 pub use query_sessions::{ListedSession, QuerySessions};
 pub use release::Release;
-pub use session::SessionId;
 pub use view::{
-    GetLock, HOLDERS_IN_REFUSAL, HOLDERS_SHOWN, HolderView, QueryLocks, ValidateLock, Validity, View, WAITERS_SHOWN,
-    WaiterView,
+    GetLock, HOLDERS_IN_REFUSAL, HOLDERS_SHOWN, QueryLocks, ValidateLock, Validity, View, WAITERS_SHOWN, WaiterView,
 };
 
 use std::collections::BTreeSet;
@@ -63,8 +63,7 @@ use willow_query::{Index, Options};
 
 use crate::{
     Context, Reply,
-    changes::NewChanges,
-    context::{jobs::Job, timer::Timer},
+    context::{changes::NewChanges, jobs::Job, timer::Timer},
     table::{Slot, Snapshot, Table},
 };
 use rows::{Lock, SessionRow, Waiter};
@@ -147,10 +146,10 @@ impl Locker {
         for slot in rows {
             let session = self.session(slot);
             if session.has_job() {
-                cx.jobs.add(Job::Session(slot));
+                cx.jobs.add(Job::Session(slot.tag()));
             }
             if let Some(at_ms) = session.deadline_ms.filter(|_| !session.ending) {
-                cx.timers.set(at_ms, Timer::Session(slot));
+                cx.timers.set(at_ms, Timer::Session(slot.tag()));
             }
         }
         let mut held = Vec::new();
@@ -158,7 +157,7 @@ impl Locker {
             self.index.0.insert(slot.doc(), lock.id, &lock.key_values, &[]);
             held.extend(lock.holders.iter().map(|holder| (holder.session, slot)));
             if lock.unserved {
-                cx.jobs.add(Job::LockLine(slot));
+                cx.jobs.add(Job::LockLine(slot.tag()));
             }
         }
         for (session, lock) in held {

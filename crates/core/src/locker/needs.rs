@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{
     WaiterId,
-    chain::{Awaited, Holding, Need, Party, PartyKind, Resource},
+    chain::Holding,
+    types::chain::{Awaited, Need, Party, PartyKind},
 };
 
 /// A lock, as somebody wants it.
@@ -34,7 +35,7 @@ impl LockNeed {
 
 impl Locker {
     /// The locks that a waiter cannot have now. `None` if it is not a waiter of the Locker.
-    pub(crate) fn needs_of(&self, waiter: WaiterId) -> Option<Vec<Need>> {
+    pub(crate) fn needs_of(&self, waiter: WaiterId) -> Option<Vec<Need<LockNeed>>> {
         let slot = self.waiters.slot(&waiter)?;
         let row = self.waiter(slot);
         let missing = row.wants.iter().filter(|want| !self.is_available(slot, want));
@@ -42,7 +43,7 @@ impl Locker {
     }
 
     /// What somebody would need who came now: one permit of a semaphore, or else the whole lock.
-    pub(crate) fn need_of_newcomer(&self, lock: Id) -> Result<Need, Error> {
+    pub(crate) fn need_of_newcomer(&self, lock: Id) -> Result<Need<LockNeed>, Error> {
         let row = self.locks.by_key(&lock).ok_or(Error::NoSuchLock { lock })?;
         let mode = match row.holders.first().map(|holder| holder.mode) {
             Some(Mode::Semaphore { max_permits, .. }) => Mode::Semaphore { permits: 1, max_permits },
@@ -50,7 +51,7 @@ impl Locker {
         };
         let need = need(row, mode, None, None);
         // Whoever asks about a lock wants to hear of its holders, even if there are permits left.
-        Ok(Need { has_room: row.holders.is_empty(), ..need })
+        Ok(Need { has_capacity: row.holders.is_empty(), ..need })
     }
 
     /// How much a grant takes of what somebody needs.
@@ -92,15 +93,15 @@ impl Locker {
     }
 }
 
-fn need(lock: &Lock, mode: Mode, session: Option<SessionId>, waiter: Option<WaiterId>) -> Need {
+fn need(lock: &Lock, mode: Mode, session: Option<SessionId>, waiter: Option<WaiterId>) -> Need<LockNeed> {
     let others_may_keep = match mode {
         Mode::Semaphore { permits, max_permits } => max_permits.saturating_sub(permits),
         Mode::Exclusive | Mode::Shared => 0,
     };
     Need {
-        resource: Resource::Lock(LockNeed { lock: lock.id, mode, session }),
+        resource: LockNeed { lock: lock.id, mode, session },
         others_may_keep: Some(others_may_keep.into()),
-        has_room: compatible(lock, mode, session) != Verdict::Blocked,
+        has_capacity: compatible(lock, mode, session) != Verdict::Blocked,
         first_in_line: lock.line.first().map(|place| place.waiter).filter(|first| Some(*first) != waiter),
     }
 }

@@ -8,12 +8,12 @@ use willow_query::Query;
 
 use super::rows::SessionRow;
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup},
+    locker::Locker,
     paging::{
-        indexed::{Listing, PageRead, Shown},
+        Listing, PageRead, Shown,
         scanned_rows::{ScannedRow, ScannedRows},
     },
-    read::{Answer, Answered, Lookup},
     table::Slot,
 };
 
@@ -51,11 +51,12 @@ struct ListedRow<'a> {
 }
 
 impl Answer for QuerySessions {
+    type Input<'a> = &'a Locker;
     type Reply = Listing<ListedSession>;
     type Progress = PageRead<ListedSession>;
 
-    fn answer(&self, page: &mut PageRead<ListedSession>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let sessions = &space.locker.sessions;
+    fn answer(&self, page: &mut PageRead<ListedSession>, locker: &Locker, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let sessions = &locker.sessions;
         let row = |number, now_ms| {
             let session = sessions.get(Slot::at(number)).filter(|session| !session.ending)?;
             Some(ListedRow { session, now_ms })

@@ -17,8 +17,6 @@ pub struct Release {
     pub token: Option<Revision>,
 }
 
-operation!(Lock: Release -> u32, Outcome::Released { depth } => depth);
-
 impl Locker {
     pub(super) fn release(&mut self, command: &Release, cx: &mut Context) -> Reply {
         let (lock, token) = self.find_grant(command.lock, command.session, command.token, cx.now_ms)?;

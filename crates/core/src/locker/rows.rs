@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     WaiterId,
-    table::{Row, Slot},
+    table::{Row, Slot, tag::tagged},
 };
 
 /// A session. When it ends, all its locks are released.
@@ -55,6 +55,8 @@ impl SessionRow {
         self.deadline_ms.map_or(self.ttl_ms, |at_ms| at_ms.saturating_sub(now_ms))
     }
 }
+
+tagged!(SessionRow: Session, Waiter: LockWaiter, Lock: Lock);
 
 impl Row for SessionRow {
     type Key = SessionId;

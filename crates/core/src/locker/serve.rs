@@ -63,7 +63,7 @@ impl Locker {
         while let Some(next) = self.locks.get(lock).and_then(|lock| lock.line.first().copied()) {
             if cx.work.is_spent() {
                 self.lock_mut(lock).unserved = true;
-                cx.jobs.add(Job::LockLine(lock));
+                cx.jobs.add(Job::LockLine(lock.tag()));
                 return;
             }
             cx.work.spend(1);
@@ -88,7 +88,7 @@ impl Locker {
         while let Some(waiter) = self.sessions.get(session).and_then(|session| session.next_wait_for(lock, from)) {
             if cx.work.is_spent() {
                 self.session_mut(session).held_anew.insert((lock, waiter));
-                cx.jobs.add(Job::Session(session));
+                cx.jobs.add(Job::Session(session.tag()));
                 return;
             }
             cx.work.spend(1);
@@ -108,7 +108,7 @@ impl Locker {
         if row.starts_session {
             let deadline_ms = cx.after(self.session(session).ttl_ms);
             self.session_mut(session).deadline_ms = Some(deadline_ms);
-            cx.timers.set(deadline_ms, Timer::Session(session));
+            cx.timers.set(deadline_ms, Timer::Session(session.tag()));
         }
         let give = |Want { lock, mode, .. }: &Want| self.give(*lock, *mode, session, changes, cx);
         let grants = row.wants.iter().map(give).collect();
@@ -120,7 +120,7 @@ impl Locker {
     /// Continues with a line that an earlier entry did not finish.
     pub(crate) fn line_step(&mut self, lock: Slot<Lock>, cx: &mut Context) {
         self.lock_mut(lock).unserved = false;
-        cx.jobs.remove(Job::LockLine(lock));
+        cx.jobs.remove(Job::LockLine(lock.tag()));
         self.serve(Changes::of([lock]), cx);
     }
 
@@ -130,7 +130,7 @@ impl Locker {
             return self.end_some(session, cx);
         }
         let held_anew = std::mem::take(&mut self.session_mut(session).held_anew);
-        cx.jobs.remove(Job::Session(session));
+        cx.jobs.remove(Job::Session(session.tag()));
         let held_anew = held_anew.into_iter().map(|(lock, from)| (session, lock, from)).collect();
         self.serve(Changes { held_anew, ..Changes::default() }, cx);
     }
@@ -139,7 +139,7 @@ impl Locker {
     fn drop_if_unused(&mut self, slot: Slot<Lock>, cx: &mut Context) {
         if let Some(lock) = self.locks.get(slot).filter(|lock| lock.is_unused()) {
             if lock.unserved {
-                cx.jobs.remove(Job::LockLine(slot));
+                cx.jobs.remove(Job::LockLine(slot.tag()));
             }
             self.changes.add(lock.id, &lock.key_values, 0);
             self.index.0.remove(slot.doc());

@@ -2,27 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
-use super::{Acquire, Error, GrantEnd, Locker, rows::SessionRow, serve::Changes};
+use super::{Error, GrantEnd, Locker, rows::SessionRow, serve::Changes};
 use crate::{
     Context, Feature, LogVersion,
     context::{jobs::Job, timer::Timer},
     limits,
     table::Slot,
+    types::lock::SessionId,
 };
-
-/// The secret id of a session. Whoever knows it can use the session's locks. It never appears in lists.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct SessionId(pub u128);
-
-impl std::fmt::Debug for SessionId {
-    /// Hides the secret, because debug output may end up in logs.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SessionId(…)")
-    }
-}
 
 impl Locker {
     /// Ends a session whose lease has ended.
@@ -32,19 +21,6 @@ impl Locker {
         }
         self.session_mut(slot).has_expired = cx.has(Feature::LockHistory);
         self.end(slot, cx);
-    }
-
-    /// Starts a session for an acquire that is granted at once.
-    pub(super) fn start_session(&mut self, command: &Acquire, cx: &mut Context) -> Slot<SessionRow> {
-        let ttl_ms = command.ttl_ms.unwrap_or(limits::LEASE_DEFAULT_MS);
-        self.insert_session(ttl_ms, Some(cx.after(ttl_ms)), command.owner.clone(), true, cx)
-    }
-
-    /// Starts a session for an acquire that waits. Its lease starts with the grant, because nobody knows the session
-    /// before.
-    pub(super) fn start_waiting_session(&mut self, command: &Acquire, cx: &mut Context) -> Slot<SessionRow> {
-        let ttl_ms = command.ttl_ms.unwrap_or(limits::LEASE_DEFAULT_MS);
-        self.insert_session(ttl_ms, None, command.owner.clone(), true, cx)
     }
 
     /// Gives the session a new lease if the acquire contains one.
@@ -61,8 +37,8 @@ impl Locker {
         let Some(before) = before else { return ttl_ms };
         let deadline_ms = cx.after(ttl_ms);
         if deadline_ms != before && !bugs::is_on(Bug::RenewalForgotten) {
-            cx.timers.clear(before, Timer::Session(slot));
-            cx.timers.set(deadline_ms, Timer::Session(slot));
+            cx.timers.clear(before, Timer::Session(slot.tag()));
+            cx.timers.set(deadline_ms, Timer::Session(slot.tag()));
             self.session_mut(slot).deadline_ms = Some(deadline_ms);
         }
         ttl_ms
@@ -86,9 +62,9 @@ impl Locker {
         session.held_anew.clear();
         let deadline_ms = session.deadline_ms.replace(cx.now_ms);
         if let Some(at_ms) = deadline_ms
-            && cx.timers.is_set(at_ms, Timer::Session(slot))
+            && cx.timers.is_set(at_ms, Timer::Session(slot.tag()))
         {
-            cx.timers.clear(at_ms, Timer::Session(slot));
+            cx.timers.clear(at_ms, Timer::Session(slot.tag()));
         }
         self.end_some(slot, cx);
         u32::try_from(held).unwrap_or(u32::MAX)
@@ -104,7 +80,7 @@ impl Locker {
                 return self.remove_session(slot, cx);
             }
             if cx.work.is_spent() {
-                cx.jobs.add(Job::Session(slot));
+                cx.jobs.add(Job::Session(slot.tag()));
                 return;
             }
             // Ends the waits first, so that no lock is granted to the ended session.
@@ -124,7 +100,7 @@ impl Locker {
 
     pub(super) fn remove_session(&mut self, slot: Slot<SessionRow>, cx: &mut Context) {
         if self.session(slot).has_job() {
-            cx.jobs.remove(Job::Session(slot));
+            cx.jobs.remove(Job::Session(slot.tag()));
         }
         self.sessions.remove(slot);
     }
@@ -169,7 +145,7 @@ impl Locker {
             wanted: BTreeSet::new(),
         });
         if let Some(at_ms) = deadline_ms {
-            cx.timers.set(at_ms, Timer::Session(slot));
+            cx.timers.set(at_ms, Timer::Session(slot.tag()));
         }
         slot
     }

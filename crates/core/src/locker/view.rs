@@ -6,13 +6,10 @@ use willow_query::Query;
 
 use super::{Error, Locker, Mode, holders::Holder, rows::Lock};
 use crate::{
-    Space,
-    paging::{
-        indexed::{Indexed, Listing, PageRead},
-        with_fields::WithFields,
-    },
-    read::{Answer, Answered, Lookup, Step, all_spaces::Collection},
+    answer::{Answer, Answered, Lookup, Step},
+    paging::{Listing, PageRead, Shown, indexed::Indexed, with_fields::WithFields},
     table::Slot,
+    types::lock::HolderView,
 };
 
 /// A lock, without the secret of its session.
@@ -32,23 +29,6 @@ pub struct View {
     pub waiters: Vec<WaiterView>,
     /// Total number of waiters.
     pub waiting: u32,
-}
-
-/// A holder, without the secret of its session.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct HolderView {
-    /// The name that the holder gave itself.
-    pub owner: Option<Box<str>>,
-    /// How it holds the lock.
-    pub mode: Mode,
-    /// Its fencing token.
-    pub token: Revision,
-    /// How often it acquired the lock.
-    pub depth: u32,
-    /// How long it has held the lock, in ms.
-    pub held_for_ms: u64,
-    /// Remaining lease, in ms.
-    pub expires_in_ms: u64,
 }
 
 /// A waiter, without the secret of its session.
@@ -92,11 +72,11 @@ pub struct GetLock {
 }
 
 impl Answer for GetLock {
+    type Input<'a> = &'a Locker;
     type Reply = View;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<View> {
-        let locker = &space.locker;
+    fn answer(&self, (): &mut (), locker: &Locker, lookup: Lookup<'_>) -> Answered<View> {
         let slot = locker.locks.slot(&self.lock).ok_or(Error::NoSuchLock { lock: self.lock })?;
         Ok(Step::Done(locker.view(slot, lookup.now_ms)))
     }
@@ -110,31 +90,13 @@ pub struct QueryLocks {
 }
 
 impl Answer for QueryLocks {
+    type Input<'a> = &'a Locker;
     type Reply = Listing<View>;
     type Progress = PageRead<View>;
 
-    fn answer(&self, page: &mut PageRead<View>, space: &Space, lookup: Lookup<'_>) -> Answered<Listing<View>> {
-        let field = |doc, field: &str, at_ms| space.locker.field_of_lock(doc, field, at_ms);
-        page.step(&self.query, &WithFields::new(Self::of(space, lookup.now_ms), field, |_| 1), lookup)
-    }
-}
-
-impl Collection for QueryLocks {
-    const NAME: &'static [u8] = b"locks";
-    type View = View;
-
-    fn new(query: Query) -> Self {
-        Self { query }
-    }
-
-    fn query(&self) -> &Query {
-        &self.query
-    }
-
-    fn of(space: &Space, now_ms: u64) -> Indexed<'_, impl Fn(u32) -> View> {
-        let locker = &space.locker;
-        let view = move |doc| locker.view(Slot::of_doc(doc), now_ms);
-        Indexed { scope: Self::NAME, index: &locker.index.0, within: None, view }
+    fn answer(&self, page: &mut PageRead<View>, locker: &Locker, lookup: Lookup<'_>) -> Answered<Listing<View>> {
+        let field = |doc, field: &str, at_ms| locker.field_of_lock(doc, field, at_ms);
+        page.step(&self.query, &WithFields::new(locker.collection(lookup.now_ms), field, |_| 1), lookup)
     }
 }
 
@@ -148,15 +110,16 @@ pub struct ValidateLock {
 }
 
 impl Answer for ValidateLock {
+    type Input<'a> = &'a Locker;
     type Reply = Validity;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Validity> {
-        let Some(lock) = space.locker.locks.by_key(&self.lock) else {
+    fn answer(&self, (): &mut (), locker: &Locker, lookup: Lookup<'_>) -> Answered<Validity> {
+        let Some(lock) = locker.locks.by_key(&self.lock) else {
             return Ok(Step::Done(Validity { valid: false, expires_in_ms: None, newest_token: None }));
         };
         let holder = lock.holders.get(self.token);
-        let session = holder.and_then(|holder| space.locker.sessions.by_key(&holder.session));
+        let session = holder.and_then(|holder| locker.sessions.by_key(&holder.session));
         // A lease that ends at this very moment counts as ended, even if its deadline was not handled yet.
         let deadline_ms = session.and_then(|session| session.deadline_ms).filter(|at_ms| *at_ms > lookup.now_ms);
         Ok(Step::Done(Validity {
@@ -228,5 +191,31 @@ impl Locker {
             }
         };
         lock.holders.iter().take(most).map(view).collect()
+    }
+}
+
+impl Shown for View {
+    fn bytes(&self) -> usize {
+        let owners = self.holders.iter().map(|holder| &holder.owner);
+        let owners = owners.chain(self.waiters.iter().map(|waiter| &waiter.owner));
+        self.key_values.as_bytes().len() + owners.flatten().map(|owner| owner.len()).sum::<usize>()
+    }
+
+    fn rows(&self) -> usize {
+        // Each with its session.
+        2 * (self.holders.len() + self.waiters.len())
+    }
+}
+
+impl QueryLocks {
+    /// Page tokens and cursors belong to this name.
+    pub(crate) const SCOPE: &[u8] = b"locks";
+}
+
+impl Locker {
+    /// The locks, as a source of pages.
+    pub(crate) fn collection(&self, now_ms: u64) -> Indexed<'_, impl Fn(u32) -> View> {
+        let view = move |doc| self.view(Slot::of_doc(doc), now_ms);
+        Indexed { scope: QueryLocks::SCOPE, index: &self.index.0, within: None, view }
     }
 }

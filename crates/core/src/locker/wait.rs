@@ -10,14 +10,14 @@ use super::{
 use crate::{Context, Refusal, WaiterId, context::timer::Timer, limits, table::Slot};
 
 /// Places in line are counted only up to this number, because a line may have a hundred thousand waiters.
-const PLACES_COUNTED: usize = 1000;
+const POSITIONS_COUNTED: usize = 1000;
 
 impl Locker {
     /// Puts a stored waiter into its lines, unless its caller is away.
     pub(super) fn link_waiter(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
         let waiter = self.waiter(slot);
         let id = waiter.id;
-        cx.timers.set(waiter.deadline_ms, Timer::LockWait(slot));
+        cx.timers.set(waiter.deadline_ms, Timer::LockWait(slot.tag()));
         cx.links.add(id, &waiter.within);
         let locks: Vec<_> = waiter.wants.iter().map(|want| want.lock).collect();
         let session = self.sessions.slot(&waiter.session).expect("a waiter's session is stored");
@@ -89,8 +89,8 @@ impl Locker {
     /// Takes a waiter out of its lines and of the table.
     pub(super) fn unlink_waiter(&mut self, slot: Slot<Waiter>, cx: &mut Context) -> Waiter {
         let waiter = self.waiters.remove(slot).expect("a waiter in line is stored");
-        if cx.timers.is_set(waiter.deadline_ms, Timer::LockWait(slot)) {
-            cx.timers.clear(waiter.deadline_ms, Timer::LockWait(slot));
+        if cx.timers.is_set(waiter.deadline_ms, Timer::LockWait(slot.tag())) {
+            cx.timers.clear(waiter.deadline_ms, Timer::LockWait(slot.tag()));
         }
         if let Some(session) = self.sessions.slot(&waiter.session) {
             let session = self.session_mut(session);
@@ -173,7 +173,7 @@ impl Locker {
         };
         let holders = self.holders(row, HOLDERS_IN_REFUSAL, cx.now_ms);
         let position = match waiter {
-            Some(waiter) => row.position(waiter, PLACES_COUNTED),
+            Some(waiter) => row.position(waiter, POSITIONS_COUNTED),
             None => row.line.len() + 1,
         };
         cx.work.spend(holders.len() + waiter.map_or(0, |_| position / 16));

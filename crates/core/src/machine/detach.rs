@@ -10,28 +10,15 @@
 
 pub mod queue;
 
-use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
 use crate::{
-    Machine, Outcome, Refusal, Reply, Space, SpaceNumber, WaiterId, context::Context, context::Shared,
-    machine::OtherSpace, table::Row,
+    Machine, Outcome, Refusal, Reply, Space, SpaceNumber, WaiterId,
+    context::{Context, Shared},
+    machine::OtherSpace,
+    space::MovedSpace,
 };
 use queue::DetachedQueue;
-
-/// A space that was detached, and the Raft group that has it now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MovedSpace {
-    space: SpaceNumber,
-    group: u32,
-}
-
-impl Row for MovedSpace {
-    type Key = SpaceNumber;
-    fn key(&self) -> SpaceNumber {
-        self.space
-    }
-}
 
 /// What a new Raft group begins with.
 #[derive(Debug)]

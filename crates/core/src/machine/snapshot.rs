@@ -11,8 +11,10 @@
 pub mod backup;
 pub mod digest;
 
-use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
+use std::{
+    collections::BTreeMap,
+    ops::Bound::{Excluded, Unbounded},
+};
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -24,9 +26,8 @@ use willow_model::{
 
 use crate::{
     LogVersion, Machine, Space, SpaceNumber,
-    context::jobs::Job,
     machine::OtherSpace,
-    space::Cluster,
+    space::{Cluster, SpaceHeader, SpaceSnapshot},
     table::{self, EncodedRow, Snapshot},
     version::TooNew,
 };
@@ -63,17 +64,6 @@ pub(crate) struct MachineHeader {
     removed_revision: u64,
 }
 
-/// The state of a space that is not in a table.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct SpaceHeader {
-    now_ms: u64,
-    clock_ms: u64,
-    revision: u64,
-    last_job: Option<Job>,
-    is_changing_leader: bool,
-    requests_recorded: u64,
-}
-
 /// A snapshot that is being read. Pass it to [`Machine::snapshot_next`].
 #[derive(Debug)]
 pub struct Reader {
@@ -83,16 +73,6 @@ pub struct Reader {
     space: SpaceNumber,
     /// The next table of this space. `None` before its header was read.
     table: Option<usize>,
-}
-
-/// Which snapshot a space takes part in. A space does not notice a new snapshot before it changes or is read. So a
-/// snapshot begins at once, however many spaces there are.
-#[derive(Debug, Default)]
-pub(crate) struct SpaceSnapshot {
-    number: u64,
-    /// The header at the beginning of the snapshot, until it is read. If there is none, the snapshot has read this space,
-    /// or is older than it.
-    header: Option<SpaceHeader>,
 }
 
 /// The snapshot that is being read, if any.

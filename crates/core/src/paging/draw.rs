@@ -1,7 +1,5 @@
 //! Random numbers for lookups that pick at random.
 
-use crate::queue::mix;
-
 /// A source of random numbers.
 #[derive(Debug)]
 pub(crate) struct Draw {
@@ -21,4 +19,13 @@ impl Draw {
         let product = u128::from(mix(u128::from(self.seed), self.drawn)) * u128::from(bound);
         (product >> 64) as u64
     }
+}
+
+/// Scrambles randomness with a salt (the finalizer of `SplitMix64`, Steele, Lea and Flood 2014).
+pub(crate) fn mix(entropy: u128, salt: u64) -> u64 {
+    let mut bits =
+        (entropy as u64) ^ ((entropy >> 64) as u64).rotate_left(32) ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    bits ^ (bits >> 31)
 }

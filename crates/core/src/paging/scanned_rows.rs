@@ -8,10 +8,10 @@ use willow_model::{Id, Key, KeyValues, ValueRef, fields};
 use willow_query::{Count, Missing, OrderBy, PageTokens, Position, Query, eval::pattern_matches};
 
 use super::{
-    first_places::{FirstPlaces, Found, rows_per_test},
-    indexed::{Listing, PageRead, Search, Shown},
+    Listing, PageRead, Shown,
+    first_positions::{FirstPositions, Found, rows_per_test},
 };
-use crate::read::{Answered, Lookup, Step};
+use crate::answer::{Answered, Lookup, Step};
 
 /// A collection without an index.
 pub(crate) struct ScannedRows<'a, F, C> {
@@ -51,7 +51,7 @@ pub(crate) enum RowSearch {
     /// Tests all rows.
     Test {
         next: usize,
-        places: FirstPlaces<RowNumber>,
+        places: FirstPositions<RowNumber>,
         /// Keys of the query that no row had so far. `None` before the first row.
         unknown_keys: Option<Vec<Key>>,
     },
@@ -74,10 +74,10 @@ where
         lookup: Lookup<'_>,
     ) -> Answered<Listing<R::View>> {
         let tokens = PageTokens::new(lookup.secret, self.scope, query);
-        let search = match std::mem::take(&mut page.search) {
-            Search::AllRows(search) => *search,
-            _ => {
-                let places = FirstPlaces::of_page(query, &tokens, page, lookup)?;
+        let search = match page.take_search() {
+            Some(search) => *search,
+            None => {
+                let places = FirstPositions::of_page(query, &tokens, page, lookup)?;
                 RowSearch::Test { next: 0, places, unknown_keys: None }
             }
         };
@@ -89,7 +89,7 @@ where
             RowSearch::Test { mut next, mut places, mut unknown_keys } => {
                 while next < self.end {
                     if rows == 0 {
-                        page.search = Search::AllRows(Box::new(RowSearch::Test { next, places, unknown_keys }));
+                        page.keep_search(Box::new(RowSearch::Test { next, places, unknown_keys }));
                         return Ok(Step::Continue);
                     }
                     rows = rows.saturating_sub((self.cost)(next).max(1));
@@ -116,7 +116,7 @@ where
             (row.id() == place.id).then(|| row.view())
         };
         if !found.show_on(page, &mut rows, rows_per_test, same) {
-            page.search = Search::AllRows(Box::new(RowSearch::Show(found)));
+            page.keep_search(Box::new(RowSearch::Show(found)));
             return Ok(Step::Continue);
         }
         let mut listing = std::mem::take(&mut page.listing);

@@ -7,12 +7,13 @@ use willow_model::{ValueRef, fields};
 use willow_query::{Count, PageTokens, Position, Query, Scan};
 
 use super::{
-    first_places::{FirstPlaces, Found, place_of, rows_per_test},
-    indexed::{Indexed, Listing, PageRead, Search, Shown, Source, plan},
+    Listing, PageRead, Shown, Source,
+    first_positions::{FirstPositions, Found, position_of, rows_per_test},
+    indexed::{Indexed, plan},
 };
 use crate::{
+    answer::{Answered, Lookup, Step},
     cursor::{Matches, Stop},
-    read::{Answered, Lookup, Step},
 };
 
 /// A collection with an index, and the fields of its resources.
@@ -31,7 +32,7 @@ pub(crate) enum FieldSearch {
         candidates: Box<Scan>,
         /// Documents that are still to be tested.
         ahead: Vec<u32>,
-        places: FirstPlaces,
+        places: FirstPositions,
     },
     /// Shows what the scan has found.
     Show(Found),
@@ -66,12 +67,12 @@ where
         }
         let Indexed { scope, index, view, .. } = &self.rows;
         let (divided, tokens) = (query.divide(), PageTokens::new(lookup.secret, scope, query));
-        let search = match std::mem::take(&mut page.search) {
-            Search::Fields(search) => *search,
-            _ => FieldSearch::Scan {
+        let search = match page.take_search() {
+            Some(search) => *search,
+            None => FieldSearch::Scan {
                 candidates: Box::new(index.scan(&divided.keys)),
                 ahead: Vec::new(),
-                places: FirstPlaces::of_page(query, &tokens, page, lookup)?,
+                places: FirstPositions::of_page(query, &tokens, page, lookup)?,
             },
         };
         let at_ms = page.at_ms.unwrap_or(lookup.now_ms);
@@ -87,7 +88,7 @@ where
             FieldSearch::Scan { mut candidates, mut ahead, mut places } => {
                 while !ahead.is_empty() || !candidates.is_done() {
                     if rows == 0 {
-                        page.search = Search::Fields(Box::new(FieldSearch::Scan { candidates, ahead, places }));
+                        page.keep_search(Box::new(FieldSearch::Scan { candidates, ahead, places }));
                         return Ok(Step::Continue);
                     }
                     let Some(doc) = ahead.pop() else {
@@ -109,10 +110,10 @@ where
         };
         let same = |place: &Position, (): &()| {
             let doc = index.doc(place.id).filter(|doc| holds(*doc))?;
-            (place_of(&query.order_by, place.id, |key| value(doc, key)) == *place).then(|| view(doc))
+            (position_of(&query.order_by, place.id, |key| value(doc, key)) == *place).then(|| view(doc))
         };
         if !found.show_on(page, &mut rows, rows_per_test, same) {
-            page.search = Search::Fields(Box::new(FieldSearch::Show(found)));
+            page.keep_search(Box::new(FieldSearch::Show(found)));
             return Ok(Step::Continue);
         }
         let mut listing = std::mem::take(&mut page.listing);

@@ -3,13 +3,14 @@
 pub(super) mod cancel;
 pub(super) mod configure_queue;
 pub(super) mod create_queue;
+pub(super) mod dead_letters;
 pub(super) mod delete_channel;
 pub(super) mod delete_queue;
 pub(super) mod delete_schedule;
 pub(super) mod options;
-pub(super) mod patch_metadata;
+pub(crate) mod patch_metadata;
 pub(super) mod patch_queue;
-pub(super) mod pause;
+pub(crate) mod pause;
 pub(super) mod prepare_channel;
 pub(super) mod purge;
 pub(super) mod purge_dead_letters;

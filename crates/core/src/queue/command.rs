@@ -5,12 +5,11 @@ use willow_model::Id;
 use willow_query::Query;
 
 use super::{
-    Ack, AddDueItem, Cancel, CancelItem, ChannelView, ConfigureQueue, CreateQueue, DeleteChannel, DeleteQueue,
-    DeleteSchedule, Delivery, Dequeue, Enqueue, Enqueued, Error, Extend, ItemCancelled, Nack, Nacked, PatchMetadata,
-    PatchQueue, Pause, PrepareChannel, Purge, PurgeDeadLetters, QueueView, Redrive, Redriven, Release, Removed,
-    Reschedule, Rescheduled, ResolveSources, Resolved, Resume, SetSchedule, Settle, SettleReply, TaintChannels,
-    UpdateQueue, id_of, queue_id,
+    Ack, AddDueItem, Cancel, CancelItem, ConfigureQueue, CreateQueue, DeleteChannel, DeleteQueue, DeleteSchedule,
+    Dequeue, Enqueue, Extend, Nack, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge, PurgeDeadLetters, Redrive,
+    Release, Reschedule, ResolveSources, Resume, SetSchedule, Settle, TaintChannels, UpdateQueue,
 };
+use crate::ids::{id_of, queue_id};
 
 /// Queue commands.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -120,64 +119,5 @@ impl Command {
             Self::PurgeDeadLetters(command) => command.query.as_ref(),
             _ => None,
         }
-    }
-}
-
-/// Results of Queue commands.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Outcome {
-    /// A queue was created or changed.
-    Queue(QueueView),
-    /// A queue is being deleted.
-    Deleting,
-    /// A result for each item, in order.
-    Enqueued(Vec<Result<Enqueued, Error>>),
-    /// The delivered items. Empty if the wait ended without one.
-    Dequeued(Vec<Delivery>),
-    /// A result for each item, in order.
-    Acked(Vec<Result<(), Error>>),
-    /// What happened to a failed item.
-    Nacked(Nacked),
-    /// An item was returned.
-    Released,
-    /// A lease was renewed.
-    Extended {
-        /// Remaining lease, in ms.
-        expires_in_ms: u64,
-        /// Whether others need the room that it has borrowed, and the lease is renewed no more.
-        #[serde(rename = "+6 is_wanted_back")]
-        is_wanted_back: bool,
-    },
-    /// A channel's metadata was changed. `None` if the channel was removed because it had nothing else.
-    Channel(Option<ChannelView>),
-    /// A pause started or ended.
-    Paused,
-    /// Items were removed.
-    Removed(Removed),
-    /// Dead letters were moved back.
-    Redriven(Redriven),
-    /// Deliveries were settled.
-    Settled(SettleReply),
-    /// An item was cancelled.
-    ItemCancelled(ItemCancelled),
-    /// A schedule was changed, or its item was added.
-    Scheduled,
-    /// Items were brought forward.
-    Rescheduled(Rescheduled),
-    /// The taints for a query were changed.
-    ChannelsTainted,
-    /// A result for each item, in order.
-    SourcesResolved(Vec<Resolved>),
-}
-
-impl From<Outcome> for crate::Outcome {
-    fn from(outcome: Outcome) -> Self {
-        Self::Queue(outcome)
-    }
-}
-
-impl From<Command> for crate::Command {
-    fn from(command: Command) -> Self {
-        Self::Queue(command)
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod background_search;
 pub(super) mod blocked_sets;
+pub(super) mod channel_order;
 pub(super) mod consumer_groups;
 pub(super) mod fair_cache;
 pub(super) mod fair_keys;
@@ -14,5 +15,6 @@ pub(super) mod pool;
 pub(super) mod pool_search;
 pub(super) mod serve;
 pub(super) mod take_items;
+pub(super) mod turns;
 pub(super) mod waiting_claims;
 pub(super) mod waiting_items;

@@ -10,13 +10,13 @@ impl Queues {
         if !self.queue_row(queue).has_job {
             self.queue_mut(queue).has_job = true;
         }
-        cx.jobs.add(Job::Queue(queue));
+        cx.jobs.add(Job::Queue(queue.tag()));
     }
 
     /// Does the next step of a queue's job.
     pub(crate) fn continue_job(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
         if self.queues.get(slot).is_none() {
-            return cx.jobs.remove(Job::Queue(slot));
+            return cx.jobs.remove(Job::Queue(slot.tag()));
         }
         self.continue_opening(slot, limiter, cx);
         if self.queue_row(slot).deleting {
@@ -29,7 +29,7 @@ impl Queues {
         self.continue_sorting(slot, cx);
         self.continue_serving(slot, limiter, cx);
         self.empty_sets(slot, limiter, cx);
-        let is_trimmed = self.trim_history(slot, cx);
+        let is_trimmed = self.histories.trim(slot, cx);
         let (row, state) = (self.queue_row(slot), self.state(slot));
         let is_done = row.buckets_with_room.is_empty()
             && row.purges.is_empty()
@@ -40,7 +40,7 @@ impl Queues {
             && is_trimmed;
         if is_done {
             self.queue_mut(slot).has_job = false;
-            cx.jobs.remove(Job::Queue(slot));
+            cx.jobs.remove(Job::Queue(slot.tag()));
         }
     }
 }

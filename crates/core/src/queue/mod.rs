@@ -19,51 +19,61 @@
 //! Which channels are tried, and in which order, depends on replicated rows alone. So what blocks a channel and which
 //! blocked sets are open are rows, too.
 
-mod admin;
+pub(crate) mod admin;
 mod command;
 mod commands;
 mod dispatch;
 mod job;
 mod moved;
-mod reads;
+pub(crate) mod reads;
 pub(super) mod rebuild;
-mod repeat;
+mod retry;
 pub(crate) mod state;
 mod validate;
 
-pub use crate::types::queue_error::Error;
-pub use admin::cancel::{Cancel, CancelItem, ItemCancelled};
+pub use crate::types::{
+    dequeue::{Dequeue, Fair, Order, Toleration, TolerationOperator},
+    item::{
+        After, Backoff, Data, ItemChange, ItemOptions, ItemSource, NewItem, Other, Period, SomeBackoff,
+        SomeItemOptions, Timing,
+    },
+    queue::{ChannelView, Counts, LastDue, QueueConfig, QueueView, ScheduleView, Taint, Timetable},
+    queue_error::Error,
+    queue_outcome::{
+        Delivered, Delivery, Enqueued, How, ItemCancelled, LeaseToken, Nacked, Outcome, Redriven, Removed, Rescheduled,
+        Resolved, SettleReply, Settled, SourceStatus,
+    },
+};
+pub use admin::cancel::{Cancel, CancelItem};
 pub use admin::configure_queue::{ConfigureQueue, QueueChange};
-pub use admin::create_queue::{CreateQueue, QueueConfig};
+pub use admin::create_queue::CreateQueue;
 pub use admin::delete_channel::DeleteChannel;
 pub use admin::delete_queue::DeleteQueue;
 pub use admin::delete_schedule::DeleteSchedule;
-pub use admin::options::{SomeBackoff, SomeItemOptions};
-pub use admin::patch_metadata::{PatchMetadata, Taint, TaintEffect};
+pub use admin::patch_metadata::{PatchMetadata, TaintEffect};
 pub use admin::patch_queue::PatchQueue;
-pub(crate) use admin::pause::selection;
 pub use admin::pause::{Pause, PauseKind};
 pub use admin::prepare_channel::PrepareChannel;
-pub use admin::purge::{Purge, Removed};
+pub use admin::purge::Purge;
 pub use admin::purge_dead_letters::PurgeDeadLetters;
-pub use admin::redrive::{Corrected, Redrive, Redriven};
-pub use admin::reschedule::{ItemChange, Reschedule, RescheduleTo, Rescheduled};
+pub use admin::redrive::{Corrected, Redrive};
+pub use admin::reschedule::{Reschedule, RescheduleTo};
 pub use admin::resume::Resume;
 pub use admin::set_schedule::SetSchedule;
 pub use admin::taint_channels::TaintChannels;
 pub use admin::update_queue::UpdateQueue;
-pub use command::{Command, Outcome};
+pub use command::Command;
 pub use commands::ack::Ack;
 pub use commands::add_due_item::AddDueItem;
-pub use commands::dequeue::{Delivery, Dequeue, Fair, Order, Toleration, TolerationOperator};
-pub use commands::enqueue::{Data, Enqueue, Enqueued, How, NewItem, Timing};
+pub use commands::enqueue::Enqueue;
 pub use commands::extend::Extend;
-pub use commands::nack::{Nack, Nacked};
+pub use commands::nack::Nack;
 pub use commands::release::Release;
-pub use commands::resolve_sources::{ResolveSources, Resolved};
-pub use commands::settle::{How as Settling, Settle, SettleReply, Settled, Settlement};
-pub(crate) use dispatch::fair_keys::FairKey;
+pub use commands::resolve_sources::ResolveSources;
+pub use commands::settle::{How as Settling, Settle, Settlement};
+pub(crate) use dispatch::turns::FairKey;
 pub(crate) use moved::QueueCopy;
+pub(crate) use reads::Services;
 pub use reads::causes::{CAUSES, Cause, CauseKind, QUEUES_NAMED};
 pub use reads::count_items::CountItems;
 pub use reads::count_items_ahead::{CountItemsAhead, ItemsAhead};
@@ -71,136 +81,101 @@ pub use reads::explain::{ChannelExplanation, ExplainChannel, Reason};
 pub use reads::find_holders::{FindHolders, HOLDERS_NAMED, Holder, HolderKind};
 pub use reads::item_result::{GetItemResult, ItemResult};
 pub use reads::lookup::{FindUnknownKeys, GetChannel, GetItem, GetQueue, QueryChannels, QueryDeadLetters, QueryQueues};
-pub(crate) use reads::lookup_items::ItemSearch;
 pub use reads::lookup_items::QueryItems;
 pub use reads::overview::{GetOverview, OLDEST_CHANNELS, Overview, OverviewTotals, WaitingChannel};
 pub use reads::query_consumers::{QueryConsumers, WaitingConsumer};
 pub use reads::query_history::{CountHistory, HistoryCounts, HistoryGroup, HistoryView, QueryHistory};
 pub use reads::recent_consumers::{GetRecentConsumers, RecentConsumers, RecentRequest};
 pub(crate) use reads::view::OLDEST_LOOKED_AT;
-pub use reads::view::{ChannelView, Counts, Death, ItemState, ItemView, QueueView};
+pub use reads::view::{Death, ItemState, ItemView};
 pub use reads::watch_deliveries::{EndedDeliveries, WatchDeliveries};
-pub use state::activity::{Activity, GetActivity, Minute};
-pub use state::after::{After, Other};
-pub use state::history::{HistoryEntry, WorkResult};
-pub(crate) use state::items::mix;
-pub use state::items::{Backoff, Delivered, ItemOptions, LeaseToken, Position};
-pub use state::once_per_period::Period;
+pub use state::activity::{Activity, GetActivity};
+pub use state::history::{HistoryEntry, Minute, WorkResult};
+pub use state::items::Position;
 pub use state::query_taints::{GetQueryTaints, QueryTaints};
-pub use state::receipts::SourceStatus;
-pub use state::schedules::{DueSchedule, GetSchedule, IfMissed, LastDue, QuerySchedules, ScheduleView, Timetable};
-pub use state::sources::ItemSource;
+pub use state::schedules::{DueSchedule, GetSchedule, IfMissed, QuerySchedules};
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use roaring::RoaringBitmap;
 use willow_model::{Id, Kind, Revision};
 use willow_query::{Compiled, Index, Options};
 
 use crate::{
-    Context, Reply, WaiterId,
-    access::IdentityNumber,
-    changes::NewChanges,
-    context::jobs::Job,
+    Context, Reply,
+    access::identity::IdentityNumber,
+    context::{changes::NewChanges, jobs::Job},
     cursor::Cursors,
     limiter::{Limiter, Selector},
-    shared_room::SharedRoom,
+    shared_capacity::SharedCapacity,
     table::{Slot, Snapshot, Table},
 };
-use dispatch::background_search::BackgroundSearches;
-use dispatch::consumer_groups::Groups;
-use dispatch::fair_cache::FairCache;
-use dispatch::fair_keys::{FairOrder, SortedPools};
-use dispatch::match_cache::MatchCache;
-use dispatch::pool::Pools;
-use reads::recent_consumers::RecentRequests;
-use state::history::{HistoryPart, HistoryPlace, HistorySizes, QueueHistory};
-use state::idempotency_keys::KeyAges;
-use state::item_extras::ItemExtra;
-use state::query_taints::{CompiledTaints, QueueTaints};
-use state::rows::{
-    BackgroundSearch, BlockedBy, Channel, Consumer, DeadLetter, IdempotencyKey, Item, LostDeliveries, Offer, OpenSet,
-    QueueRow,
+use dispatch::background_search::SearchOrders;
+use dispatch::blocked_sets::BlockedSets;
+use dispatch::fair_keys::FairKeys;
+use dispatch::serve::Offers;
+use dispatch::waiting_claims::WaitingClaims;
+use dispatch::{
+    background_search::BackgroundSearches, consumer_groups::Groups, fair_keys::FairOrder, match_cache::MatchCache,
+    pool::Pools,
 };
-use state::schedules::{Schedule, ScheduleIndex};
+use reads::recent_consumers::RecentRequests;
+use state::dependencies::Dependents;
+use state::directory::Directory;
+use state::history::Histories;
+use state::idempotency_keys::IdempotencyKeys;
+use state::item_extras::ItemExtras;
+use state::query_taints::TaintsByQueue;
+use state::schedules::Schedules;
+use state::{
+    query_taints::CompiledTaints,
+    rows::{Channel, Consumer, DeadLetter, Item, LostDeliveries, QueueRow},
+};
 
 /// The cost of removing a row or changing its order, in rows, besides the rows that are read.
 const ROW_CHANGED: usize = 16;
 /// The same for an item with its channel, which are in a dozen indexes.
 const CHANNEL_REMOVED: usize = 120;
 
-/// All queues, channels, items and waiting consumers of one machine.
+/// All queues, channels, items and waiting consumers of one space.
+///
+/// Nearly every command changes the first tables together. Each of the other features is a part with private fields, which
+/// only its own module can change.
 #[derive(Debug, Default)]
 pub struct Queues {
     queues: Table<QueueRow>,
     channels: Table<Channel>,
     items: Table<Item>,
-    consumers: Table<Consumer>,
     dead_letters: Table<DeadLetter>,
-    idempotency_keys: Table<IdempotencyKey>,
-    cursors: Cursors,
-    open_sets: Table<OpenSet>,
-    offers: Table<Offer>,
+    consumers: Table<Consumer>,
     match_caches: Table<MatchCache>,
-    background_searches: Table<BackgroundSearch>,
     lost_deliveries: Table<LostDeliveries>,
-    item_extras: Table<ItemExtra>,
-    fair_keys: Table<FairKey>,
-    fair_caches: Table<FairCache>,
-    schedules: Table<Schedule>,
-    histories: Table<QueueHistory>,
-    history_parts: Table<HistoryPart>,
-    query_taints: Table<QueueTaints>,
-
-    // Derived from here on.
-    /// By the slot of the queue.
+    /// Derived. By the slot of the queue.
     queue_states: Vec<Option<Box<QueueState>>>,
-    by_name: BTreeMap<Box<str>, Slot<QueueRow>>,
-    index: QueueIndex,
-    schedule_index: ScheduleIndex,
-    /// The items that wait for others, by each of these.
-    held: BTreeSet<(Id, Slot<Item>)>,
-    /// The queues that have not moved to another space.
-    here: RoaringBitmap,
-    /// The queues that have.
-    moved: BTreeSet<Slot<QueueRow>>,
-    /// Queues that have a closed set, by the bucket and the weight that the Limiter watches for them.
-    watchers: BTreeMap<(Id, u64), BTreeSet<Slot<QueueRow>>>,
-    key_ages: KeyAges,
-    history_sizes: HistorySizes,
-    /// Channels whose claims wait in the lines of the Limiter.
-    waiting_claims: BTreeMap<WaiterId, Slot<Channel>>,
-    /// Orders that are no longer used, and that still have to be freed.
-    old_fair_orders: Vec<SortedPools>,
+
+    // The parts in `state`.
+    directory: Directory,
+    extras: ItemExtras,
+    dependents: Dependents,
+    idempotency_keys: IdempotencyKeys,
+    schedules: Schedules,
+    histories: Histories,
+    query_taints: TaintsByQueue,
+
+    // The parts in `dispatch`.
+    blocked_sets: BlockedSets,
+    offers: Offers,
+    waiting_claims: WaitingClaims,
+    fair_keys: FairKeys,
+    background_searches: BackgroundSearches,
+
+    cursors: Cursors,
     /// Not replicated.
     recent_requests: RecentRequests,
-
-    // Empty between applies.
-    /// Items that were added, changed or removed.
+    /// Items that were added, changed or removed. Empty between applies.
     changes: NewChanges,
-    /// Waiting claims that the Limiter has to be told to cancel.
-    cancelled_claims: Vec<WaiterId>,
-    /// Channels that became available while consumers wait.
-    new_offers: VecDeque<Slot<Channel>>,
-    /// Blocked sets that have just been opened.
-    newly_open_sets: VecDeque<(Slot<QueueRow>, BlockedBy)>,
-    /// Items that no longer wait for others.
-    released: Vec<Slot<Item>>,
-    /// Queues that are no longer paused as a whole.
-    resumed_queues: VecDeque<Slot<QueueRow>>,
-}
-
-/// The index of queues by their labels and name.
-#[derive(Debug)]
-struct QueueIndex(Index);
-
-impl Default for QueueIndex {
-    fn default() -> Self {
-        Self(Index::new(Options::default()))
-    }
 }
 
 /// Derived state of one queue.
@@ -212,7 +187,7 @@ struct QueueState {
     /// The channels that are in pools, sorted by the keys that consumers ask for.
     fair_orders: BTreeMap<Slot<FairKey>, FairOrder>,
     groups: Groups,
-    searches: BackgroundSearches,
+    searches: SearchOrders,
     /// Queries of the pauses that stop deliveries, by the ids of the pauses.
     pauses: Vec<(Revision, Compiled)>,
     query_taints: Vec<CompiledTaints>,
@@ -223,8 +198,7 @@ struct QueueState {
     dead_letter_index: Index,
     dead_letters_by_age: BTreeSet<(Revision, Slot<DeadLetter>)>,
     /// The same by the identities that have added them.
-    dead_letter_room: SharedRoom<Option<IdentityNumber>, (Revision, Slot<DeadLetter>)>,
-    history: HistoryPlace,
+    dead_letter_capacity: SharedCapacity<Option<IdentityNumber>, (Revision, Slot<DeadLetter>)>,
     /// Options and content type of the item enqueued last: most are like it and share them.
     last_options: Arc<ItemOptions>,
     last_content_type: Arc<str>,
@@ -237,15 +211,14 @@ impl QueueState {
             pools: Pools::default(),
             fair_orders: BTreeMap::new(),
             groups: Groups::default(),
-            searches: BackgroundSearches::default(),
+            searches: SearchOrders::default(),
             pauses: vec![],
             query_taints: vec![],
             offers: BTreeSet::new(),
             counts: Counts::default(),
             dead_letter_index: Index::new(Options::default()),
             dead_letters_by_age: BTreeSet::new(),
-            dead_letter_room: SharedRoom::default(),
-            history: HistoryPlace::default(),
+            dead_letter_capacity: SharedCapacity::default(),
             last_options: Arc::new(config.defaults.clone()),
             last_content_type: "".into(),
         }
@@ -306,26 +279,28 @@ impl Queues {
 
     /// Tables with their snapshot tags.
     pub(crate) fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
+        let (fair_keys, fair_caches) = self.fair_keys.tables();
+        let (histories, history_parts) = self.histories.tables();
         vec![
             (tables::QUEUES, &mut self.queues),
             (tables::CHANNELS, &mut self.channels),
             (tables::ITEMS, &mut self.items),
             (tables::CONSUMERS, &mut self.consumers),
             (tables::DEAD_LETTERS, &mut self.dead_letters),
-            (tables::IDEMPOTENCY_KEYS, &mut self.idempotency_keys),
+            (tables::IDEMPOTENCY_KEYS, self.idempotency_keys.table()),
             (tables::CURSORS, &mut self.cursors.rows),
-            (37, &mut self.open_sets),
-            (38, &mut self.offers),
+            (37, self.blocked_sets.table()),
+            (38, self.offers.table()),
             (39, &mut self.match_caches),
-            (40, &mut self.background_searches),
+            (40, self.background_searches.table()),
             (tables::LOST_DELIVERIES, &mut self.lost_deliveries),
-            (tables::ITEM_EXTRAS, &mut self.item_extras),
-            (tables::FAIR_KEYS, &mut self.fair_keys),
-            (44, &mut self.fair_caches),
-            (tables::SCHEDULES, &mut self.schedules),
-            (tables::HISTORIES, &mut self.histories),
-            (tables::HISTORY_PARTS, &mut self.history_parts),
-            (tables::QUERY_TAINTS, &mut self.query_taints),
+            (tables::ITEM_EXTRAS, self.extras.table()),
+            (tables::FAIR_KEYS, fair_keys),
+            (44, fair_caches),
+            (tables::SCHEDULES, self.schedules.table()),
+            (tables::HISTORIES, histories),
+            (tables::HISTORY_PARTS, history_parts),
+            (tables::QUERY_TAINTS, self.query_taints.table()),
         ]
     }
 
@@ -338,7 +313,7 @@ impl Queues {
     fn find_queue(&self, selector: &Selector) -> Option<Slot<QueueRow>> {
         match selector {
             Selector::Id(id) => self.queues.slot(id),
-            Selector::Name(name) => self.by_name.get(name).copied(),
+            Selector::Name(name) => self.directory.find(name),
         }
     }
 
@@ -365,29 +340,12 @@ impl Queues {
             self.queue_states.resize_with(slot.index() + 1, || None);
         }
         self.queue_states[slot.index()] = Some(Box::new(QueueState::new(&row.config)));
-        self.by_name.insert(row.name.clone(), slot);
-        let labels = row.key_values.clone().unwrap_or_else(willow_model::KeyValues::none);
-        let name = willow_model::ValueRef::String(&row.name);
-        self.index.0.insert(slot.doc(), row.id, &labels, &[(willow_model::reserved::QUEUE_NAME, name)]);
+        self.directory.insert(slot, row);
         if row.has_job {
-            cx.jobs.add(Job::Queue(slot));
+            cx.jobs.add(Job::Queue(slot.tag()));
         }
-        self.link_place(slot);
         self.compile_pauses(slot);
         self.compile_query_taints(slot);
-    }
-}
-
-/// The id of a queue by its name.
-pub(crate) fn queue_id(name: &str) -> Id {
-    Id::derive(Kind::Queue, None, name.as_bytes())
-}
-
-/// The id of the queue that a command names, whether there is one or not.
-pub(crate) fn id_of(queue: &Selector) -> Id {
-    match queue {
-        Selector::Id(id) => *id,
-        Selector::Name(name) => queue_id(name),
     }
 }
 

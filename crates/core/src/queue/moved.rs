@@ -9,11 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use roaring::RoaringBitmap;
 use willow_model::{Id, Revision};
 
 use super::{
-    Error, FairKey, Queues, queue_id,
+    Error, Queues,
+    dispatch::turns::FairKey,
     state::{
         history::{HistoryPart, QueueHistory},
         query_taints::QueueTaints,
@@ -23,29 +23,19 @@ use super::{
     tables,
 };
 use crate::{
-    Command, Context, Refusal, Space, SpaceNumber, WaiterId,
-    journal::AddEntry,
+    Context, Refusal, SpaceNumber, WaiterId,
+    ids::queue_id,
     limiter::{Limiter, Selector},
     table::{self, EncodedRow, Row as _, Slot},
 };
 
 impl Queues {
-    /// The queues that have not moved, if others have. `None` if all are here.
-    pub(super) fn only_here(&self) -> Option<&RoaringBitmap> {
-        (!self.moved.is_empty()).then_some(&self.here)
-    }
-
-    /// The space that has the queue of this command, if it has moved.
-    pub(crate) fn moved_to(&self, command: &Command) -> Option<SpaceNumber> {
-        if self.moved.is_empty() {
+    /// The space that has the queue, if it has moved. Mostly none has, and then its id is not computed.
+    pub(crate) fn moved_to(&self, queue: impl FnOnce() -> Option<Id>) -> Option<SpaceNumber> {
+        if self.directory.moved().is_empty() {
             return None;
         }
-        let queue = match command {
-            Command::Queue(command) => command.queue(),
-            Command::AddEntry(AddEntry::QueueIsolated(name)) => queue_id(name),
-            _ => return None,
-        };
-        self.queues.by_key(&queue)?.moved_to
+        self.queues.by_key(&queue()?)?.moved_to
     }
 
     /// The queue that a read is about.
@@ -66,13 +56,13 @@ impl Queues {
     /// The queue is in another space from now on. Its contents here are removed, at once or in steps. Does nothing if there
     /// is no such queue.
     pub(crate) fn move_queue(&mut self, name: &str, to: SpaceNumber, limiter: &mut Limiter, cx: &mut Context) {
-        let slot = self.by_name.get(name).copied().filter(|slot| !self.queue_row(*slot).deleting);
+        let slot = self.directory.find(name).filter(|slot| !self.queue_row(*slot).deleting);
         let Some(slot) = slot else { return };
         self.set_moved_to(slot, Some(to));
         self.begin_deletion(slot, limiter, cx);
     }
 
-    fn free_name(&mut self, queue: Id, moved_to: SpaceNumber, cx: &mut Context) {
+    pub(crate) fn free_name(&mut self, queue: Id, moved_to: SpaceNumber, cx: &mut Context) {
         let Some(slot) = self.queues.slot(&queue).filter(|slot| self.queue_row(*slot).moved_to == Some(moved_to))
         else {
             return;
@@ -86,40 +76,17 @@ impl Queues {
 
     fn set_moved_to(&mut self, slot: Slot<QueueRow>, space: Option<SpaceNumber>) {
         self.queue_mut(slot).moved_to = space;
-        self.unlink_place(slot);
-        self.link_place(slot);
-    }
-
-    /// Sets up what is derived from the place of a queue.
-    pub(super) fn link_place(&mut self, slot: Slot<QueueRow>) {
-        if self.queue_row(slot).moved_to.is_some() {
-            self.moved.insert(slot);
-        } else {
-            self.here.insert(slot.doc());
-        }
-    }
-
-    pub(super) fn unlink_place(&mut self, slot: Slot<QueueRow>) {
-        self.moved.remove(&slot);
-        self.here.remove(slot.doc());
+        self.directory.set_moved(slot, space.is_some());
     }
 
     /// The queues that have moved, and their new spaces.
     pub(crate) fn moved(&self) -> impl Iterator<Item = (Id, SpaceNumber)> {
-        let rows = self.moved.iter().map(|slot| self.queue_row(*slot));
+        let rows = self.directory.moved().iter().map(|slot| self.queue_row(*slot));
         rows.filter_map(|row| Some((row.id, row.moved_to?)))
     }
 
     pub(crate) fn is_waiting(&self, waiter: WaiterId) -> bool {
         self.consumers.slot(&waiter).is_some()
-    }
-}
-
-impl Space {
-    /// The space to which a queue had moved is gone.
-    pub(crate) fn free_queue_name(&mut self, queue: Id, moved_to: SpaceNumber, after: Revision) {
-        self.cx.revision = self.cx.revision.max(after.0);
-        self.queues.free_name(queue, moved_to, &mut self.cx);
     }
 }
 
@@ -177,7 +144,7 @@ impl QueueCopy {
             tables::ITEM_EXTRAS => {
                 let (items, letters) = (&to.items, &to.dead_letters);
                 let is_here = |item: &Id| items.slot(item).is_some() || letters.slot(item).is_some();
-                to.item_extras.add_copy(row, |extra| is_here(&extra.key()).then_some(extra))?;
+                to.extras.table().add_copy(row, |extra| is_here(&extra.key()).then_some(extra))?;
             }
             tables::CONSUMERS => {
                 let consumer = |consumer: Consumer| {
@@ -192,7 +159,7 @@ impl QueueCopy {
                 to.dead_letters.add_copy(row, letter)?;
             }
             tables::IDEMPOTENCY_KEYS => {
-                to.idempotency_keys.add_copy(row, |key| (key.queue == queue.created).then_some(key))?;
+                to.idempotency_keys.table().add_copy(row, |key| (key.queue == queue.created).then_some(key))?;
             }
             // They name the queue by its creation, so those of other queues do no harm.
             tables::CURSORS => drop(to.cursors.rows.add_copy(row, Some)?),
@@ -213,30 +180,30 @@ impl QueueCopy {
         match table {
             tables::FAIR_KEYS => {
                 let fair_key = |key: FairKey| (key.queue == queue.from).then(|| key.moved_to(queue.to));
-                to.fair_keys.add_copy(row, fair_key)?;
+                to.fair_keys.tables().0.add_copy(row, fair_key)?;
             }
             tables::SCHEDULES => {
                 let schedule = |schedule: Schedule| {
                     (schedule.queue == queue.from).then_some(Schedule { queue: queue.to, ..schedule })
                 };
-                to.schedules.add_copy(row, schedule)?;
+                to.schedules.table().add_copy(row, schedule)?;
             }
             tables::HISTORIES => {
                 let history = |history: QueueHistory| {
                     (history.queue == queue.from).then_some(QueueHistory { queue: queue.to, ..history })
                 };
-                to.histories.add_copy(row, history)?;
+                to.histories.tables().0.add_copy(row, history)?;
             }
             tables::HISTORY_PARTS => {
                 let part =
                     |part: HistoryPart| (part.queue == queue.from).then_some(HistoryPart { queue: queue.to, ..part });
-                to.history_parts.add_copy(row, part)?;
+                to.histories.tables().1.add_copy(row, part)?;
             }
             tables::QUERY_TAINTS => {
                 let taints = |taints: QueueTaints| {
                     (taints.queue == queue.from).then_some(QueueTaints { queue: queue.to, ..taints })
                 };
-                to.query_taints.add_copy(row, taints)?;
+                to.query_taints.table().add_copy(row, taints)?;
             }
             _ => {}
         }

@@ -8,7 +8,7 @@ pub(super) mod facets;
 pub(super) mod fields;
 pub(super) mod find_holders;
 pub(super) mod item_result;
-pub(super) mod lookup;
+pub(crate) mod lookup;
 pub(super) mod lookup_items;
 pub(super) mod needs;
 pub(super) mod overview;
@@ -18,3 +18,14 @@ pub(super) mod recent_consumers;
 pub(super) mod settings;
 pub(super) mod view;
 pub(super) mod watch_deliveries;
+
+use super::Queues;
+use crate::{limiter::Limiter, locker::Locker};
+
+/// The input of reads that explain why items wait, which may be due to a limit or a lock.
+#[derive(Clone, Copy, Debug)]
+pub struct Services<'a> {
+    pub(crate) locker: &'a Locker,
+    pub(crate) limiter: &'a Limiter,
+    pub(crate) queues: &'a Queues,
+}

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use willow_model::Value;
 
-use super::state::rows::{Channel, Item};
-use crate::queue::Queues;
+use super::state::{
+    channel::metadata_key,
+    rows::{Channel, Item},
+};
 use crate::{
     Context,
     context::{jobs::Job, timer::Timer},
     limiter::Limiter,
+    queue::Queues,
     table::Slot,
 };
 
@@ -18,12 +21,10 @@ impl Queues {
         for slot in slots(self.queues.iter()) {
             self.link_queue(slot, cx);
         }
-        for slot in slots(self.fair_keys.iter()) {
+        for slot in slots(self.fair_keys.tables().0.iter()) {
             self.link_fair_key(slot, cx);
         }
-        for slot in slots(self.schedules.iter()) {
-            self.link_schedule(slot);
-        }
+        self.schedules.rebuild();
         for slot in slots(self.channels.iter()) {
             self.index_channel(slot);
         }
@@ -31,7 +32,7 @@ impl Queues {
             self.share_options(slot);
             let item = self.item_row(slot);
             if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
-                cx.timers.set(at_ms, Timer::ItemExpiry(slot));
+                cx.timers.set(at_ms, Timer::ItemExpiry(slot.tag()));
             }
             self.link_item(slot, cx);
         }
@@ -42,24 +43,24 @@ impl Queues {
             self.link_consumer(slot, cx);
             cx.callers.add(self.consumers.get(slot).expect("its slot was just found").waiter);
         }
-        for (_, set) in self.open_sets.iter() {
+        for (_, set) in self.blocked_sets.table().iter() {
             let state = self.queue_states[set.queue.index()].as_mut().expect("an open set's queue is stored");
             state.pools.open(set.blocked_by, set.is_emptying);
         }
         for slot in slots(self.channels.iter()) {
             self.place_channel(slot, limiter);
         }
-        self.new_offers.clear();
+        self.offers.forget_channels();
         let claims =
             self.channels.iter().filter_map(|(slot, channel)| Some((channel.limit_history.as_ref()?.waiter?, slot)));
-        self.waiting_claims = claims.collect();
-        for (_, offer) in self.offers.iter() {
+        claims.for_each(|(claim, channel)| self.waiting_claims.insert(claim, channel));
+        for (_, offer) in self.offers.table().iter() {
             let queue = self.channels.get(offer.channel).expect("an offer's channel is stored").queue;
             let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");
             state.offers.insert(offer.channel);
         }
-        self.lost_deliveries.iter().for_each(|(slot, _)| cx.jobs.add(Job::LostDeliveries(slot)));
-        for (_, search) in self.background_searches.iter() {
+        self.lost_deliveries.iter().for_each(|(slot, _)| cx.jobs.add(Job::LostDeliveries(slot.tag())));
+        for (_, search) in self.background_searches.table().iter() {
             let state = self.queue_states[search.queue.index()].as_mut().expect("a search's queue is stored");
             state.searches.insert(search);
         }
@@ -70,8 +71,8 @@ impl Queues {
             state.pools.pool_mut(cache.pool).match_cache = Some(slot);
         }
         self.link_fair_caches();
-        self.link_histories();
-        self.idempotency_keys.iter().for_each(|(slot, row)| self.key_ages.insert(slot, row));
+        self.histories.rebuild();
+        self.idempotency_keys.rebuild();
         self.cursors.rebuild();
     }
 
@@ -82,7 +83,7 @@ impl Queues {
             .meta
             .iter()
             .flat_map(|meta| &meta.pairs)
-            .map(|(key, value)| (crate::queue::dispatch::consumer_groups::metadata_key(key), value.clone()))
+            .map(|(key, value)| (metadata_key(key), value.clone()))
             .collect();
         let extra: Vec<_> = pairs.iter().map(|(key, value)| (key.as_str(), value.as_ref())).collect();
         self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &extra);

@@ -1,20 +1,22 @@
 //! The rows that a queue stores, and the state transitions of items and channels.
 
 pub(super) mod activity;
-pub(super) mod after;
 pub(super) mod changed_items;
 pub(super) mod channel;
 pub(super) mod dead_letters;
+pub(super) mod dependencies;
+pub(super) mod directory;
 pub(super) mod history;
 pub(super) mod idempotency_keys;
 pub(super) mod item_deadlines;
 pub(super) mod item_extras;
 pub(super) mod items;
 pub(super) mod once_per_period;
+pub(crate) mod pauses;
 pub(super) mod positions;
 pub(super) mod query_taints;
 pub(super) mod receipts;
 pub(crate) mod rows;
-pub(super) mod schedules;
+pub(crate) mod schedules;
 pub(super) mod sources;
 pub(super) mod trace;

@@ -3,10 +3,8 @@
 use willow_model::{KeyValues, Origin, limits as model_limits};
 use willow_query::Query;
 
-use super::{
-    Backoff, Data, Error, ItemOptions, NewItem, QueueConfig, Timetable, Timing, state::trace::split_old_trace,
-};
-use crate::{Context, Feature, LogVersion, access::chosen_part, limits};
+use super::{Backoff, Data, Error, ItemOptions, NewItem, QueueConfig, Timetable, Timing};
+use crate::{Context, Feature, LogVersion, access::chosen_part, limits, types::item::split_old_trace};
 
 /// Largest growth factor of a backoff, in thousandths.
 const FACTOR_MAX_MILLI: u64 = 1_000_000;

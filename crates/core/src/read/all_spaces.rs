@@ -12,38 +12,22 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 use willow_model::Key;
-use willow_query::{Count, Index, PageSearch, Plan, Position, Query, Run, plan::BUDGET_DEFAULT};
-
-pub use merge::{Merge, Place, Totals};
+use willow_query::{Count, Index, PageSearch, Plan, Position, Run, plan::BUDGET_DEFAULT};
 
 use crate::{
     Refusal, Space,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::{QueryCounters, QueryRules},
     locker::QueryLocks,
-    paging::indexed::{Indexed, Listing, PageRead, Search, Shown},
+    paging::{PageRead, Shown, indexed::Indexed},
     queue::QueryQueues,
-    read::{Answer, Answered, Lookup, ReadOperation, Step},
 };
+
+pub use super::collections::Collection;
+pub use merge::{Merge, Place, Totals};
 
 /// Most resources that a part may test before it ends early. After that, the whole page ends there.
 const BUDGET: usize = if cfg!(test) { 8 } else { BUDGET_DEFAULT };
-
-/// A query over a collection that each space has, such as its locks.
-pub trait Collection: ReadOperation<Reply = Listing<Self::View>> + Clone {
-    /// Its name. Page tokens and cursors belong to it.
-    const NAME: &'static [u8];
-    /// A resource.
-    type View: Shown;
-
-    /// This query over the collection.
-    fn new(query: Query) -> Self;
-
-    /// The query.
-    fn query(&self) -> &Query;
-
-    /// The collection of a space.
-    fn of(space: &Space, now_ms: u64) -> Indexed<'_, impl Fn(u32) -> Self::View>;
-}
 
 /// Reads one space's part of a page over all spaces.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,6 +118,7 @@ impl<Q: Collection> PartOf<Q> {
 }
 
 impl<Q: Collection> Answer for PartOf<Q> {
+    type Input<'a> = &'a Space;
     type Reply = Part<Q::View>;
     type Progress = PageRead<Placed<Q::View>>;
 
@@ -144,9 +129,9 @@ impl<Q: Collection> Answer for PartOf<Q> {
             let view = view(doc);
             Placed { position: index.position(doc, &query.order_by), bytes: view.bytes(), view }
         };
-        let search = match std::mem::take(&mut page.search) {
-            Search::Rows(search) => search,
-            _ => Box::new(self.search(index, &lookup)?),
+        let search = match page.take_search() {
+            Some(search) => search,
+            None => Box::new(self.search(index, &lookup)?),
         };
         let Some(search) = (Indexed { scope, index, within, view: placed }).read_on(search, page, lookup.rows) else {
             return Ok(Step::Continue);
@@ -175,6 +160,7 @@ impl std::fmt::Debug for PageTokenKey {
 }
 
 impl Answer for GetPageTokenKey {
+    type Input<'a> = &'a Space;
     type Reply = PageTokenKey;
     type Progress = ();
 

@@ -7,16 +7,19 @@ use willow_encoding::{Layout, from_bytes, to_vec};
 use willow_model::{Id, Key, KeyValues, Kind, Origin, Revision};
 use willow_query::{Filter, Query};
 
-use super::*;
-use super::{all_spaces::PartOf, facets::FacetsOf};
+use super::{all_spaces::PartOf, *};
 use crate::{
     Batch, Command, Envelope, LogVersion, SpaceNumber,
-    limiter::{CreateOverride, CreateRule, Increment, Limit, NamedBucket, RuleMode, Selector},
-    locker::{self, Acquire, LockRequest, Mode},
+    limiter::{CreateOverride, CreateRule, NamedBucket, RuleMode, Selector},
+    locker::{self, Acquire, LockRequest},
     machine,
-    queue::{
-        Backoff, CreateQueue, Enqueue, IfMissed, ItemOptions, ItemState, NewItem, Position, QueueConfig, SetSchedule,
-        Taint, TaintChannels, TaintEffect, Timetable,
+    paging::facets::FacetsOf,
+    queue::{CreateQueue, Enqueue, IfMissed, ItemState, Position, SetSchedule, TaintChannels, TaintEffect},
+    types::{
+        item::{Backoff, ItemOptions, NewItem},
+        limit::{Increment, Limit},
+        lock::Mode,
+        queue::{QueueConfig, Taint, Timetable},
     },
 };
 

@@ -1,41 +1,19 @@
 //! Notes how something is set before a command, and adds an entry if this is different afterwards.
 
-use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 use willow_query::{Filter, Query};
 
-use crate::journal::{Action, Entry, Kind, Settings, Thing};
 use crate::{
-    Command, Feature, Operation, Outcome, Space,
+    Command, Feature, Outcome, Space,
     ids::Selector,
+    journal::{Action, AddEntry, Entry, Kind},
     limiter, locker,
-    queue::{self, QueueChange, Queues, Redriven, Removed, Rescheduled, selection},
+    queue::{self, QueueChange, Queues, state::pauses::selection},
+    types::{
+        journal::{Found, Thing},
+        queue_outcome::{Redriven, Removed, Rescheduled},
+    },
 };
-
-/// Adds an entry for a change that the space itself does not notice.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AddEntry {
-    /// The space was created.
-    SpaceCreated,
-    /// The space gets nodes of its own.
-    SpaceIsolated,
-    /// This queue gets nodes of its own.
-    QueueIsolated(Box<str>),
-}
-
-impl From<AddEntry> for Command {
-    fn from(add: AddEntry) -> Self {
-        Self::AddEntry(add)
-    }
-}
-
-impl Operation for AddEntry {
-    type Reply = ();
-
-    fn reply(outcome: Outcome) -> Option<()> {
-        matches!(outcome, Outcome::Done).then_some(())
-    }
-}
 
 /// Where to find what a command is about.
 #[derive(Clone, Debug)]
@@ -49,13 +27,6 @@ enum Target {
     ChannelWith(Selector, KeyValues),
     Schedule(Selector, KeyValues),
     Space,
-}
-
-/// What is stored about a thing.
-#[derive(Clone, Debug)]
-pub(crate) struct Found {
-    pub(crate) thing: Thing,
-    pub(crate) settings: Option<Settings>,
 }
 
 /// A note of a command that may lead to an entry.

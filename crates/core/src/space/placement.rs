@@ -7,6 +7,8 @@
 //!  delete  ─► … ─► the space is gone ─► its own group is gone, too
 //! ```
 
+use willow_model::{Id, Revision};
+
 use crate::{
     Outcome, Refusal, Reply, Space, SpaceNumber,
     catalogue::{CreateGroup, FIRST_GROUP, GroupCommand, GroupError, GroupOrigin, GroupRecord, GroupState},
@@ -20,20 +22,20 @@ impl Space {
             space_list::Command::IsolateQueue(isolate) => self.isolate_queue(isolate),
             space_list::Command::Forget { space, .. } => {
                 let group = self.space_list.get(space).map(|record| record.group);
-                let reply = self.space_list.apply(command);
+                let reply = self.change_list(command);
                 if let Some(group) = group.filter(|_| self.space_list.get(space).is_none()) {
                     self.remove_if_empty(group);
                 }
                 reply
             }
             space_list::Command::Delete { .. } => {
-                let reply = self.space_list.apply(command);
+                let reply = self.change_list(command);
                 if let Ok(Outcome::Space(record)) = &reply {
                     self.space_list.delete_queues_of(record.space);
                 }
                 reply
             }
-            command => self.space_list.apply(command),
+            command => self.change_list(command),
         }
     }
 
@@ -136,5 +138,15 @@ impl Space {
             // If there is no such group, there is nothing to remove.
             let _removed = self.catalogue.apply_group(GroupCommand::Remove { group });
         }
+    }
+
+    fn change_list(&mut self, command: space_list::Command) -> Reply {
+        Ok(self.space_list.apply(command)?.map_or(Outcome::Done, Outcome::Space))
+    }
+
+    /// The space to which a queue had moved is gone.
+    pub(crate) fn free_queue_name(&mut self, queue: Id, moved_to: SpaceNumber, after: Revision) {
+        self.cx.revision = self.cx.revision.max(after.0);
+        self.queues.free_name(queue, moved_to, &mut self.cx);
     }
 }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 
-use crate::limiter::Blocking;
+use super::limit::Blocking;
 
 /// Why a Limiter command was refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use crate::locker::HolderView;
+use super::lock::HolderView;
 
 /// Why a Locker command was refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]

@@ -1,20 +1,19 @@
 //! The results of commands.
 
 use serde::{Deserialize, Serialize};
-use willow_model::Revision;
+use willow_model::{Id, Revision};
 use willow_query::PageTokenError;
 
+use super::{chain, limit, limit_error, lock, lock_error, queue_error, queue_outcome};
 use crate::{
-    LogVersion, SpaceNumber, access, catalogue, chain, cursor, limiter, locker, queue,
+    LogVersion, SpaceNumber, access, catalogue,
     space_list::{self, SpaceRecord},
 };
 
+pub use crate::ids::WaiterId;
+
 /// The answer to one envelope.
 pub type Reply = Result<Outcome, Refusal>;
-
-/// Identifies a waiting command. Never reused within a cluster.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct WaiterId(pub u64);
 
 /// The result of a successful command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,13 +28,13 @@ pub enum Outcome {
         undone: bool,
     },
     /// Locker.
-    Lock(locker::Outcome),
+    Lock(lock::Outcome),
     /// Limiter.
-    Limit(limiter::Outcome),
+    Limit(limit::Outcome),
     /// Queue.
-    Queue(queue::Outcome),
+    Queue(queue_outcome::Outcome),
     /// A round-robin lookup.
-    Cursor(cursor::Advanced),
+    Cursor(Advanced),
     /// Catalogue: the node's new record.
     Catalogue(catalogue::Outcome),
     /// The list of spaces: the new record of a space.
@@ -62,13 +61,13 @@ pub enum Refusal {
     AlreadyInitialized,
     /// Locker.
     #[error(transparent)]
-    Lock(#[from] locker::Error),
+    Lock(#[from] lock_error::Error),
     /// Limiter.
     #[error(transparent)]
-    Limit(#[from] limiter::Error),
+    Limit(#[from] limit_error::Error),
     /// Queue.
     #[error(transparent)]
-    Queue(#[from] queue::Error),
+    Queue(#[from] queue_error::Error),
     /// Other callers take everything that a round robin finds.
     #[error("too many callers move this cursor at once; retry later")]
     CursorBusy,
@@ -128,13 +127,38 @@ impl Outcome {
     #[must_use]
     pub(crate) fn has_changed(&self) -> bool {
         match self {
-            Self::Queue(queue::Outcome::Enqueued(answers)) => answers.iter().any(Result::is_ok),
-            Self::Queue(queue::Outcome::Acked(answers)) => answers.iter().any(Result::is_ok),
-            Self::Queue(queue::Outcome::Dequeued(deliveries)) => !deliveries.is_empty(),
-            Self::Queue(queue::Outcome::Settled(reply)) => {
+            Self::Queue(queue_outcome::Outcome::Enqueued(answers)) => answers.iter().any(Result::is_ok),
+            Self::Queue(queue_outcome::Outcome::Acked(answers)) => answers.iter().any(Result::is_ok),
+            Self::Queue(queue_outcome::Outcome::Dequeued(deliveries)) => !deliveries.is_empty(),
+            Self::Queue(queue_outcome::Outcome::Settled(reply)) => {
                 !reply.next.is_empty() || reply.results.iter().any(Result::is_ok)
             }
             _ => true,
         }
+    }
+}
+
+/// The result of moving a cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Advanced {
+    /// The picked resource. `None` if others have taken all matches in the command. Then a new search is needed.
+    pub id: Option<Id>,
+}
+
+impl From<lock::Outcome> for Outcome {
+    fn from(outcome: lock::Outcome) -> Self {
+        Self::Lock(outcome)
+    }
+}
+
+impl From<limit::Outcome> for Outcome {
+    fn from(outcome: limit::Outcome) -> Self {
+        Self::Limit(outcome)
+    }
+}
+
+impl From<queue_outcome::Outcome> for Outcome {
+    fn from(outcome: queue_outcome::Outcome) -> Self {
+        Self::Queue(outcome)
     }
 }

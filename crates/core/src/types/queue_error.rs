@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Origin, Revision, reserved};
 
-use crate::{limiter::Blocking, limits};
+use super::limit::Blocking;
+use crate::limits;
 
 /// Why a Queue command was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -3,11 +3,11 @@
 use willow_model::{KeyValues, Origin};
 use willow_query::Query;
 
-use super::{
-    super::{GRANTS, Scope},
-    *,
+use super::{super::Scope, *};
+use crate::{
+    access::identity::GRANTS,
+    ids::{Selector, queue_id},
 };
-use crate::{ids::Selector, queue::queue_id};
 
 fn grant(permissions: &[Permission], condition: &str) -> Grant {
     let condition = condition.parse::<Query>().unwrap().filter;

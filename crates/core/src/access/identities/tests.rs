@@ -38,7 +38,7 @@ fn with_two() -> AccessControl {
 #[test]
 fn there_is_always_an_administrator() {
     let mut access = AccessControl::default();
-    let refused = Err(Error::NoAdministrator.into());
+    let refused = Err(Error::NoAdministrator);
     for (role, ends_ms) in [(Role::Operator, None), (Role::Admin, Some(5))] {
         assert_eq!(access.apply(create("a", role, token("1", ends_ms)), 0, LogVersion::NEWEST), refused);
     }
@@ -97,7 +97,7 @@ fn names_and_proofs_are_checked() {
     let mut access = with_two();
     for name in ["", "..", "a/b", "a b", &"x".repeat(129)] {
         let refused = access.apply(create(name, Role::Reader, token("9", None)), 0, LogVersion::NEWEST);
-        assert_eq!(refused, Err(Error::BadName.into()), "{name}");
+        assert_eq!(refused, Err(Error::BadName), "{name}");
     }
     let claims = |value: &str| Proof::Claims { issuer: "ci".into(), claims: [("repo".into(), value.into())].into() };
     assert!(

@@ -1,8 +1,10 @@
 use willow_encoding::Layout;
 
-use super::super::{Command, CreateIdentity, Directory, Issuer, Keys, Permission, Provider, Role, UpdateIdentity};
-use super::*;
-use crate::{LogVersion, Refusal};
+use super::{
+    super::{Command, CreateIdentity, Directory, Issuer, Keys, Permission, Provider, Role, UpdateIdentity},
+    *,
+};
+use crate::LogVersion;
 
 const BY_SUBJECT: LogVersion = Feature::PeopleBySubject.since();
 
@@ -78,7 +80,7 @@ fn a_person_has_the_rights_of_all_their_groups_until_the_login_ends() {
     let ann = by_token(&access, "a").unwrap();
     assert_eq!((&*ann.grants, ann.quotas), (&[grant(Role::Admin)][..], Quotas::default()));
     let last = access.apply(Command::Delete { name: "admin".into() }, 0, LogVersion::NEWEST);
-    assert_eq!(last, Err(Refusal::Access(Error::NoAdministrator)), "a login ends, so ann does not count");
+    assert_eq!(last, Err(Error::NoAdministrator), "a login ends, so ann does not count");
     let restored = AccessControl::restore(&access.save()).unwrap();
     assert_eq!(by_token(&restored, "a"), Some(ann));
 }
@@ -111,7 +113,7 @@ fn a_login_without_groups_ends_the_older_ones() {
     let before = by_token(&access, "1").unwrap().right;
     enter(&mut access, "ann", &[], "2");
     assert_eq!((by_token(&access, "1"), by_token(&access, "2")), (None, None));
-    assert_eq!(access.check(before), Err(Refusal::RightsChanged));
+    assert!(!access.is_current(before));
 }
 
 #[test]
@@ -131,10 +133,7 @@ fn nobody_takes_over_the_identity_of_another() {
     let first = access.identity("ann").unwrap().right.identity;
     let other = |name| Command::LogIn(LogIn { subject: "other".into(), ..log_in(name, &["reader"], "2") });
     for name in ["admin", "ann"] {
-        assert_eq!(
-            access.apply(other(name), 0, LogVersion::NEWEST),
-            Err(Error::NameOfAnother { name: name.into() }.into())
-        );
+        assert_eq!(access.apply(other(name), 0, LogVersion::NEWEST), Err(Error::NameOfAnother { name: name.into() }));
     }
     access.apply(other("ann"), LIFETIME_MS, LogVersion::NEWEST).unwrap();
     assert_ne!(access.identity("ann").unwrap().right.identity, first);
@@ -151,7 +150,7 @@ fn only_groups_decide_what_a_person_may_do() {
         Command::Update(UpdateIdentity { other_proofs: Some(vec![members("x")]), ..update("ann") }),
         Command::AddToken { name: "ann".into(), token, others_end_in_ms: 0, by: "".into() },
     ] {
-        assert_eq!(access.apply(change, 0, LogVersion::NEWEST), Err(Error::IsPerson { name: "ann".into() }.into()));
+        assert_eq!(access.apply(change, 0, LogVersion::NEWEST), Err(Error::IsPerson { name: "ann".into() }));
     }
     access
         .apply(Command::Update(UpdateIdentity { revoke_tokens: true, ..update("ann") }), 0, LogVersion::NEWEST)
@@ -240,7 +239,7 @@ fn a_renamed_person_keeps_their_number_and_their_logins() {
     access.apply(ann_as("new", &["reader"], "2"), 0, BY_SUBJECT).unwrap();
     let ann = by_token(&access, "1").unwrap();
     assert_eq!((&*ann.name, ann.right.identity, &*ann.grants), ("new", before.identity, &[grant(Role::Reader)][..]));
-    assert_eq!((access.identity("old"), access.check(before)), (None, Err(Refusal::RightsChanged)));
+    assert_eq!((access.identity("old"), access.is_current(before)), (None, false));
     // A node that has not heard of the new name yet.
     access.apply(Command::LogOut { name: "old".into(), token: TokenHash::of("1") }, 0, BY_SUBJECT).unwrap();
     assert_eq!(names_by_token(&access, ["1", "2"]), ["-", "new"]);
@@ -296,7 +295,7 @@ fn a_name_in_use_is_refused_but_does_not_protect_a_person_without_grants() {
     enter(&mut access, "bob", &["reader"], "b");
     for name in ["bob", "admin"] {
         let refused = access.apply(ann_as(name, &["reader"], "3"), 2, BY_SUBJECT);
-        assert_eq!(refused, Err(Error::NameOfAnother { name: name.into() }.into()));
+        assert_eq!(refused, Err(Error::NameOfAnother { name: name.into() }));
     }
     assert_eq!(names_by_token(&access, ["1", "3", "b"]), ["new", "-", "bob"]);
     access.apply(ann_as("bob", &[], "3"), 2, BY_SUBJECT).unwrap();

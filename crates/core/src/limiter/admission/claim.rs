@@ -11,15 +11,20 @@
 
 use willow_model::KeyValues;
 
-use super::{AppliedLimit, denial::DetailBudget, fairness::NEWCOMER};
-use crate::limiter::{
-    Blocking, BucketId, Limiter,
-    state::{
-        counters::Amounts,
-        rows::{Counter, Waiter, WaiterKind},
+use super::{denial::DetailBudget, fairness::NEWCOMER};
+use crate::{
+    Context, WaiterId,
+    limiter::{
+        BucketId, Limiter,
+        state::{
+            counters::Amounts,
+            rows::{Counter, Waiter, WaiterKind},
+            target::AppliedLimit,
+        },
     },
+    table::Slot,
+    types::limit::Blocking,
 };
-use crate::{Context, WaiterId, table::Slot};
 
 /// What an item needs of the limits before it can begin.
 pub(crate) struct Claim {

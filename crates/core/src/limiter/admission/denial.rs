@@ -1,96 +1,23 @@
 //! The content of a refusal: every limit that blocks the request, with a bounded size and cost.
 
-use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Origin};
+use willow_model::KeyValues;
 
-use super::{AppliedLimit, Target, fairness::NEWCOMER};
-use crate::limiter::{
-    Error, Limit, Limiter,
-    rules::rule_set::Terms,
-    state::{calendar::CalendarPeriod, rows::LimitRef},
-};
-use crate::{Context, context::work::Work, table::Slot};
-
-/// A limit that blocks a request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Blocking {
-    /// The rule.
-    pub rule: Id,
-    /// Its name.
-    pub rule_name: Box<str>,
-    /// The override that replaced its limit, if one did.
-    pub override_: Option<Id>,
-    /// That override's name.
-    pub override_name: Option<Box<str>>,
-    /// The values of the bucket; left out if an answer names many limits with long values.
-    pub bucket: Option<KeyValues>,
-    /// The amount that the bucket counts now. If the limit has a window, this has begun within it.
-    pub used: u64,
-    /// The additional amount that was requested.
-    pub requested: u64,
-    /// The limit.
-    pub limit: u64,
-    /// Number of callers in line for this bucket. They go first.
-    pub waiting: u32,
-    /// When there will be room.
-    pub retry: Retry,
-    /// If others use what a share guarantees to this request.
-    #[serde(rename = "+6 lent")]
-    pub lent: Option<Lent>,
-}
-
-/// A part of a share that others use.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lent {
-    /// The name of the share.
-    pub share: Box<str>,
-    /// How much they use.
-    pub amount: u64,
-}
-
-/// When a limit will have room for a request. The first two are encoded like `Option<u64>`, which version 0.2.0 has here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Retry {
-    /// This is not known. Leases do not cover enough of the amount, or it is more than the limit.
-    Unknown,
-    /// When enough leases will have ended, in ms. They may be renewed.
-    AfterLeases(u64),
-    /// The limit has a window.
-    Window {
-        /// Its length, in ms.
-        per_ms: u64,
-        /// When enough will have left the window, in ms, if nothing else begins before those who wait. `None` if the request is
-        /// for more than the limit.
-        after_ms: Option<u64>,
-        /// The period of the calendar that it is.
-        #[serde(rename = "+6 calendar")]
-        calendar: Option<CalendarPeriod>,
+use super::fairness::NEWCOMER;
+use crate::{
+    Context,
+    context::work::Work,
+    limiter::{
+        Error, Limiter,
+        rules::rule_set::Terms,
+        state::{
+            bucket::bucket_of,
+            rows::LimitRef,
+            target::{AppliedLimit, Target},
+        },
     },
-}
-
-impl Retry {
-    /// When there will be room, in ms.
-    #[must_use]
-    pub const fn after_ms(self) -> Option<u64> {
-        match self {
-            Self::Unknown => None,
-            Self::AfterLeases(after_ms) => Some(after_ms),
-            Self::Window { after_ms, .. } => after_ms,
-        }
-    }
-
-    /// The length of the window, in ms.
-    #[must_use]
-    pub const fn per_ms(self) -> Option<u64> {
-        if let Self::Window { per_ms, .. } = self { Some(per_ms) } else { None }
-    }
-
-    /// The period of the calendar that is the window.
-    #[must_use]
-    pub const fn calendar(self) -> Option<CalendarPeriod> {
-        if let Self::Window { calendar, .. } = self { calendar } else { None }
-    }
-}
+    table::Slot,
+    types::limit::{Blocking, Limit, Retry},
+};
 
 /// Counters of one bucket that are looked at to find out when leases give it room.
 const RETRY_COUNTERS: usize = 64;
@@ -184,7 +111,7 @@ impl Limiter {
         let bucket = budget.bucket(self.rule_set.pattern(applied.limit), key_values);
         let retry = match (terms.limit.per_ms(), &bucket) {
             (Some(per_ms), _) => {
-                let after_ms = self.ms_until_room(applied, terms, key_values, amount, now_ms);
+                let after_ms = self.ms_until_capacity(applied, terms, key_values, amount, now_ms);
                 Retry::Window { per_ms, after_ms, calendar: terms.limit.calendar() }
             }
             (None, Some(bucket)) => self.ms_until_leases_end(applied, terms, bucket, amount, now_ms, budget),
@@ -206,7 +133,7 @@ impl Limiter {
     }
 
     /// When enough will have left the window of a limit, also for those who wait and go first. `None` if it is never enough.
-    fn ms_until_room(
+    fn ms_until_capacity(
         &self,
         applied: AppliedLimit,
         terms: Terms,
@@ -304,12 +231,6 @@ impl DetailBudget {
         self.bytes = self.bytes.saturating_sub(bucket.as_bytes().len());
         Some(bucket)
     }
-}
-
-/// `key_values` reduced to the keys of a pattern that matches them.
-pub(in crate::limiter) fn bucket_of(pattern: &KeyValues, key_values: &KeyValues) -> KeyValues {
-    let pairs = pattern.iter().filter_map(|(key, _)| Some((key, key_values.get(key)?.to_value())));
-    KeyValues::collect(Origin::Willow, pairs).unwrap_or_else(|_| pattern.clone())
 }
 
 /// A sum for readers, at most 2^64 - 1.

@@ -2,16 +2,20 @@
 //!
 //! The rules are explained in [`super::wait`].
 
-use super::Target;
-use crate::limiter::{
-    Limiter,
-    rules::rule_set::Terms,
-    state::{
-        bucket::{Bucket, Line},
-        rows::LineRow,
+use crate::{
+    Context, WaiterId,
+    limiter::{
+        Limiter,
+        rules::rule_set::Terms,
+        state::{
+            bucket::{Bucket, Line},
+            rows::LineRow,
+            target::Target,
+        },
     },
+    limits,
+    table::Slot,
 };
-use crate::{Context, WaiterId, limits, table::Slot};
 
 /// The age of a request that comes now: younger than all who wait.
 pub(in crate::limiter) const NEWCOMER: WaiterId = WaiterId(u64::MAX);
@@ -31,7 +35,7 @@ pub(in crate::limiter) struct Reserved {
 impl Limiter {
     /// Whether a bucket of which so much is used has room for `amount`, beside the room that is kept for those who are older
     /// than `age`. Who is first in its line is another question.
-    pub(in crate::limiter) fn has_room_for(
+    pub(in crate::limiter) fn has_capacity_for(
         &self,
         used: u128,
         line: Option<&Line>,
@@ -51,10 +55,10 @@ impl Limiter {
     }
 
     /// The most that a request which comes now can get at once.
-    pub(in crate::limiter) fn room_for_newcomers(&self, bucket: Slot<Bucket>, now_ms: u64) -> u64 {
+    pub(in crate::limiter) fn capacity_for_newcomers(&self, bucket: Slot<Bucket>, now_ms: u64) -> u64 {
         let bucket = self.buckets.get(bucket);
         if let Some((limit, values)) = self.bucket_around(bucket) {
-            return self.room_for_share(bucket, (limit, &values), now_ms);
+            return self.capacity_for_share(bucket, (limit, &values), now_ms);
         }
         let terms = self.rule_set.terms(bucket.limit);
         match &bucket.line {

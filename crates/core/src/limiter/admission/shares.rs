@@ -19,20 +19,21 @@
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
-use super::{
-    AppliedLimit, Target,
-    denial::{bucket_of, clamp},
-    fairness::NEWCOMER,
-    waiting_items::is_for_waiting,
-};
-use crate::limiter::{
-    BucketId, Error, Lent, Limit, Limiter,
-    state::{
-        bucket::{Bucket, Line, pairs, values_around, values_of, values_within},
-        rows::{Counter, LimitRef, Override, Rule, Waiter},
+use super::{denial::clamp, fairness::NEWCOMER};
+use crate::{
+    Context, WaiterId,
+    limiter::{
+        BucketId, Error, Limiter,
+        state::{
+            bucket::{Bucket, Line, bucket_of, pairs, values_around, values_of, values_within},
+            rows::{Counter, LimitRef, Override, Rule, Waiter, is_for_waiting},
+            target::{AppliedLimit, Target},
+        },
     },
+    limits,
+    table::Slot,
+    types::limit::{Lent, Limit},
 };
-use crate::{Context, WaiterId, limits, table::Slot};
 
 /// Waiters of a share that are looked at to find one that fits its guarantee.
 const LOOKED_AT: usize = 16;
@@ -215,7 +216,12 @@ impl Limiter {
     }
 
     /// The most that a request of this share which comes now can get at once.
-    pub(in crate::limiter) fn room_for_share(&self, bucket: &Bucket, around: (LimitRef, &[u8]), now_ms: u64) -> u64 {
+    pub(in crate::limiter) fn capacity_for_share(
+        &self,
+        bucket: &Bucket,
+        around: (LimitRef, &[u8]),
+        now_ms: u64,
+    ) -> u64 {
         let (limit, values) = around;
         let terms = self.rule_set.terms(limit);
         let around = self.buckets.find(limit, values).map(|around| self.buckets.get(around));
@@ -244,7 +250,7 @@ impl Limiter {
     ) -> BucketId {
         let watched = self.share_of(target, blocked_by.limit).unwrap_or(blocked_by);
         let bucket = self.bucket_or_create(watched, target);
-        self.await_room(bucket, cx);
+        self.await_capacity(bucket, cx);
         self.bucket_id(bucket)
     }
 

@@ -26,19 +26,21 @@
 //!
 //! Claims of the queue wait in the same lines ([`super::claim`]).
 
-use super::{AppliedLimit, PendingIncrement, Target, denial::DetailBudget};
-use crate::limiter::{
-    Error, Increment, Limiter,
-    state::{
-        bucket::{Bucket, Line, pairs, values_of},
-        counters::Amounts,
-        rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines},
-    },
-};
+use super::{PendingIncrement, denial::DetailBudget};
 use crate::{
     Context, Outcome, Refusal, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},
+    limiter::{
+        Error, Limiter,
+        state::{
+            bucket::{Bucket, Line, pairs, values_of},
+            counters::Amounts,
+            rows::{LimitRef, LineRow, Waiter, WaiterKind, WaiterLines},
+            target::{AppliedLimit, Target},
+        },
+    },
     table::Slot,
+    types::limit::Increment,
 };
 
 /// What it costs to try to serve a waiter, in rows, beside [`COST_OF_LIMIT`] for each of its limits.
@@ -56,7 +58,7 @@ impl Limiter {
         let kind = WaiterKind::Increment { hold_ttl_ms, entropy: cx.entropy, deadline_ms, owner, within };
         let slot = self.waiters.insert(Waiter { id, key_values, amount, kind, lines: None });
         self.waiters_by_age.insert(id, slot);
-        cx.timers.set(deadline_ms, Timer::IncrementWait(slot));
+        cx.timers.set(deadline_ms, Timer::IncrementWait(slot.tag()));
         self.join_lines(slot, cx);
         Ok(Outcome::Waiting(id))
     }
@@ -112,7 +114,7 @@ impl Limiter {
         let (mut also_needs, mut share) = (Vec::new(), None);
         if can_ever_fit {
             self.line(bucket).blocked_here.insert(id, slot);
-            self.await_room(bucket, cx);
+            self.await_capacity(bucket, cx);
             for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
                 // Nobody waits for a limit that denies nothing.
                 if applied.is_in_force && self.rule_set.terms(applied.limit).denies() {
@@ -200,7 +202,7 @@ impl Limiter {
             self.serve_line(bucket, cx);
             self.notify_watchers(bucket);
             self.notify_shares(bucket);
-            self.await_room_if_needed(bucket, cx);
+            self.await_capacity_if_needed(bucket, cx);
             self.drop_if_unused(bucket);
         }
     }
@@ -240,8 +242,8 @@ impl Limiter {
         let (id, slot) = self.first_entitled(bucket, now_ms).unwrap_or(oldest);
         let amount = self.waiter(slot).amount;
         let terms = self.rule_set.terms(bucket.limit);
-        let has_room = self.has_room_for(self.used_in(bucket, now_ms), Some(line), terms, amount, id);
-        (has_room || !terms.could_fit(amount)).then_some((id, slot))
+        let has_capacity = self.has_capacity_for(self.used_in(bucket, now_ms), Some(line), terms, amount, id);
+        (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
     }
 
     /// Leaves a line to a job, because the entry has no time left.
@@ -250,12 +252,12 @@ impl Limiter {
         if let Some(line) = self.lines.get_mut(row) {
             line.is_unserved = true;
         }
-        cx.jobs.add(Job::LimitLine(row));
+        cx.jobs.add(Job::LimitLine(row.tag()));
     }
 
     /// Continues with a line that an earlier entry had no time for.
     pub(crate) fn continue_line(&mut self, row: Slot<LineRow>, cx: &mut Context) {
-        cx.jobs.remove(Job::LimitLine(row));
+        cx.jobs.remove(Job::LimitLine(row.tag()));
         let Some(line) = self.lines.get_mut(row) else { return };
         line.is_unserved = false;
         let (limit, values) = (line.limit, line.values.clone());
@@ -280,8 +282,8 @@ impl Limiter {
         let Some(waiter) = self.remove_waiter(slot) else { return };
         if let WaiterKind::Increment { deadline_ms, .. } = waiter.kind {
             // While this very deadline is being fired, it is not set.
-            if cx.timers.is_set(deadline_ms, Timer::IncrementWait(slot)) {
-                cx.timers.clear(deadline_ms, Timer::IncrementWait(slot));
+            if cx.timers.is_set(deadline_ms, Timer::IncrementWait(slot.tag())) {
+                cx.timers.clear(deadline_ms, Timer::IncrementWait(slot.tag()));
             }
             cx.resolve(waiter.id, reply);
         }
@@ -369,7 +371,7 @@ impl Limiter {
             let bucket = self.buckets.find_or_create(line.limit, &line.values);
             self.line(bucket).row = Some(row);
             if is_unserved {
-                cx.jobs.add(Job::LimitLine(row));
+                cx.jobs.add(Job::LimitLine(row.tag()));
             }
         }
         let slots: Vec<_> = self.waiters.iter().map(|(slot, _)| slot).collect();
@@ -379,7 +381,7 @@ impl Limiter {
             if let WaiterKind::Increment { deadline_ms, within, .. } = kind {
                 cx.links.add(id, &within);
                 cx.callers.add(id);
-                cx.timers.set(deadline_ms, Timer::IncrementWait(slot));
+                cx.timers.set(deadline_ms, Timer::IncrementWait(slot.tag()));
             }
             let Some(lines) = lines else { continue };
             let bucket = self.bucket_of_limit(lines.blocked_by, &key_values);

@@ -13,46 +13,24 @@
 
 use std::cmp::Ordering;
 
-use serde::{Deserialize, Serialize};
 use willow_model::{KeyValues, ValueRef, encoding::ENCODED_ANY, reserved};
 
 use super::{denial::DetailBudget, fairness::NEWCOMER};
-use crate::limiter::{
-    Blocking, Error, Limit, Limiter,
-    state::{
-        counters::Amounts,
-        rows::{LimitRef, Rule},
-        stage::Stage,
-    },
-};
 use crate::{
     Context,
-    queue::state::rows::Channel,
-    table::{Row, Slot},
+    limiter::{
+        Error, Limiter,
+        state::{
+            counters::Amounts,
+            rows::{ItemScan, LimitRef, Rule, Stage, is_for_waiting},
+        },
+    },
+    table::{Slot, tag},
+    types::limit::{Blocking, Limit},
 };
 
 /// The cost of a limit in a refusal, in rows.
 const COST_OF_DENIAL: usize = 8;
-
-/// How far the queue has counted the items that wait, for a new rule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ItemScan {
-    pub(in crate::limiter) rule: Slot<Rule>,
-    /// The next channel to look at.
-    pub(in crate::limiter) next: Slot<Channel>,
-}
-
-impl Row for ItemScan {
-    type Key = Slot<Rule>;
-    fn key(&self) -> Slot<Rule> {
-        self.rule
-    }
-}
-
-/// Whether these are the key values of a rule on items that wait, or of a counter of such items.
-pub(in crate::limiter) fn is_for_waiting(key_values: &KeyValues) -> bool {
-    key_values.get_encoded(reserved::QUEUE_WAITING).is_some()
-}
 
 /// Refuses a rule on items that wait if it could never apply, or if it has a window.
 pub(in crate::limiter) fn check_rule(key_values: &KeyValues, limit: Limit) -> Result<(), Error> {
@@ -139,12 +117,12 @@ impl Limiter {
     }
 
     /// The next channel to count for this rule. `None` if there is nothing to count.
-    pub(crate) fn next_channel_to_count(&self, rule: Slot<Rule>) -> Option<Slot<Channel>> {
+    pub(crate) fn next_channel_to_count(&self, rule: Slot<Rule>) -> Option<Slot<tag::Channel>> {
         self.item_scans.by_key(&rule).map(|scan| scan.next)
     }
 
     /// All channels before this one are counted. With `None`, all are.
-    pub(crate) fn counted_channels(&mut self, rule: Slot<Rule>, next: Option<Slot<Channel>>) {
+    pub(crate) fn counted_channels(&mut self, rule: Slot<Rule>, next: Option<Slot<tag::Channel>>) {
         let scan = self.item_scans.slot(&rule).and_then(|slot| self.item_scans.get_mut(slot));
         match (scan, next) {
             (Some(scan), Some(next)) => scan.next = next,

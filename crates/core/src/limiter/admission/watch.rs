@@ -3,20 +3,24 @@
 //! ```text
 //!  queue: claim ──► blocked by bucket b ──► watch(b, weight)
 //!                                                 │
-//!  b may have room now ──► notify_watchers(b) ──► take_buckets_with_room ──► (b, weight): the queue claims again
+//!  b may have room now ──► notify_watchers(b) ──► take_buckets_with_capacity ──► (b, weight): the queue claims again
 //!  b's limit is gone ───────────────────────────────────▲
 //! ```
 //! If a notification were lost, a channel would stand still for ever. So whatever may give a bucket room notifies its
-//! watchers, and only [`Limiter::take_buckets_with_room`] compares the room with their weights. Increments that wait
+//! watchers, and only [`Limiter::take_buckets_with_capacity`] compares the room with their weights. Increments that wait
 //! are served first. The queue gets the room that is left.
 
 use std::collections::BTreeSet;
 
-use crate::limiter::{
-    BucketId, Limiter,
-    state::{bucket::Bucket, rows::WatchedBucket},
+use crate::{
+    Context,
+    context::jobs::Job,
+    limiter::{
+        BucketId, Limiter,
+        state::{bucket::Bucket, rows::WatchedBucket},
+    },
+    table::Slot,
 };
-use crate::{Context, context::jobs::Job, table::Slot};
 
 /// What reporting one watch costs, in rows, together with what the queue does about it.
 const COST_OF_WATCH: usize = 16;
@@ -25,7 +29,7 @@ const COST_OF_WATCH: usize = 16;
 #[derive(Debug)]
 pub(in crate::limiter) enum WatchEvent {
     /// The bucket may have room for some of the weights that it is watched for.
-    MayHaveRoom(BucketId),
+    MayHaveCapacity(BucketId),
     /// The bucket is gone, and the queue watched it for this weight.
     Gone(BucketId, u64),
 }
@@ -37,7 +41,7 @@ pub(in crate::limiter) struct KnownBucket {
     bucket: Option<Slot<Bucket>>,
     /// The weights that the queue waits for.
     weights: BTreeSet<u64>,
-    /// Whether a [`WatchEvent::MayHaveRoom`] is under way.
+    /// Whether a [`WatchEvent::MayHaveCapacity`] is under way.
     is_notified: bool,
 }
 
@@ -58,7 +62,7 @@ impl Limiter {
             self.watch_jobs.push(row);
         }
         // The time is not known here. If the limit has a window, its room is compared with the weight later.
-        if self.has_room(bucket, weight, u64::MAX) {
+        if self.has_capacity(bucket, weight, u64::MAX) {
             self.notify_watchers_of(bucket);
         }
     }
@@ -73,9 +77,9 @@ impl Limiter {
     }
 
     /// Whether this bucket has room for a claim of this weight; true for a bucket that is gone.
-    pub(in crate::limiter) fn has_room(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
+    pub(in crate::limiter) fn has_capacity(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
         let bucket = self.known_buckets.get(&bucket).and_then(|known| known.bucket);
-        bucket.is_none_or(|slot| weight <= self.room_for_newcomers(slot, now_ms))
+        bucket.is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
     }
 
     /// Whether the queue waits for room in this bucket.
@@ -88,14 +92,14 @@ impl Limiter {
     ///
     /// They come in the order of events; for one bucket, large weights come first, so that small ones do not starve
     /// them. A watch stays until [`Limiter::unwatch`]. If the bucket is gone, claim again, whatever
-    /// [`Limiter::has_room`] says of other buckets. What the entry has no time for is reported by a later one.
-    pub(crate) fn take_buckets_with_room(&mut self, cx: &mut Context) -> Vec<(BucketId, u64)> {
+    /// [`Limiter::has_capacity`] says of other buckets. What the entry has no time for is reported by a later one.
+    pub(crate) fn take_buckets_with_capacity(&mut self, cx: &mut Context) -> Vec<(BucketId, u64)> {
         let mut with_room = Vec::new();
         let mut reported = BTreeSet::new();
         for event in std::mem::take(&mut self.watch_events) {
             let (bucket, weights) = match event {
                 WatchEvent::Gone(bucket, weight) => (bucket, vec![weight]),
-                WatchEvent::MayHaveRoom(bucket) => (bucket, self.weights_with_room(bucket, cx)),
+                WatchEvent::MayHaveCapacity(bucket) => (bucket, self.weights_with_capacity(bucket, cx)),
             };
             let watches = weights.into_iter().map(|weight| (bucket, weight));
             with_room.extend(watches.filter(|watch| reported.insert(*watch)));
@@ -112,11 +116,11 @@ impl Limiter {
     }
 
     /// The weights that a bucket is watched for and has room for, the largest first.
-    fn weights_with_room(&mut self, id: BucketId, cx: &mut Context) -> Vec<u64> {
+    fn weights_with_capacity(&mut self, id: BucketId, cx: &mut Context) -> Vec<u64> {
         let Some(known) = self.known_buckets.get_mut(&id) else { return Vec::new() };
         known.is_notified = false;
         let bucket = known.bucket;
-        let room = bucket.map_or(u64::MAX, |bucket| self.room_for_newcomers(bucket, cx.now_ms));
+        let room = bucket.map_or(u64::MAX, |bucket| self.capacity_for_newcomers(bucket, cx.now_ms));
         let mut with_room = Vec::new();
         for weight in self.known_buckets[&id].weights.range(..=room).rev() {
             if cx.work.is_spent() {
@@ -141,7 +145,7 @@ impl Limiter {
             && !known.weights.is_empty()
             && !std::mem::replace(&mut known.is_notified, true)
         {
-            self.watch_events.push(WatchEvent::MayHaveRoom(id));
+            self.watch_events.push(WatchEvent::MayHaveCapacity(id));
         }
     }
 
@@ -172,9 +176,9 @@ impl Limiter {
     /// Adds or removes the job that reports a bucket which is gone, as its row says.
     fn set_watch_job(&mut self, row: Slot<WatchedBucket>, cx: &mut Context) {
         if self.watched.get(row).is_some_and(|watched| watched.bucket.is_none()) {
-            cx.jobs.add(Job::GoneBucket(row));
+            cx.jobs.add(Job::GoneBucket(row.tag()));
         } else {
-            cx.jobs.remove(Job::GoneBucket(row));
+            cx.jobs.remove(Job::GoneBucket(row.tag()));
         }
     }
 
@@ -211,7 +215,7 @@ impl Limiter {
             if let Some(bucket) = bucket {
                 self.line(bucket).bucket_id = Some(watched.id);
             } else {
-                cx.jobs.add(Job::GoneBucket(row));
+                cx.jobs.add(Job::GoneBucket(row.tag()));
             }
             self.known_buckets.insert(watched.id, KnownBucket { bucket, ..KnownBucket::default() });
         }

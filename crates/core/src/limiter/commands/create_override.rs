@@ -5,16 +5,18 @@ use serde::{Deserialize, Serialize};
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
 use super::create_rule::{check_name, check_no_window};
-use crate::limiter::{
-    Error, Limit, Limiter, Outcome, OverrideView, Selector,
-    admission::waiting_items::with_subject_of,
-    rules::shapes::shape_of_override,
-    state::{
-        rows::{LimitRef, Override, Rule},
-        stage::{CounterScan, Stage},
+use crate::{
+    Context, Reply,
+    limiter::{
+        Error, Limiter, Selector,
+        admission::waiting_items::with_subject_of,
+        rules::shapes::shape_of_override,
+        state::rows::{CounterScan, LimitRef, Override, Rule, Stage},
     },
+    limits,
+    table::Slot,
+    types::limit::Limit,
 };
-use crate::{Context, Reply, limits, table::Slot};
 
 /// Adds an override. It must have all keys of the rule, each with the same value as the rule or with any value if the
 /// rule has `any`. Only the key `_willow_queue_waiting` can be left out.
@@ -33,8 +35,6 @@ pub struct CreateOverride {
     #[serde(rename = "+6 guarantee")]
     pub guarantee: Option<u64>,
 }
-
-operation!(Limit: CreateOverride -> OverrideView, Outcome::Override(override_) => override_);
 
 impl Limiter {
     pub(in crate::limiter) fn create_override(&mut self, command: CreateOverride, cx: &mut Context) -> Reply {

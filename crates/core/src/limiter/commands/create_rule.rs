@@ -1,20 +1,28 @@
 //! Adds a rule. It takes effect after existing counters were counted.
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::RuleMode;
-use willow_model::{Id, KeyValues, Kind, Revision};
+use willow_model::{Id, KeyValues, Revision};
 
-use crate::limiter::{
-    Error, Limiter, Outcome, RuleView,
-    admission::waiting_items::check_rule,
-    rules::shapes::shape_of,
-    state::{
-        calendar::{CalendarPeriod, Zone, length_ms},
-        rows::{LimitRef, Rule},
-        stage::{CounterScan, Stage},
+use crate::{
+    Context, LogVersion, Reply,
+    limiter::{
+        Error, Limiter,
+        admission::waiting_items::check_rule,
+        rules::{
+            ids::{WITH_SAME_KEYS, id_of},
+            shapes::shape_of,
+        },
+        state::{
+            calendar::Zone,
+            rows::{CounterScan, LimitRef, Rule, Stage},
+        },
     },
+    limits,
+    table::Slot,
+    types::limit::{Limit, Outcome},
 };
-use crate::{Context, LogVersion, Reply, limits, table::Slot};
+
+pub use willow_model::words::RuleMode;
 
 /// Adds a rule. Names are unique. Two rules can have the same key values if they count in another way: one what is in use, and the
 /// other what begins in an hour, for example. See [`CreateRule::beside`].
@@ -36,93 +44,6 @@ pub struct CreateRule {
     pub beside: bool,
 }
 
-/// How much a bucket may count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Limit {
-    /// At most this many at the same time.
-    At(u64),
-    /// Any amount. It is still counted.
-    Unlimited,
-    /// Counts what begins, whatever has ended since. Only rules have this, from version 2 of the log on. Overrides have the
-    /// window of their rule.
-    Window {
-        /// At most this many in any span of this length. `None` allows any amount.
-        limit: Option<u64>,
-        /// The length of the window, in ms. In an update, 0 takes the window away.
-        per_ms: u64,
-        /// The window begins and ends with this period of the calendar, in place of sliding.
-        #[serde(rename = "+6 calendar")]
-        calendar: Option<CalendarPeriod>,
-    },
-}
-
-impl Limit {
-    /// With a window, if one is given.
-    #[must_use]
-    pub const fn new(limit: Option<u64>, per_ms: Option<u64>) -> Self {
-        match (limit, per_ms) {
-            (limit, Some(per_ms)) => Self::Window { limit, per_ms, calendar: None },
-            (Some(limit), None) => Self::At(limit),
-            (None, None) => Self::Unlimited,
-        }
-    }
-
-    /// At most so many in each period of the calendar.
-    #[must_use]
-    pub const fn each(calendar: CalendarPeriod, limit: Option<u64>) -> Self {
-        Self::Window { limit, per_ms: length_ms(calendar), calendar: Some(calendar) }
-    }
-
-    /// The limit as a number. `None` if it allows any amount.
-    #[must_use]
-    pub const fn most(self) -> Option<u64> {
-        match self {
-            Self::At(limit) => Some(limit),
-            Self::Unlimited => None,
-            Self::Window { limit, .. } => limit,
-        }
-    }
-
-    /// The length of its window, in ms.
-    #[must_use]
-    pub const fn per_ms(self) -> Option<u64> {
-        if let Self::Window { per_ms, .. } = self { Some(per_ms) } else { None }
-    }
-
-    /// The period of the calendar that is its window.
-    #[must_use]
-    pub const fn calendar(self) -> Option<CalendarPeriod> {
-        if let Self::Window { calendar, .. } = self { calendar } else { None }
-    }
-
-    /// The same window with another limit.
-    pub(in crate::limiter) const fn with_most(self, most: Option<u64>) -> Self {
-        match self {
-            Self::Window { per_ms, calendar, .. } => Self::Window { limit: most, per_ms, calendar },
-            Self::At(_) | Self::Unlimited => Self::new(most, None),
-        }
-    }
-
-    /// Whether two limits count in the same way, whatever they allow.
-    pub(in crate::limiter) fn has_window_of(self, other: Self) -> bool {
-        self.with_most(None) == other.with_most(None)
-    }
-
-    /// What an update to `limit` makes of this limit. It keeps its window unless `limit` has one. 0 ms takes it away.
-    pub(in crate::limiter) fn updated_to(self, limit: Self) -> Self {
-        match limit.per_ms() {
-            None => self.with_most(limit.most()),
-            Some(0) => Self::new(limit.most(), None),
-            Some(_) => limit,
-        }
-    }
-
-    /// This limit for a rule that has no window yet. A window of 0 ms is none.
-    pub(in crate::limiter) fn of_new_rule(self) -> Self {
-        Self::Unlimited.updated_to(self)
-    }
-}
-
 impl CreateRule {
     /// The id that the rule has, or would have, if no other has its key values.
     #[must_use]
@@ -130,24 +51,6 @@ impl CreateRule {
         id_of(&self.key_values, 0)
     }
 }
-
-/// Rules that can have the same key values.
-const WITH_SAME_KEYS: u8 = 8;
-
-/// The id of the rule with this number among those with the same key values.
-fn id_of(key_values: &KeyValues, number: u8) -> Id {
-    match number {
-        0 => Id::derive(Kind::Rule, None, key_values.as_bytes()),
-        _ => Id::derive(Kind::Rule, Some(id_of(key_values, 0)), &[number]),
-    }
-}
-
-/// Its number among the rules with the same key values.
-pub(in crate::limiter) fn number_of(rule: Id, key_values: &KeyValues) -> u8 {
-    (0..WITH_SAME_KEYS).find(|number| id_of(key_values, *number) == rule).unwrap_or(0)
-}
-
-operation!(Limit: CreateRule -> RuleView, Outcome::Rule(rule) => rule);
 
 impl Limiter {
     pub(in crate::limiter) fn create_rule(&mut self, command: CreateRule, cx: &mut Context) -> Reply {

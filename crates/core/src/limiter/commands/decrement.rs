@@ -4,11 +4,14 @@ use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
 use super::increment::check_amount;
-use crate::limiter::{
-    CounterView, Error, Limiter, Outcome,
-    state::{counters::Amounts, rows::Counter},
+use crate::{
+    Context, Reply,
+    limiter::{
+        Error, Limiter,
+        state::{counters::Amounts, rows::Counter},
+    },
+    types::limit::Outcome,
 };
-use crate::{Context, Reply};
 
 /// Subtracts `amount` from the part of a counter that belongs to no hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,8 +21,6 @@ pub struct Decrement {
     /// At least 1.
     pub amount: u64,
 }
-
-operation!(Limit: Decrement -> CounterView, Outcome::Counter(counter) => counter);
 
 impl Limiter {
     pub(in crate::limiter) fn decrement(&mut self, command: &Decrement, cx: &mut Context) -> Reply {

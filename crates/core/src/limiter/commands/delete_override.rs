@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
 use super::create_rule::check_revision;
-use crate::limiter::{
-    Error, Limiter, Outcome, Selector,
-    state::{
-        rows::LimitRef,
-        stage::{CounterScan, Stage},
+use crate::{
+    Context, Reply,
+    limiter::{
+        Error, Limiter, Selector,
+        state::rows::{CounterScan, LimitRef, Stage},
     },
+    types::limit::Outcome,
 };
-use crate::{Context, Reply};
 
 /// Deletes an override.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,8 +23,6 @@ pub struct DeleteOverride {
     /// If given, the override must have this revision.
     pub if_match: Option<Revision>,
 }
-
-operation!(Limit: DeleteOverride -> (), Outcome::Deleted => ());
 
 impl Limiter {
     pub(in crate::limiter) fn delete_override(&mut self, command: DeleteOverride, cx: &mut Context) -> Reply {

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
 use super::create_rule::check_revision;
-use crate::limiter::{
-    Error, Limiter, Outcome, Selector,
-    state::{
-        rows::LimitRef,
-        stage::{CounterScan, Stage},
+use crate::{
+    Context, Reply,
+    limiter::{
+        Error, Limiter, Selector,
+        state::rows::{CounterScan, LimitRef, Stage},
     },
+    types::limit::Outcome,
 };
-use crate::{Context, Reply};
 
 /// Deletes a rule and its overrides.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -21,8 +21,6 @@ pub struct DeleteRule {
     /// If given, the rule must have this revision.
     pub if_match: Option<Revision>,
 }
-
-operation!(Limit: DeleteRule -> (), Outcome::Deleted => ());
 
 impl Limiter {
     pub(in crate::limiter) fn delete_rule(&mut self, command: DeleteRule, cx: &mut Context) -> Reply {

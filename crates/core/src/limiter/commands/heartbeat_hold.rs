@@ -4,8 +4,12 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use super::increment::check_ttl;
-use crate::limiter::{Error, Limiter, Outcome};
-use crate::{Context, Reply, context::timer::Timer};
+use crate::{
+    Context, Reply,
+    context::timer::Timer,
+    limiter::{Error, Limiter},
+    types::limit::Outcome,
+};
 
 /// Renews the lease of a hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -15,20 +19,6 @@ pub struct HeartbeatHold {
     /// Length of the new lease, in ms. `None` keeps the old length.
     pub ttl_ms: Option<u64>,
 }
-
-/// A renewed lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Renewal {
-    /// Remaining lease, in ms.
-    pub expires_in_ms: u64,
-    /// Whether it is borrowed, and has to be given back until then: see [`crate::limiter::admission::shares`].
-    pub is_wanted_back: bool,
-}
-
-operation!(
-    Limit: HeartbeatHold -> Renewal,
-    Outcome::Renewed { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back }
-);
 
 impl Limiter {
     pub(in crate::limiter) fn heartbeat_hold(&mut self, command: &HeartbeatHold, cx: &mut Context) -> Reply {
@@ -45,8 +35,8 @@ impl Limiter {
         hold.ttl_ms = command.ttl_ms.unwrap_or(hold.ttl_ms);
         hold.expires_ms = cx.after(hold.ttl_ms).min(give_back_ms.unwrap_or(u64::MAX));
         let (counter, expires_ms) = (hold.counter, hold.expires_ms);
-        cx.timers.clear(before_ms, Timer::Hold(slot));
-        cx.timers.set(expires_ms, Timer::Hold(slot));
+        cx.timers.clear(before_ms, Timer::Hold(slot.tag()));
+        cx.timers.set(expires_ms, Timer::Hold(slot.tag()));
         self.counters.holds_by_end.remove(&(counter, before_ms, slot));
         self.counters.holds_by_end.insert((counter, expires_ms, slot));
         let expires_in_ms = expires_ms.saturating_sub(cx.after(0));

@@ -1,57 +1,16 @@
 //! Adds to a counter if every limit allows it. Otherwise it is refused, or waits.
 
-use serde::{Deserialize, Serialize};
-use willow_model::{Holding, Id, KeyValues};
+use willow_model::{Holding, KeyValues};
 
-use crate::limiter::{
-    Blocking, CounterView, Error, Limiter, Outcome,
-    admission::{PendingIncrement, fairness::NEWCOMER},
+use crate::{
+    Context, LogVersion, Reply,
+    limiter::{
+        Error, Limiter,
+        admission::{PendingIncrement, fairness::NEWCOMER},
+    },
+    limits,
+    types::limit::{Increment, Outcome},
 };
-use crate::{Context, LogVersion, Reply, limits};
-
-/// Adds `amount` if every bucket stays within its limit.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Increment {
-    /// The key values.
-    pub key_values: KeyValues,
-    /// At least 1.
-    pub amount: u64,
-    /// If given, the amount belongs to a hold with a lease of this length, in ms. The id of the hold is the envelope's
-    /// entropy.
-    pub hold_ttl_ms: Option<u64>,
-    /// How long to wait for room, in ms. With 0, it tries only once.
-    pub wait_ms: u64,
-    /// Who has the hold, for others. At most [`limits::LABEL_BYTES`].
-    #[serde(rename = "+6 owner")]
-    pub owner: Option<Box<str>>,
-    /// What the caller does not give back while it waits. At most [`Holding::MOST`].
-    #[serde(rename = "+7 within")]
-    pub within: Box<[Holding]>,
-}
-
-/// A successful increment.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Incremented {
-    /// The counter.
-    pub counter: CounterView,
-    /// The amount that was added.
-    pub amount: u64,
-    /// The hold, if one was requested.
-    pub hold: Option<HoldView>,
-    /// Shadow rules that would have denied the increment.
-    pub shadow_denied_by: Vec<Blocking>,
-}
-
-/// A hold, as shown to its owner.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct HoldView {
-    /// The id. Whoever knows it can renew or release the hold.
-    pub id: Id,
-    /// Remaining lease, in ms.
-    pub expires_in_ms: u64,
-}
-
-operation!(Limit: Increment -> Incremented, Outcome::Incremented(incremented) => incremented);
 
 impl Limiter {
     pub(in crate::limiter) fn increment(&mut self, command: Increment, cx: &mut Context) -> Reply {

@@ -3,8 +3,13 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use crate::limiter::{Error, Limiter, Outcome, state::rows::Hold};
-use crate::{Context, Reply, context::timer::Timer, table::Slot};
+use crate::{
+    Context, Reply,
+    context::timer::Timer,
+    limiter::{Error, Limiter, state::rows::Hold},
+    table::Slot,
+    types::limit::Outcome,
+};
 
 /// Releases a hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -12,8 +17,6 @@ pub struct ReleaseHold {
     /// The hold.
     pub hold: Id,
 }
-
-operation!(Limit: ReleaseHold -> u64, Outcome::Released { amount } => amount);
 
 impl Limiter {
     pub(in crate::limiter) fn release_hold(&mut self, command: &ReleaseHold, cx: &mut Context) -> Reply {
@@ -25,7 +28,7 @@ impl Limiter {
     pub(in crate::limiter) fn release_if_held(&mut self, hold: Id, cx: &mut Context) -> Option<u64> {
         let slot = self.counters.holds.slot(&hold)?;
         let expires_ms = self.counters.holds.get(slot)?.expires_ms;
-        cx.timers.clear(expires_ms, Timer::Hold(slot));
+        cx.timers.clear(expires_ms, Timer::Hold(slot.tag()));
         self.end_hold(slot, cx)
     }
 

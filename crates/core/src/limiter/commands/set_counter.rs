@@ -6,8 +6,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
 use super::increment::check_concrete;
-use crate::limiter::{CounterView, Limiter, Outcome, state::counters::Amounts};
-use crate::{Context, Reply};
+use crate::{
+    Context, Reply,
+    limiter::{Limiter, state::counters::Amounts},
+    types::limit::{CounterView, Outcome},
+};
 
 /// Sets the part of a counter that belongs to no hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -20,8 +23,6 @@ pub struct SetCounter {
     #[serde(rename = "+6 only_begun")]
     pub only_begun: bool,
 }
-
-operation!(Limit: SetCounter -> CounterView, Outcome::Counter(counter) => counter);
 
 impl Limiter {
     pub(in crate::limiter) fn set_counter(&mut self, command: &SetCounter, cx: &mut Context) -> Reply {

@@ -7,8 +7,11 @@ use super::{
     create_override::check_unlimited,
     create_rule::{check_name, check_no_window, check_revision, check_same},
 };
-use crate::limiter::{Error, Limit, Limiter, Outcome, OverrideView, Selector, state::rows::LimitRef};
-use crate::{Context, Reply};
+use crate::{
+    Context, Reply,
+    limiter::{Error, Limiter, Selector, state::rows::LimitRef},
+    types::limit::{Limit, Outcome},
+};
 
 /// Changes an override.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,8 +32,6 @@ pub struct UpdateOverride {
     #[serde(rename = "+6 guarantee")]
     pub guarantee: Option<u64>,
 }
-
-operation!(Limit: UpdateOverride -> OverrideView, Outcome::Override(override_) => override_);
 
 impl Limiter {
     pub(in crate::limiter) fn update_override(&mut self, command: UpdateOverride, cx: &mut Context) -> Reply {

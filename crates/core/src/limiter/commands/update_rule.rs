@@ -4,12 +4,15 @@ use serde::{Deserialize, Serialize};
 use willow_model::{KeyValues, Revision};
 
 use super::create_rule::{check_name, check_revision, check_same, check_window};
-use crate::limiter::{
-    Limit, Limiter, Outcome, RuleMode, RuleView, Selector,
-    admission::waiting_items::check_rule,
-    state::{calendar::Zone, rows::LimitRef},
+use crate::{
+    Context, Reply,
+    limiter::{
+        Limiter, RuleMode, Selector,
+        admission::waiting_items::check_rule,
+        state::{calendar::Zone, rows::LimitRef},
+    },
+    types::limit::{Limit, Outcome},
 };
-use crate::{Context, Reply};
 
 /// Changes a rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,8 +34,6 @@ pub struct UpdateRule {
     #[serde(rename = "+6 zone")]
     pub zone: Option<Box<Zone>>,
 }
-
-operation!(Limit: UpdateRule -> RuleView, Outcome::Rule(rule) => rule);
 
 impl Limiter {
     pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {

@@ -1,14 +1,16 @@
 //! Limits that have no room for somebody: which ones, and how many callers wait for each.
 
-use crate::limiter::{
-    BucketId, BucketView, Claim, Limiter,
-    admission::fairness::NEWCOMER,
-    state::{
-        bucket::{Line, pairs, values_of},
-        rows::{BucketKey, LimitRef, WaiterKind},
+use crate::{
+    limiter::{
+        BlockedItems, BucketId, BucketView, Claim, Limiter,
+        admission::fairness::NEWCOMER,
+        state::{
+            bucket::{Line, pairs, values_of},
+            rows::{BucketKey, LimitRef, WaiterKind},
+        },
     },
+    paging::scanned_rows::ScannedRow,
 };
-use crate::{paging::scanned_rows::ScannedRow, queue::Queues};
 
 /// Callers of one line that are looked at. Some of them may be channels, which the queue counts.
 const CALLERS_LOOKED_AT: usize = 1000;
@@ -71,7 +73,12 @@ impl Limiter {
     }
 
     /// What people see of a bucket. `None` if its limit is gone.
-    pub(crate) fn describe_bucket(&self, bucket: &BucketOfLimit, queues: &Queues, now_ms: u64) -> Option<BucketView> {
+    pub(crate) fn describe_bucket(
+        &self,
+        bucket: &BucketOfLimit,
+        queues: &dyn BlockedItems,
+        now_ms: u64,
+    ) -> Option<BucketView> {
         self.rule_set.stage(bucket.limit)?;
         Some(self.bucket_row_of(bucket.limit, &bucket.values, queues, now_ms).view())
     }

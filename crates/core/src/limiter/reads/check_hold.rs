@@ -5,8 +5,8 @@ use willow_model::Id;
 use willow_query::Filter;
 
 use crate::{
-    Space,
-    read::{Answer, Answered, Lookup, Step},
+    answer::{Answer, Answered, Lookup, Step},
+    limiter::Limiter,
 };
 
 /// Asks whether the counter of a hold matches a condition. So somebody who has lost the right to a counter cannot renew the hold.
@@ -20,11 +20,12 @@ pub struct CheckHold {
 }
 
 impl Answer for CheckHold {
+    type Input<'a> = &'a Limiter;
     type Reply = bool;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<bool> {
-        let counters = &space.limiter.counters;
+    fn answer(&self, (): &mut (), limiter: &Limiter, _: Lookup<'_>) -> Answered<bool> {
+        let counters = &limiter.counters;
         let hold = counters.holds.slot(&self.hold).and_then(|slot| counters.holds.get(slot));
         let counter = hold.and_then(|hold| counters.rows.get(hold.counter));
         let matches = counter.is_none_or(|counter| self.condition.matches(&|key: &str| counter.key_values.get(key)));

@@ -5,46 +5,38 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision, ValueRef};
 
-use super::gather::Gathered;
-use crate::limiter::{
-    Blocking, CreateRule, Error, Limit, Limiter, Retry, RuleMode,
-    admission::{
-        AppliedLimit, Target,
-        denial::{DetailBudget, clamp, number},
-        waiting_items::{check_rule, is_for_waiting},
-    },
-    commands::create_rule::check_window,
-    rules::rule_set::Terms,
-    state::rows::{LimitRef, Rule},
-};
+use super::gather::{EXPLAINED_RULES, ExplainLimits, Gathered};
 use crate::{
-    LogVersion, Space,
-    read::{Answer, Answered, Lookup, Step},
+    LogVersion,
+    answer::{Answer, Answered, Lookup, Step},
+    limiter::{
+        CreateRule, Error, Limiter, RuleMode,
+        admission::{
+            denial::{DetailBudget, clamp, number},
+            waiting_items::check_rule,
+        },
+        commands::create_rule::check_window,
+        rules::rule_set::Terms,
+        state::{
+            rows::{LimitRef, Rule, is_for_waiting},
+            target::{AppliedLimit, Target},
+        },
+    },
     table::Slot,
+    types::limit::{Blocking, Limit, Retry},
 };
-
-/// Asks whether an increment would be allowed, and why.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ExplainLimits {
-    /// The key values of the counter.
-    pub key_values: KeyValues,
-    /// The amount of the increment.
-    pub amount: u64,
-    /// Unsaved rules. If one has the name of a stored rule, it replaces that one. It gets the overrides of the stored
-    /// rule if their key values are the same, and its window unless it has one.
-    pub rules: Vec<CreateRule>,
-}
 
 impl Answer for ExplainLimits {
+    type Input<'a> = &'a Limiter;
     type Reply = Explanation;
     type Progress = Gathered;
 
     /// Refuses the request if an unsaved rule could not be saved because of its window. Also if no limit denies the increment but
     /// the counter would exceed 64 bits.
-    fn answer(&self, gathered: &mut Gathered, space: &Space, lookup: Lookup<'_>) -> Answered<Explanation> {
-        self.rules.iter().try_for_each(|rule| space.limiter.check_unsaved(rule))?;
-        if space.limiter.gather(self, gathered, lookup.rows) {
-            Ok(Step::Done(space.limiter.explain(self, gathered, lookup)?))
+    fn answer(&self, gathered: &mut Gathered, limiter: &Limiter, lookup: Lookup<'_>) -> Answered<Explanation> {
+        self.rules.iter().try_for_each(|rule| limiter.check_unsaved(rule))?;
+        if limiter.gather(self, gathered, lookup.rows) {
+            Ok(Step::Done(limiter.explain(self, gathered, lookup)?))
         } else {
             Ok(Step::Continue)
         }
@@ -65,9 +57,6 @@ pub struct Explanation {
     /// All limits that deny the increment, as the increment itself would list them.
     pub denied_by: Vec<Blocking>,
 }
-
-/// Rules listed in one explanation.
-pub const EXPLAINED_RULES: usize = 1000;
 
 /// Why one rule does or does not apply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

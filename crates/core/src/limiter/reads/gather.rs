@@ -1,14 +1,19 @@
 //! Gathers the data for an explanation in steps, so that the read never blocks the machine for long.
 
-use willow_model::{Id, Key, ValueRef, reserved};
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key, KeyValues, ValueRef, reserved};
 use willow_query::{Direction, Filter, Missing, Op, OrderBy, Position, Query, eval::pattern_matches};
 
-use crate::limiter::{
-    CreateRule, EXPLAINED_RULES, ExplainLimits, Limiter, Selector,
-    admission::{denial::bucket_of, waiting_items::is_for_waiting},
-    state::rows::Rule,
+use crate::{
+    limiter::{
+        CreateRule, Limiter, Selector,
+        state::{
+            bucket::bucket_of,
+            rows::{Rule, is_for_waiting},
+        },
+    },
+    table::Slot,
 };
-use crate::table::Slot;
 
 /// The data for an explanation so far. It contains no references to the machine.
 #[derive(Clone, Debug, Default)]
@@ -103,3 +108,18 @@ impl Limiter {
         gathered.is_listed = gathered.next_rule.is_none() || gathered.rules.len() >= EXPLAINED_RULES;
     }
 }
+
+/// Asks whether an increment would be allowed, and why.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExplainLimits {
+    /// The key values of the counter.
+    pub key_values: KeyValues,
+    /// The amount of the increment.
+    pub amount: u64,
+    /// Unsaved rules. If one has the name of a stored rule, it replaces that one. It gets the overrides of the stored
+    /// rule if their key values are the same, and its window unless it has one.
+    pub rules: Vec<CreateRule>,
+}
+
+/// Rules listed in one explanation.
+pub const EXPLAINED_RULES: usize = 1000;

@@ -3,19 +3,20 @@
 use willow_model::{Id, KeyValues};
 
 use super::users::User;
-use crate::limiter::{
-    Claim, Limiter,
-    admission::{AppliedLimit, Target, fairness::NEWCOMER},
-    state::{
-        bucket::Bucket,
-        rows::{Counter, LimitRef, WaiterKind},
-    },
-};
 use crate::{
     WaiterId,
-    chain::{Awaited, Need, Party, PartyKind, Resource},
+    limiter::{
+        Claim, Limiter,
+        admission::fairness::NEWCOMER,
+        state::{
+            bucket::Bucket,
+            rows::{Counter, LimitRef, WaiterKind},
+            target::{AppliedLimit, Target},
+        },
+    },
     limits,
     table::Slot,
+    types::chain::{Awaited, Need, Party, PartyKind},
 };
 
 /// Stands for a bucket as long as nothing changes.
@@ -36,23 +37,23 @@ pub(crate) struct LimitNeed {
 impl Limiter {
     /// The limits that have no room for a waiter. There are none if it is not a waiter of the Limiter. Also returns how many
     /// limits apply to it.
-    pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> (Vec<Need>, usize) {
+    pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> (Vec<Need<LimitNeed>>, usize) {
         let Some(row) = self.waiters.by_key(&waiter) else { return (Vec::new(), 0) };
         let target = self.target(&row.key_values, now_ms);
         (self.needs(&target, row.amount, waiter), target.limits.len())
     }
 
     /// The limits that have no room for a claim.
-    pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> Vec<Need> {
+    pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> Vec<Need<LimitNeed>> {
         self.needs(&self.target(&claim.counter, now_ms), claim.weight, claim.waiter.unwrap_or(NEWCOMER))
     }
 
-    fn needs(&self, target: &Target, amount: u64, age: WaiterId) -> Vec<Need> {
+    fn needs(&self, target: &Target, amount: u64, age: WaiterId) -> Vec<Need<LimitNeed>> {
         let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, amount, age));
         blocking.map(|applied| self.need(*applied, &target.key_values, amount, age)).collect()
     }
 
-    fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need {
+    fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need<LimitNeed> {
         let (limit, used) = (applied.limit, self.used(applied));
         let terms = self.rule_set.terms(limit);
         // Under a window, time makes room. Under shares, borrowers must give it back, and the line has another order.
@@ -69,9 +70,9 @@ impl Limiter {
             used: u64::try_from(used).unwrap_or(u64::MAX),
         };
         Need {
-            resource: Resource::Limit(need),
+            resource: need,
             others_may_keep: others_may_keep.map(u128::from),
-            has_room: terms.fits(used, amount),
+            has_capacity: terms.fits(used, amount),
             first_in_line: None,
         }
     }
@@ -106,7 +107,8 @@ impl Limiter {
     pub(crate) fn users_in_the_way(&self, need: &LimitNeed, holds: usize) -> Vec<User> {
         let has_window = self.rule_set.terms(need.limit).limit.per_ms().is_some();
         let bucket = need.number.map(|number| Slot::at(number.0)).filter(|_| !has_window);
-        let users = |bucket| self.users_in(bucket, &self.values_of_need(need), 0, limits::CIRCLE_ROWS / 8, holds).found;
+        let users =
+            |bucket| self.users_in(bucket, &self.values_of_need(need), 0, limits::DEADLOCK_ROWS / 8, holds).found;
         bucket.map(users).unwrap_or_default()
     }
 

@@ -6,25 +6,25 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Kind, Origin, ValueRef, fields, reserved};
 use willow_query::{Direction, Filter, Missing, OrderBy, Query};
 
-use crate::limiter::{
-    Limit, Limiter, RuleMode,
-    admission::denial::clamp,
-    rules::rule_set::Terms,
-    state::{
-        bucket::{Bucket, pairs, split_values, values_of},
-        rows::{BucketStarts, LimitRef},
-        stage::CounterVersion,
-    },
-};
 use crate::{
-    Space, limits,
+    answer::{Answer, Answered, Lookup},
+    limiter::{
+        BucketId, Limiter, RuleMode,
+        admission::denial::clamp,
+        rules::rule_set::Terms,
+        state::{
+            bucket::{Bucket, pairs, split_values, values_of},
+            rows::{BucketStarts, LimitRef},
+            stage::CounterVersion,
+        },
+    },
+    limits,
     paging::{
-        indexed::{Listing, PageRead, Shown},
+        Listing, PageRead, Shown,
         scanned_rows::{ScannedRow, ScannedRows},
     },
-    queue::Queues,
-    read::{Answer, Answered, Lookup},
     table::Slot,
+    types::limit::Limit,
 };
 
 /// Reads a page of the buckets that count something, or that somebody waits for. Without another order, the fullest come first.
@@ -73,7 +73,7 @@ impl Shown for BucketView {
 /// A bucket, or one that would exist if it had a counter.
 pub(in crate::limiter) struct BucketRow<'a> {
     limiter: &'a Limiter,
-    queues: &'a Queues,
+    queues: &'a dyn BlockedItems,
     limit: LimitRef,
     terms: Terms,
     values: Cow<'a, [u8]>,
@@ -81,12 +81,23 @@ pub(in crate::limiter) struct BucketRow<'a> {
     waiting: u64,
 }
 
+/// What a list of buckets needs to know of the queues, which are built on the Limiter.
+pub trait BlockedItems {
+    /// The number of items that wait for capacity in this bucket.
+    fn items_blocked_by(&self, bucket: BucketId) -> u64;
+}
+
 impl Answer for QueryBuckets {
+    type Input<'a> = (&'a Limiter, &'a dyn BlockedItems);
     type Reply = Listing<BucketView>;
     type Progress = PageRead<BucketView>;
 
-    fn answer(&self, page: &mut PageRead<BucketView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let (limiter, queues) = (&space.limiter, &space.queues);
+    fn answer(
+        &self,
+        page: &mut PageRead<BucketView>,
+        (limiter, queues): Self::Input<'_>,
+        lookup: Lookup<'_>,
+    ) -> Answered<Self::Reply> {
         let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
         let query = if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(fullest_first(&self.query)) };
         let is_shown = |row: &BucketRow<'_>| {
@@ -114,7 +125,7 @@ impl Limiter {
     fn bucket_rows<'a>(
         &'a self,
         number: usize,
-        queues: &'a Queues,
+        queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> impl Iterator<Item = BucketRow<'a>> {
         let (bucket, begun) = if number.is_multiple_of(2) {
@@ -139,7 +150,12 @@ impl Limiter {
         }
     }
 
-    fn bucket_row<'a>(&'a self, slot: Slot<Bucket>, queues: &'a Queues, now_ms: u64) -> Option<BucketRow<'a>> {
+    fn bucket_row<'a>(
+        &'a self,
+        slot: Slot<Bucket>,
+        queues: &'a dyn BlockedItems,
+        now_ms: u64,
+    ) -> Option<BucketRow<'a>> {
         let bucket = self.buckets.at(slot).filter(|bucket| self.rule_set.is_in_force(bucket.limit))?;
         Some(BucketRow {
             limiter: self,
@@ -157,7 +173,7 @@ impl Limiter {
         &'a self,
         limit: LimitRef,
         values: &'a [u8],
-        queues: &'a Queues,
+        queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> BucketRow<'a> {
         let slot = self.buckets.find(limit, values);
@@ -176,7 +192,7 @@ impl Limiter {
     fn rows_without_bucket<'a>(
         &'a self,
         slot: Slot<BucketStarts>,
-        queues: &'a Queues,
+        queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> Vec<BucketRow<'a>> {
         let Some(row) = self.starts.get(slot) else { return Vec::new() };
@@ -226,7 +242,7 @@ impl BucketRow<'_> {
         let line = slot.and_then(|slot| self.limiter.buckets.get(slot).line.as_deref());
         let callers = line.map_or(0, |line| self.limiter.callers_in(line).0);
         let id = self.limiter.derive_bucket_id(self.limit, &self.values);
-        callers + self.queues.blocked_by(id).map(|(_, items)| items).sum::<u64>()
+        callers + self.queues.items_blocked_by(id)
     }
 }
 

@@ -6,14 +6,16 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Kind, ValueRef, fields};
 use willow_query::Query;
 
-use crate::limiter::state::rows::{Counter, Hold};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup},
+    limiter::{
+        Limiter,
+        state::rows::{Counter, Hold},
+    },
     paging::{
-        indexed::{Listing, PageRead, Shown},
+        Listing, PageRead, Shown,
         scanned_rows::{ScannedRow, ScannedRows},
     },
-    read::{Answer, Answered, Lookup},
     table::Slot,
 };
 
@@ -55,11 +57,12 @@ struct HoldRow<'a> {
 }
 
 impl Answer for QueryHolds {
+    type Input<'a> = &'a Limiter;
     type Reply = Listing<ListedHold>;
     type Progress = PageRead<ListedHold>;
 
-    fn answer(&self, page: &mut PageRead<ListedHold>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let counters = &space.limiter.counters;
+    fn answer(&self, page: &mut PageRead<ListedHold>, limiter: &Limiter, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let counters = &limiter.counters;
         let row = |number, now_ms| {
             let hold = counters.holds.get(Slot::at(number))?;
             Some(HoldRow { hold, counter: counters.row(hold.counter), now_ms })

@@ -1,7 +1,9 @@
 //! Rules and overrides as the journal of the space shows them.
 
-use crate::journal::{Found, Settings, Thing};
-use crate::limiter::{Limiter, Selector};
+use crate::{
+    limiter::{Limiter, Selector},
+    types::journal::{Found, Settings, Thing},
+};
 
 impl Limiter {
     /// A rule that is not being deleted.

@@ -2,111 +2,23 @@
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Revision, ValueRef, encoding::ENCODED_ANY};
+use willow_model::{Id, KeyValues, ValueRef, encoding::ENCODED_ANY};
 use willow_query::Query;
 
-use crate::limiter::{
-    Error, Limit, Limiter, RuleMode, Selector,
-    state::rows::{LimitRef, Override, Rule},
-};
 use crate::{
-    Space,
-    paging::{
-        indexed::{Indexed, Listing, PageRead, scope},
-        with_fields::WithFields,
+    answer::{Answer, Answered, Lookup, Step},
+    limiter::{
+        Error, Limiter, Selector,
+        rules::change::SIBLINGS,
+        state::rows::{LimitRef, Override, Rule},
     },
-    read::{Answer, Answered, Lookup, Step, all_spaces::Collection},
+    paging::{Listing, PageRead, Shown, indexed::Indexed, scope, with_fields::WithFields},
     table::Slot,
+    types::limit::{CounterView, OverrideView, RuleView},
 };
-
-/// A rule.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RuleView {
-    /// Its id.
-    pub id: Id,
-    /// Its name.
-    pub name: Box<str>,
-    /// The key values to which it applies.
-    pub key_values: KeyValues,
-    /// The limit for each bucket.
-    pub limit: Limit,
-    /// Whether the rule denies requests.
-    pub mode: RuleMode,
-    /// Whether the rule is in force.
-    pub state: State,
-    /// Revision of its last change.
-    pub revision: Revision,
-    /// How many overrides it has.
-    pub overrides: u32,
-    /// Number of buckets that count something.
-    pub buckets: u32,
-    /// Number of requests that this shadow rule would have denied.
-    pub shadow_denials: u64,
-    /// The time zone of its window of the calendar. `None` is UTC.
-    #[serde(rename = "+6 time_zone")]
-    pub time_zone: Option<Box<str>>,
-}
-
-/// An override.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct OverrideView {
-    /// Its id.
-    pub id: Id,
-    /// The id of the rule.
-    pub rule: Id,
-    /// Its name.
-    pub name: Box<str>,
-    /// The key values to which it applies.
-    pub key_values: KeyValues,
-    /// The limit for each bucket, with the window of the rule.
-    pub limit: Limit,
-    /// Whether the override is in force.
-    pub state: State,
-    /// Revision of its last change.
-    pub revision: Revision,
-    /// When it was created: other overrides of the rule that may match the same counters. All of them apply. At most
-    /// 100.
-    pub overlaps: Vec<Box<str>>,
-    /// What it guarantees, if it is a share.
-    #[serde(rename = "+6 guarantee")]
-    pub guarantee: Option<u64>,
-    /// What is used of a share now, also beyond its guarantee. `None` if it has several buckets.
-    #[serde(rename = "+6 used")]
-    pub used: Option<u64>,
-}
-
-/// The state of a rule or an override.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum State {
-    /// Existing counters are being counted. It does not limit anything yet.
-    Counting,
-    /// It is in force.
-    Active,
-    /// It is being deleted. A rule no longer limits anything. An override does, until its counters are counted under
-    /// the rule again.
-    Deleting,
-}
-
-/// A counter.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct CounterView {
-    /// Its id.
-    pub id: Id,
-    /// The key values.
-    pub key_values: KeyValues,
-    /// The total amount, with that of holds and items in flight.
-    pub amount: u64,
-    /// The amount of holds and items in flight.
-    pub held: u64,
-    /// Revision of its last change.
-    pub revision: Revision,
-}
 
 /// Most overlapping overrides that are named.
 const OVERLAPS: usize = 100;
-/// Overrides of the same rule that are read to find overlapping ones.
-pub(in crate::limiter) const SIBLINGS: usize = 1000;
-
 impl Limiter {
     pub(in crate::limiter) fn rule_view(&self, slot: Slot<Rule>) -> RuleView {
         let rule = self.rule_set.rule(slot);
@@ -177,11 +89,11 @@ pub struct GetRule {
 }
 
 impl Answer for GetRule {
+    type Input<'a> = &'a Limiter;
     type Reply = RuleView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<RuleView> {
-        let limiter = &space.limiter;
+    fn answer(&self, (): &mut (), limiter: &Limiter, _: Lookup<'_>) -> Answered<RuleView> {
         let slot = limiter.rule_set.find_rule(&self.rule).ok_or(Error::NoSuchRule)?;
         Ok(Step::Done(limiter.rule_view(slot)))
     }
@@ -195,30 +107,12 @@ pub struct QueryRules {
 }
 
 impl Answer for QueryRules {
+    type Input<'a> = &'a Limiter;
     type Reply = Listing<RuleView>;
     type Progress = PageRead<RuleView>;
 
-    fn answer(&self, page: &mut PageRead<RuleView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        page.step(&self.query, &Self::of(space, lookup.now_ms), lookup)
-    }
-}
-
-impl Collection for QueryRules {
-    const NAME: &'static [u8] = b"rules";
-    type View = RuleView;
-
-    fn new(query: Query) -> Self {
-        Self { query }
-    }
-
-    fn query(&self) -> &Query {
-        &self.query
-    }
-
-    fn of(space: &Space, _: u64) -> Indexed<'_, impl Fn(u32) -> RuleView> {
-        let limiter = &space.limiter;
-        let (index, view) = (&limiter.rule_set.rule_index, |doc| limiter.rule_view(Slot::of_doc(doc)));
-        Indexed { scope: Self::NAME, index, within: None, view }
+    fn answer(&self, page: &mut PageRead<RuleView>, limiter: &Limiter, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        page.step(&self.query, &limiter.rule_collection(), lookup)
     }
 }
 
@@ -232,11 +126,11 @@ pub struct GetOverride {
 }
 
 impl Answer for GetOverride {
+    type Input<'a> = &'a Limiter;
     type Reply = OverrideView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<OverrideView> {
-        let limiter = &space.limiter;
+    fn answer(&self, (): &mut (), limiter: &Limiter, lookup: Lookup<'_>) -> Answered<OverrideView> {
         let rule = limiter.rule_set.find_rule(&self.rule).ok_or(Error::NoSuchRule)?;
         let slot = limiter.rule_set.find_override(rule, &self.override_).ok_or(Error::NoSuchOverride)?;
         let overlaps = limiter.overlaps(slot, SIBLINGS);
@@ -255,11 +149,16 @@ pub struct QueryOverrides {
 }
 
 impl Answer for QueryOverrides {
+    type Input<'a> = &'a Limiter;
     type Reply = Listing<OverrideView>;
     type Progress = PageRead<OverrideView>;
 
-    fn answer(&self, page: &mut PageRead<OverrideView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let limiter = &space.limiter;
+    fn answer(
+        &self,
+        page: &mut PageRead<OverrideView>,
+        limiter: &Limiter,
+        lookup: Lookup<'_>,
+    ) -> Answered<Self::Reply> {
         let rule = limiter.rule_set.find_rule(&self.rule).ok_or(Error::NoSuchRule)?;
         let none = RoaringBitmap::new();
         let overrides = Indexed {
@@ -283,11 +182,11 @@ pub struct GetCounter {
 }
 
 impl Answer for GetCounter {
+    type Input<'a> = &'a Limiter;
     type Reply = CounterView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<CounterView> {
-        let limiter = &space.limiter;
+    fn answer(&self, (): &mut (), limiter: &Limiter, _: Lookup<'_>) -> Answered<CounterView> {
         let slot = limiter.counters.rows.slot(&self.counter).ok_or(Error::NoSuchCounter)?;
         Ok(Step::Done(limiter.counter_view(slot)))
     }
@@ -301,31 +200,13 @@ pub struct QueryCounters {
 }
 
 impl Answer for QueryCounters {
+    type Input<'a> = &'a Limiter;
     type Reply = Listing<CounterView>;
     type Progress = PageRead<CounterView>;
 
-    fn answer(&self, page: &mut PageRead<CounterView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let field = |doc, field: &str, _| space.limiter.field_of_counter(doc, field);
-        page.step(&self.query, &WithFields::new(Self::of(space, lookup.now_ms), field, |_| 0), lookup)
-    }
-}
-
-impl Collection for QueryCounters {
-    const NAME: &'static [u8] = b"counters";
-    type View = CounterView;
-
-    fn new(query: Query) -> Self {
-        Self { query }
-    }
-
-    fn query(&self) -> &Query {
-        &self.query
-    }
-
-    fn of(space: &Space, _: u64) -> Indexed<'_, impl Fn(u32) -> CounterView> {
-        let limiter = &space.limiter;
-        let (index, view) = (&limiter.counters.index, |doc| limiter.counter_view(Slot::of_doc(doc)));
-        Indexed { scope: Self::NAME, index, within: None, view }
+    fn answer(&self, page: &mut PageRead<CounterView>, limiter: &Limiter, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let field = |doc, field: &str, _| limiter.field_of_counter(doc, field);
+        page.step(&self.query, &WithFields::new(limiter.counter_collection(), field, |_| 0), lookup)
     }
 }
 
@@ -334,4 +215,48 @@ fn may_meet(a: &KeyValues, b: &KeyValues) -> bool {
     a.encoded_pairs().all(|(key, value)| {
         b.get_encoded(key).is_none_or(|other| other == value || value == ENCODED_ANY || other == ENCODED_ANY)
     })
+}
+
+impl Shown for RuleView {
+    fn bytes(&self) -> usize {
+        self.key_values.as_bytes().len()
+    }
+}
+
+impl Shown for OverrideView {
+    fn bytes(&self) -> usize {
+        self.key_values.as_bytes().len()
+    }
+}
+
+impl Shown for CounterView {
+    fn bytes(&self) -> usize {
+        self.key_values.as_bytes().len()
+    }
+}
+
+impl QueryRules {
+    /// Page tokens and cursors belong to this name.
+    pub(crate) const SCOPE: &[u8] = b"rules";
+}
+
+impl Limiter {
+    /// The rules, as a source of pages.
+    pub(crate) fn rule_collection(&self) -> Indexed<'_, impl Fn(u32) -> RuleView> {
+        let (index, view) = (&self.rule_set.rule_index, |doc| self.rule_view(Slot::of_doc(doc)));
+        Indexed { scope: QueryRules::SCOPE, index, within: None, view }
+    }
+}
+
+impl QueryCounters {
+    /// Page tokens and cursors belong to this name.
+    pub(crate) const SCOPE: &[u8] = b"counters";
+}
+
+impl Limiter {
+    /// The counters, as a source of pages.
+    pub(crate) fn counter_collection(&self) -> Indexed<'_, impl Fn(u32) -> CounterView> {
+        let (index, view) = (&self.counters.index, |doc| self.counter_view(Slot::of_doc(doc)));
+        Indexed { scope: QueryCounters::SCOPE, index, within: None, view }
+    }
 }

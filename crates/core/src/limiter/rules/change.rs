@@ -5,13 +5,16 @@
 
 use roaring::RoaringBitmap;
 
-use crate::limiter::state::stage::{CounterScan, Stage};
-use crate::limiter::{
-    Error, Limiter, Outcome,
-    reads::views::SIBLINGS,
-    state::rows::{LimitRef, Override, Rule},
+use crate::{
+    Context, Refusal, Reply, WaiterId,
+    context::jobs::Job,
+    limiter::{
+        Error, Limiter,
+        state::rows::{CounterScan, LimitRef, Override, Rule, Stage},
+    },
+    table::Slot,
+    types::limit::Outcome,
 };
-use crate::{Context, Refusal, Reply, WaiterId, context::jobs::Job, table::Slot};
 
 /// What it costs to move a counter into other buckets, in rows.
 const COST_OF_COUNTER: usize = 8;
@@ -49,9 +52,9 @@ impl Limiter {
         let (job, is_open) = match limit {
             LimitRef::Rule(slot) => {
                 let has_recheck = self.rule_set.rules.get(slot).is_some_and(|rule| rule.recheck.is_some());
-                (Job::Rule(slot), is_changing || has_recheck || self.item_scans.slot(&slot).is_some())
+                (Job::Rule(slot.tag()), is_changing || has_recheck || self.item_scans.slot(&slot).is_some())
             }
-            LimitRef::Override(slot) => (Job::Override(slot), is_changing),
+            LimitRef::Override(slot) => (Job::Override(slot.tag()), is_changing),
         };
         if is_open {
             cx.jobs.add(job);
@@ -151,7 +154,7 @@ impl Limiter {
                     cx.work.spend(COST_OF_OVERRIDE);
                     self.answer_caller(LimitRef::Override(child), Err(Error::NoSuchRule.into()), cx);
                     self.rule_set.remove_override(child);
-                    cx.jobs.remove(Job::Override(child));
+                    cx.jobs.remove(Job::Override(child.tag()));
                 }
                 self.answer_caller(limit, Ok(Outcome::Deleted.into()), cx);
                 self.rule_set.remove_rule(slot);
@@ -222,3 +225,6 @@ impl Limiter {
         }
     }
 }
+
+/// Overrides of the same rule that are read to find overlapping ones.
+pub(in crate::limiter) const SIBLINGS: usize = 1000;

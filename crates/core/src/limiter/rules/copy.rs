@@ -8,14 +8,15 @@ use std::collections::BTreeMap;
 
 use willow_model::{KeyValues, ValueRef, reserved};
 
-use crate::limiter::state::stage::Stage;
-use crate::limiter::{
-    Limiter, State,
-    admission::waiting_items::ItemScan,
-    state::rows::{BucketStarts, Counter, Hold, Override, Rule, RuleWindow},
-    tables,
+use crate::{
+    limiter::{
+        Limiter,
+        state::rows::{BucketStarts, Counter, Hold, ItemScan, Override, Rule, RuleWindow, Stage},
+        tables,
+    },
+    table::{self, EncodedRow, Slot},
+    types::limit::State,
 };
-use crate::table::{self, EncodedRow, Slot};
 
 /// Copies rules that can count the items of one queue, their overrides, and the counters of its items in flight.
 #[derive(Debug)]

@@ -89,7 +89,7 @@ impl Limiter {
         let Some(id) = of.line.as_ref().and_then(|line| line.bucket_id) else { return };
         if self.rule_set.is_in_force(of.limit) && self.derive_bucket_id(of.limit, &of.values) == id {
             self.notify_watchers(bucket);
-            self.await_room_if_needed(bucket, cx);
+            self.await_capacity_if_needed(bucket, cx);
         } else {
             self.end_watches(bucket);
         }

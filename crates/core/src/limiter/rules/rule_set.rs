@@ -10,21 +10,23 @@ use willow_model::{
 };
 use willow_query::{Index, Options, PatternTrie};
 
-use super::shapes::{Shapes, shape_of, shape_of_override};
-use crate::limiter::state::stage::{CounterScan, CounterVersion, Stage};
-use crate::limiter::{
-    Error, Limit, RuleMode, Selector, State,
-    admission::waiting_items::is_for_waiting,
-    commands::create_rule::number_of,
-    state::{
-        calendar::{Zone, period_at},
-        rows::{Counter, LimitRef, Override, Rule, RuleWindow},
-        starts::Window,
-    },
+use super::{
+    ids::number_of,
+    shapes::{Shapes, shape_of, shape_of_override},
 };
 use crate::{
     Context, WaiterId,
+    limiter::{
+        Error, RuleMode, Selector,
+        state::{
+            calendar::{Zone, period_at},
+            rows::{Counter, CounterScan, LimitRef, Override, Rule, RuleWindow, Stage, is_for_waiting},
+            stage::CounterVersion,
+            starts::Window,
+        },
+    },
     table::{Slot, Table},
+    types::limit::{Limit, State},
 };
 
 /// Stored rules and overrides, with all that finds them.

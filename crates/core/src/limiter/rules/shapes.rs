@@ -8,8 +8,11 @@ use std::collections::BTreeMap;
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
-use crate::limiter::{Error, commands::create_rule::number_of, state::rows::Rule};
-use crate::limits;
+use super::ids::number_of;
+use crate::{
+    limiter::{Error, state::rows::Rule},
+    limits,
+};
 
 /// The shapes in use, with the number of patterns that have each.
 #[derive(Debug, Default)]

@@ -3,23 +3,19 @@
 //! Buckets are derived from the counters and the waiters; only [`super::rows::LineRow`] is stored. A bucket exists
 //! while it counts something, while somebody waits in its line, or while the queue watches it.
 
-use std::{
-    borrow::Cow,
-    collections::BTreeMap,
-    hash::{BuildHasher, Hasher},
-    ops::Bound,
-};
+use std::{borrow::Cow, collections::BTreeMap, ops::Bound};
 
 use foldhash::quality::FixedState;
-use willow_model::KeyValues;
+use willow_model::{KeyValues, Origin};
 use willow_query::NumbersByHash;
 
 use super::rows::{BucketKey, LimitRef, LineRow, Rule, Waiter};
-use crate::limiter::BucketId;
 use crate::{
     WaiterId,
+    limiter::BucketId,
     table::{Slot, chunked::ChunkedVec},
 };
+use std::hash::{BuildHasher as _, Hasher as _};
 
 impl LimitRef {
     /// 0 for a rule, 1 for an override; and the index of its slot.
@@ -319,4 +315,10 @@ pub(in crate::limiter) fn values_around(rule: &KeyValues, values: &[u8], share: 
 /// Whether a bucket shows all these values, because none of them is long.
 pub(in crate::limiter) fn shows(key_values: &KeyValues) -> bool {
     key_values.byte_pairs().all(|(_, value)| value.len() <= VALUE_BYTES_MAX)
+}
+
+/// `key_values` reduced to the keys of a pattern that matches them.
+pub(in crate::limiter) fn bucket_of(pattern: &KeyValues, key_values: &KeyValues) -> KeyValues {
+    let pairs = pattern.iter().filter_map(|(key, _)| Some((key, key_values.get(key)?.to_value())));
+    KeyValues::collect(Origin::Willow, pairs).unwrap_or_else(|_| pattern.clone())
 }

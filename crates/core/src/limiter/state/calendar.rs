@@ -9,12 +9,14 @@ use jiff::{
     civil::{Date, date},
 };
 use serde::{Deserialize, Serialize};
+
+use crate::{
+    limiter::Error,
+    types::limit::{DAY_MS, HOUR_MS},
+};
+
 pub use willow_model::words::CalendarPeriod;
 
-use crate::limiter::Error;
-
-const HOUR_MS: i64 = 3_600_000;
-const DAY_MS: i64 = 24 * HOUR_MS;
 /// 1 January 9999, in days since the Unix epoch.
 const LAST_DAY: i64 = 2_932_532;
 /// Offsets of one zone. Most zones have two in a year.
@@ -61,17 +63,6 @@ impl Zone {
     }
 }
 
-/// The longest that the period takes, in ms, without a change of the clocks.
-pub(in crate::limiter) const fn length_ms(period: CalendarPeriod) -> u64 {
-    let days = match period {
-        CalendarPeriod::Hour => return HOUR_MS.unsigned_abs(),
-        CalendarPeriod::Day => 1,
-        CalendarPeriod::Week => 7,
-        CalendarPeriod::Month => 31,
-    };
-    days * DAY_MS.unsigned_abs()
-}
-
 /// The hour, day, week or month in which this time is.
 pub(in crate::limiter) fn period_at(period: CalendarPeriod, zone: &Zone, at_ms: u64) -> Range<u64> {
     let local_ms = i64::try_from(at_ms).unwrap_or(i64::MAX / 2).saturating_add(zone.offset_ms(at_ms));
@@ -95,6 +86,7 @@ pub(in crate::limiter) fn period_at(period: CalendarPeriod, zone: &Zone, at_ms: 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::limit::length_ms;
 
     /// The offsets of Berlin in 2026, and of a zone that skips the midnight of 1 May 2026.
     fn berlin() -> Zone {

@@ -5,18 +5,17 @@ use std::collections::BTreeSet;
 use willow_model::Revision;
 use willow_query::{Index, Options};
 
-use super::stage::CounterVersion;
 use super::{
     bucket::{Bucket, pairs, values_of},
-    rows::{Counter, Hold, LimitRef},
-};
-use crate::limiter::{
-    CounterView, Limiter,
-    admission::{AppliedLimit, Target, waiting_items::is_for_waiting},
+    rows::{Counter, Hold, LimitRef, is_for_waiting},
+    stage::CounterVersion,
+    target::{AppliedLimit, Target},
 };
 use crate::{
     Context,
+    limiter::Limiter,
     table::{Slot, Table, chunked::ChunkedVec},
+    types::limit::CounterView,
 };
 
 /// Stored counters and holds, with all that finds them.

@@ -1,14 +1,17 @@
 //! What the Limiter stores. Everything else it knows is derived from these rows.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Holding, Id, KeyValues, Kind, Revision};
+use willow_model::{Holding, Id, KeyValues, Kind, Revision, reserved};
 
-use super::stage::Stage;
 use super::{calendar::Zone, starts::Starts};
-use crate::limiter::{BucketId, Error, Limit, RuleMode};
 use crate::{
     WaiterId,
-    table::{Row, Slot},
+    limiter::{BucketId, Error, RuleMode},
+    table::{
+        Row, Slot,
+        tag::{self, tagged},
+    },
+    types::limit::Limit,
 };
 
 /// A rule's own limit, or an override's. Limits are checked in this order.
@@ -44,6 +47,8 @@ impl Rule {
         Error::AlreadyExists { existing: self.id, what: format!("the rule {:?}", self.name).into() }
     }
 }
+
+tagged!(Hold: Hold, Waiter: IncrementWaiter, BucketStarts: BucketStarts, LineRow: LimitLine, Rule: Rule, Override: Override, WatchedBucket: WatchedBucket);
 
 impl Row for Rule {
     type Key = Id;
@@ -263,7 +268,7 @@ pub(crate) struct LineRow {
     pub(in crate::limiter) overtook: Vec<WaiterId>,
     /// True if there may be room for the first in line, but the entry had no time left to serve it.
     pub(in crate::limiter) is_unserved: bool,
-    /// How much has to be given back to those who wait, by the share that uses it: see [`crate::limiter::admission::give_back`].
+    /// How much has to be given back to those who wait, by the share that uses it: see [`crate::limiter::admission::preemption`].
     #[serde(rename = "+6 asked")]
     pub(in crate::limiter) asked: Vec<(Option<LimitRef>, u64)>,
     /// When all of this has been given back at the latest.
@@ -292,4 +297,48 @@ impl Row for WatchedBucket {
     fn key(&self) -> BucketId {
         self.id
     }
+}
+
+/// Whether these are the key values of a rule on items that wait, or of a counter of such items.
+pub(in crate::limiter) fn is_for_waiting(key_values: &KeyValues) -> bool {
+    key_values.get_encoded(reserved::QUEUE_WAITING).is_some()
+}
+
+/// How far the queue has counted the items that wait, for a new rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ItemScan {
+    pub(in crate::limiter) rule: Slot<Rule>,
+    /// The next channel to look at.
+    pub(in crate::limiter) next: Slot<tag::Channel>,
+}
+
+impl Row for ItemScan {
+    type Key = Slot<Rule>;
+    fn key(&self) -> Slot<Rule> {
+        self.rule
+    }
+}
+
+/// See the module.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::limiter) enum Stage {
+    /// Counters are added to its buckets.
+    Counting(CounterScan),
+    /// Override only: counters leave the rule's own buckets.
+    TakingOver(CounterScan),
+    /// Nothing changes.
+    Active,
+    /// Override only: the counters that had left the rule's own buckets come back.
+    HandingBack { taken_over: CounterScan, scan: CounterScan },
+    /// The counters that had been added to its buckets leave them.
+    Removing { counted: CounterScan, scan: CounterScan },
+}
+
+/// How far a scan of the counters is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::limiter) struct CounterScan {
+    /// The next counter to look at.
+    pub(in crate::limiter) next: Slot<Counter>,
+    /// Counters that have changed at or after this revision are done, too.
+    pub(in crate::limiter) since: Revision,
 }

@@ -14,35 +14,10 @@
 //! counted ([`Stage::counts`], [`Stage::replaces`]). So a replica that is restored in between has the same buckets. A
 //! counter that changes is counted as if all scans had passed it.
 
-use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use crate::limiter::{State, state::rows::Counter};
-use crate::{Context, table::Slot};
-
-/// See the module.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::limiter) enum Stage {
-    /// Counters are added to its buckets.
-    Counting(CounterScan),
-    /// Override only: counters leave the rule's own buckets.
-    TakingOver(CounterScan),
-    /// Nothing changes.
-    Active,
-    /// Override only: the counters that had left the rule's own buckets come back.
-    HandingBack { taken_over: CounterScan, scan: CounterScan },
-    /// The counters that had been added to its buckets leave them.
-    Removing { counted: CounterScan, scan: CounterScan },
-}
-
-/// How far a scan of the counters is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::limiter) struct CounterScan {
-    /// The next counter to look at.
-    pub(in crate::limiter) next: Slot<Counter>,
-    /// Counters that have changed at or after this revision are done, too.
-    pub(in crate::limiter) since: Revision,
-}
+use super::rows::{CounterScan, Stage};
+use crate::{Context, limiter::state::rows::Counter, table::Slot, types::limit::State};
 
 /// What a scan knows of a counter.
 #[derive(Clone, Copy, Debug)]

@@ -16,12 +16,11 @@
 use willow_model::{Id, KeyValues, Kind, Revision};
 
 use super::{
-    bucket::{Bucket, pairs, shows, values_of},
+    bucket::{Bucket, bucket_of, pairs, shows, values_of},
     rows::{BucketStarts, Counter, LimitRef, Rule},
     starts::{Starts, Window},
 };
-use crate::limiter::{Limit, Limiter, admission::denial::bucket_of};
-use crate::{Context, context::timer::Timer, limits, table::Slot};
+use crate::{Context, context::timer::Timer, limiter::Limiter, limits, table::Slot, types::limit::Limit};
 
 /// Where to find what has begun in a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,7 +110,7 @@ impl Limiter {
             let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(shows);
             let (starts, awaited_by) = (Starts::default(), Vec::new());
             let slot = self.starts.insert(BucketStarts { id, rule, since, key_values, starts, awaited_by, due_ms });
-            cx.timers.set(due_ms, Timer::Starts(slot));
+            cx.timers.set(due_ms, Timer::Starts(slot.tag()));
             slot
         });
         if let Some(row) = self.starts.get_mut(slot) {
@@ -142,14 +141,14 @@ impl Limiter {
                 self.add_start(key, window, (limit, key_values), amount, cx);
             }
             if let Some((slot, due_ms)) = before.and_then(|slot| Some((slot, self.starts.get(slot)?.due_ms))) {
-                cx.timers.clear(due_ms, Timer::Starts(slot));
+                cx.timers.clear(due_ms, Timer::Starts(slot.tag()));
                 self.starts_due(slot, cx);
             }
         }
     }
 
     /// If the bucket has a window: serves its line again when the next start leaves it.
-    pub(in crate::limiter) fn await_room(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+    pub(in crate::limiter) fn await_capacity(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         if self.rule_set.windows.is_empty() {
             return;
         }
@@ -165,18 +164,18 @@ impl Limiter {
             row.awaited_by.push(bucket);
         }
         if next_ms < row.due_ms {
-            cx.timers.clear(row.due_ms, Timer::Starts(slot));
-            cx.timers.set(next_ms, Timer::Starts(slot));
+            cx.timers.clear(row.due_ms, Timer::Starts(slot.tag()));
+            cx.timers.set(next_ms, Timer::Starts(slot.tag()));
             row.due_ms = next_ms;
         }
     }
 
     /// The same, but only if somebody waits in the line of the bucket or watches it.
-    pub(in crate::limiter) fn await_room_if_needed(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
+    pub(in crate::limiter) fn await_capacity_if_needed(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         if self.buckets.get(bucket).line.as_ref().is_some_and(|line| !line.blocked_here.is_empty())
             || self.is_watched(bucket)
         {
-            self.await_room(bucket, cx);
+            self.await_capacity(bucket, cx);
         }
     }
 
@@ -187,7 +186,7 @@ impl Limiter {
         let window = self.rule_set.window(row.rule, cx.now_ms).filter(|(since, _)| *since == row.since);
         if let Some(last_ms) = window.and_then(|(_, window)| row.starts.last_end_ms(window, cx.now_ms)) {
             row.due_ms = forgotten_at_ms(last_ms);
-            cx.timers.set(row.due_ms, Timer::Starts(slot));
+            cx.timers.set(row.due_ms, Timer::Starts(slot.tag()));
         } else {
             self.starts.remove(slot);
         }
@@ -200,7 +199,7 @@ impl Limiter {
     }
 
     pub(in crate::limiter) fn rebuild_starts(&self, cx: &mut Context) {
-        self.starts.iter().for_each(|(slot, row)| cx.timers.set(row.due_ms, Timer::Starts(slot)));
+        self.starts.iter().for_each(|(slot, row)| cx.timers.set(row.due_ms, Timer::Starts(slot.tag())));
     }
 }
 

@@ -55,7 +55,7 @@ fn a_hold_is_given_back_exactly_once_however_it_ends() {
 
 /// Failure 4: only those who get something wake up. See also `waits`.
 #[test]
-fn room_in_a_bucket_wakes_only_its_own_waiters() {
+fn capacity_in_a_bucket_wakes_only_its_own_waiters() {
     let mut world = World::at(1_000);
     world.rule("each", pattern(&[("a", "*")]), 1);
     let keys: Vec<KeyValues> = ["x", "y", "z"].iter().map(|value| counter(&[("a", value)])).collect();

@@ -49,9 +49,9 @@ impl World {
         self.limiter.apply(command, &mut self.cx)
     }
 
-    fn take_buckets_with_room(&mut self) -> Vec<(BucketId, u64)> {
+    fn take_buckets_with_capacity(&mut self) -> Vec<(BucketId, u64)> {
         self.cx.work.allow(crate::limits::COMMAND_ROWS);
-        self.limiter.take_buckets_with_room(&mut self.cx)
+        self.limiter.take_buckets_with_capacity(&mut self.cx)
     }
 
     /// Lets time pass, and handles due deadlines.
@@ -59,9 +59,9 @@ impl World {
         while let Some((at_ms, timer)) = self.cx.timers.pop_due(now_ms) {
             self.cx.now_ms = self.cx.now_ms.max(at_ms);
             match timer {
-                Timer::Hold(slot) => self.limiter.hold_expired(slot, &mut self.cx),
-                Timer::IncrementWait(slot) => self.limiter.wait_expired(slot, &mut self.cx),
-                Timer::Starts(slot) => self.limiter.starts_due(slot, &mut self.cx),
+                Timer::Hold(slot) => self.limiter.hold_expired(slot.row(), &mut self.cx),
+                Timer::IncrementWait(slot) => self.limiter.wait_expired(slot.row(), &mut self.cx),
+                Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
                 other => panic!("not a timer of the Limiter: {other:?}"),
             }
         }

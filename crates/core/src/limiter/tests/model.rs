@@ -430,7 +430,7 @@ impl Run {
         for (bucket, weight) in self.channels.blocked.keys() {
             self.twin.limiter.watch(*bucket, *weight);
         }
-        assert_eq!(self.twin.take_buckets_with_room(), vec![], "nothing gains room by a restore");
+        assert_eq!(self.twin.take_buckets_with_capacity(), vec![], "nothing gains room by a restore");
     }
 
     /// Records the waits that have ended.
@@ -459,8 +459,8 @@ impl Run {
     fn settle(&mut self, context: &str) {
         self.resolve(context);
         loop {
-            let opened = self.world.take_buckets_with_room();
-            assert_eq!(self.twin.take_buckets_with_room(), opened, "{context}");
+            let opened = self.world.take_buckets_with_capacity();
+            assert_eq!(self.twin.take_buckets_with_capacity(), opened, "{context}");
             if !self.answer_ready_claims(context) && opened.is_empty() {
                 return;
             }
@@ -492,7 +492,7 @@ impl Run {
                 assert!(!blocks.is_empty(), "{context}: a channel that could run was left blocked");
             }
             assert!(
-                !self.world.limiter.has_room(*bucket, *weight, self.naive.now_ms),
+                !self.world.limiter.has_capacity(*bucket, *weight, self.naive.now_ms),
                 "{context}: a channel was not woken"
             );
             assert!(self.world.limiter.known_buckets.contains_key(bucket), "{context}: blocked under nothing");

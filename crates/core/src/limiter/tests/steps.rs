@@ -84,10 +84,10 @@ impl Run {
         self.both(rows, |world| {
             let job = world.cx.jobs.next();
             match job {
-                Some(Job::LimitLine(row)) => world.limiter.continue_line(row, &mut world.cx),
-                Some(Job::Rule(slot)) => world.limiter.continue_rule(slot, &mut world.cx),
-                Some(Job::Override(slot)) => world.limiter.continue_override(slot, &mut world.cx),
-                Some(Job::GoneBucket(row)) => world.limiter.report_gone_bucket(row),
+                Some(Job::LimitLine(row)) => world.limiter.continue_line(row.row(), &mut world.cx),
+                Some(Job::Rule(slot)) => world.limiter.continue_rule(slot.row(), &mut world.cx),
+                Some(Job::Override(slot)) => world.limiter.continue_override(slot.row(), &mut world.cx),
+                Some(Job::GoneBucket(row)) => world.limiter.report_gone_bucket(row.row()),
                 Some(job) => panic!("not a job of the Limiter: {job:?}"),
                 None => {}
             }
@@ -290,7 +290,7 @@ impl Run {
                     assert!(self.changes.remove(&waiter), "{}: {waiter:?} was answered twice", self.context);
                 }
             }
-            let opened = self.both(40, |world| world.limiter.take_buckets_with_room(&mut world.cx));
+            let opened = self.both(40, |world| world.limiter.take_buckets_with_capacity(&mut world.cx));
             if opened.is_empty() {
                 return;
             }
@@ -321,7 +321,7 @@ impl Run {
             {
                 *least.entry(applied.bucket.unwrap()).or_default() += u128::from(counter.free + counter.held);
             }
-            let falls_under = limiter.rule_set.limits_of(&counter.key_values, rules::stage::CounterVersion::NEW);
+            let falls_under = limiter.rule_set.limits_of(&counter.key_values, state::stage::CounterVersion::NEW);
             let in_force: Vec<_> =
                 falls_under.into_iter().filter(|(_, is_in_force)| *is_in_force).map(|(of, _)| of).collect();
             let target = limiter.target(&counter.key_values, self.world.cx.now_ms);

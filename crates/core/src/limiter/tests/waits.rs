@@ -139,7 +139,7 @@ fn a_request_that_needs_two_limits_is_overtaken_a_limited_number_of_times() {
 }
 
 #[test]
-fn room_is_kept_for_requests_that_were_overtaken_too_often() {
+fn capacity_is_kept_for_requests_that_were_overtaken_too_often() {
     let mut world = World::at(1_000);
     world.rule("a", pattern(&[("a", "*")]), 1);
     world.rule("b", pattern(&[("b", "*")]), 4);
@@ -197,9 +197,9 @@ fn every_change_of_a_rule_wakes_the_waiters_that_it_blocked() {
         world.try_increment(&job, 1).unwrap();
         let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
         world.limiter.watch(bucket, 1);
-        assert_eq!(world.take_buckets_with_room(), []);
+        assert_eq!(world.take_buckets_with_capacity(), []);
         change(&mut world);
-        assert_eq!(world.take_buckets_with_room(), [(bucket, 1)], "{what}");
+        assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)], "{what}");
         world.limiter.unwatch(bucket, 1);
         assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx), Ok(()), "{what}");
     }
@@ -215,8 +215,8 @@ fn deleting_an_override_wakes_the_waiters_that_it_blocked() {
     let command = DeleteOverride { rule: by_name("all"), override_: by_name("none"), if_match: None };
     world.run(Command::DeleteOverride(command)).unwrap();
     assert_eq!(world.resolved(), [(waiter, true)]);
-    assert_eq!(world.take_buckets_with_room(), [(bucket, 1)]);
-    assert!(world.limiter.has_room(bucket, 1, 0), "it is not there any more");
+    assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
+    assert!(world.limiter.has_capacity(bucket, 1, 0), "it is not there any more");
     assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx), Ok(()));
 }
 
@@ -230,12 +230,12 @@ fn waiters_come_before_the_queue_and_larger_weights_before_smaller() {
         world.limiter.watch(bucket, weight);
     }
     world.limiter.release_claim(&job, 1, &mut world.cx);
-    assert_eq!(world.take_buckets_with_room(), [], "somebody stands in line");
+    assert_eq!(world.take_buckets_with_capacity(), [], "somebody stands in line");
     world.limiter.release_claim(&job, 3, &mut world.cx);
     assert_eq!(world.resolved(), [(waiter, true)]);
-    let weights: Vec<u64> = world.take_buckets_with_room().into_iter().map(|(_, weight)| weight).collect();
+    let weights: Vec<u64> = world.take_buckets_with_capacity().into_iter().map(|(_, weight)| weight).collect();
     assert_eq!(weights, [2, 1]);
-    assert_eq!(world.take_buckets_with_room(), [], "each once");
+    assert_eq!(world.take_buckets_with_capacity(), [], "each once");
 }
 
 #[test]
@@ -245,10 +245,10 @@ fn the_end_of_a_line_wakes_the_queue() {
     let waiter = world.wait(&job, 3);
     let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
     world.limiter.watch(bucket, 1);
-    assert_eq!(world.take_buckets_with_room(), []);
+    assert_eq!(world.take_buckets_with_capacity(), []);
     world.limiter.cancel_wait(waiter, &mut world.cx);
     assert_eq!(world.resolved(), [(waiter, false)]);
-    assert_eq!(world.take_buckets_with_room(), [(bucket, 1)]);
+    assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn a_bucket_that_opened_before_it_was_watched_is_reported() {
     let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
     world.decrement(&job, 1).unwrap();
     world.limiter.watch(bucket, 1);
-    assert_eq!(world.take_buckets_with_room(), [(bucket, 1)]);
+    assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
 }
 
 #[test]
@@ -286,9 +286,9 @@ fn an_override_also_wakes_channels_behind_one_that_stays_blocked() {
     let bucket = world.limiter.claim(&stays, 1, None, &mut world.cx).unwrap_err();
     assert_eq!(world.limiter.claim(&runs, 1, None, &mut world.cx), Err(bucket));
     world.limiter.watch(bucket, 1);
-    assert_eq!(world.take_buckets_with_room(), []);
+    assert_eq!(world.take_buckets_with_capacity(), []);
     world.override_("none", "fast", pattern(&[("job", "*"), ("fast", "yes")]), 1);
-    assert_eq!(world.take_buckets_with_room(), [(bucket, 1)]);
+    assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
     // The queue tries one channel after the other until one is blocked by this very bucket. The bucket has a new id
     // now, so the second channel is tried, too.
     let new_id = world.limiter.claim(&stays, 1, None, &mut world.cx).unwrap_err();
@@ -301,10 +301,10 @@ fn watches_outlive_a_restore() {
     let (mut world, job) = one_bucket(0);
     let bucket = world.limiter.claim(&job, 2, None, &mut world.cx).unwrap_err();
     world.limiter.watch(bucket, 2);
-    assert_eq!(world.take_buckets_with_room(), []);
+    assert_eq!(world.take_buckets_with_capacity(), []);
     let mut restored = world.restored();
     restored.limiter.watch(bucket, 2);
-    assert_eq!(restored.take_buckets_with_room(), []);
+    assert_eq!(restored.take_buckets_with_capacity(), []);
     restored.limit("all", 2, RuleMode::Enforce);
-    assert_eq!(restored.take_buckets_with_room(), [(bucket, 2)]);
+    assert_eq!(restored.take_buckets_with_capacity(), [(bucket, 2)]);
 }

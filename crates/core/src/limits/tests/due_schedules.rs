@@ -3,7 +3,8 @@
 use super::*;
 use crate::{
     LogVersion, machine,
-    queue::{DueSchedule, IfMissed, SetSchedule, Timetable},
+    queue::{DueSchedule, IfMissed, SetSchedule},
+    types::queue::Timetable,
 };
 
 #[test]

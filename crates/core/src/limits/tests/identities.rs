@@ -1,7 +1,7 @@
 //! One identity uses up what all share. It loses its own, and the others keep theirs.
 
 use super::*;
-use crate::{LogVersion, access::IdentityNumber, machine};
+use crate::{LogVersion, access::identity::IdentityNumber, machine};
 
 const LOUD: IdentityNumber = IdentityNumber(1);
 const QUIET: IdentityNumber = IdentityNumber(2);

@@ -3,7 +3,8 @@
 use super::*;
 use crate::{
     LogVersion, machine,
-    queue::{Cancel, Delivered, Nack, Nacked},
+    queue::{Cancel, Nack},
+    types::queue_outcome::{Delivered, Nacked},
 };
 
 /// The work came back into the list of delayed items, which the command had finished already.

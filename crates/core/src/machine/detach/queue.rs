@@ -9,14 +9,13 @@
 
 use std::ops::ControlFlow;
 
-use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
 use willow_model::{
     Id,
     bugs::{self, Bug},
 };
 
-use super::{Detached, DetachedSpace, MovedSpace};
+use super::{Detached, DetachedSpace};
 use crate::{
     Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
     journal::Entry,
@@ -26,23 +25,11 @@ use crate::{
         snapshot::{Chunk, Error, Reader, tables},
     },
     queue::QueueCopy,
+    space::MovedSpace,
     table::EncodedRow,
 };
 
-/// Takes a queue out of its space.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DetachQueue {
-    /// The space that has the queue.
-    pub from: SpaceNumber,
-    /// The name of the queue.
-    pub queue: Box<str>,
-    /// The new space.
-    pub space: SpaceNumber,
-    /// The name of the new space.
-    pub name: Box<str>,
-    /// The Raft group of the new space. It must be in the catalogue already.
-    pub group: u32,
-}
+pub use crate::command::machine::DetachQueue;
 
 /// A queue that leaves its space. Its rows still have to be read from there.
 #[derive(Debug)]

@@ -14,14 +14,14 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use super::{Chunk, Error, MachineHeader, Restore, SpaceHeader, decode, encode};
+use super::{Chunk, Error, MachineHeader, Restore, decode, encode};
 use crate::{
     LogVersion, Machine, Space, SpaceNumber,
     access::AccessControl,
     catalogue::{Catalogue, FIRST_GROUP},
     command::Initialize,
     context::Shared,
-    space::Cluster,
+    space::{Cluster, SpaceHeader},
     space_list::{DEFAULT_NAME, RestoredSpace, SpaceList},
     table::EncodedRow,
 };

@@ -10,13 +10,20 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
-use super::pause::selection;
-use crate::queue::{
-    Error, Outcome, Queues, Removed,
-    state::rows::{PurgePosition, PurgedList, State},
-    validate,
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        Error, Queues,
+        state::{
+            pauses::selection,
+            rows::{PurgePosition, PurgedList, State},
+        },
+        validate,
+    },
+    types::queue_outcome::{ItemCancelled, Outcome},
 };
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Removes an item, or stops the work on it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,15 +34,6 @@ pub struct CancelItem {
     pub item: Id,
 }
 
-/// What happened to a cancelled item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ItemCancelled {
-    /// It was removed.
-    Removed,
-    /// A consumer has it, and will be told to stop.
-    Stopping,
-}
-
 /// Removes items by query, in steps, and stops the work on those that are in flight.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Cancel {
@@ -44,9 +42,6 @@ pub struct Cancel {
     /// Selects the items, by the key values of their channels and by their fields. `None` means all.
     pub query: Option<Query>,
 }
-
-operation!(Queue: CancelItem -> ItemCancelled, Outcome::ItemCancelled(cancelled) => cancelled);
-operation!(Queue: Cancel -> Removed, Outcome::Removed(removed) => removed);
 
 impl Queues {
     pub(in crate::queue) fn cancel_item(

@@ -3,8 +3,12 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use crate::queue::{CreateQueue, Outcome, PatchQueue, QueueView, Queues, UpdateQueue, id_of, queue_id, validate};
-use crate::{Context, Reply, limits};
+use crate::{
+    Context, Reply,
+    ids::{id_of, queue_id},
+    limits,
+    queue::{CreateQueue, PatchQueue, Queues, UpdateQueue, validate},
+};
 
 /// Creates or changes a queue, and sets the most bytes of its history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -25,8 +29,6 @@ pub enum QueueChange {
     /// Changes some of its other settings.
     Patch(PatchQueue),
 }
-
-operation!(Queue: ConfigureQueue -> QueueView, Outcome::Queue(queue) => queue);
 
 impl ConfigureQueue {
     /// The id of the queue.

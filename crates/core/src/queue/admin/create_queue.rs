@@ -5,8 +5,13 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
-use crate::queue::{Error, ItemOptions, Outcome, QueueView, Queues, queue_id, state::rows::QueueRow, validate};
-use crate::{Context, Reply, limits};
+use crate::{
+    Context, Reply,
+    ids::queue_id,
+    limits,
+    queue::{Error, Queues, state::rows::QueueRow, validate},
+    types::{queue::QueueConfig, queue_outcome::Outcome},
+};
 
 /// Creates a queue. Its id is derived from its name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,19 +23,6 @@ pub struct CreateQueue {
     /// The settings.
     pub config: QueueConfig,
 }
-
-/// Settings of a queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct QueueConfig {
-    /// Most items in the queue (waiting, delayed and in flight). `None` means no limit.
-    pub max_items: Option<u64>,
-    /// Most dead letters. Beyond that, the identity that has added the most loses its oldest.
-    pub max_dead_letters: u64,
-    /// Options of items that do not set them.
-    pub defaults: ItemOptions,
-}
-
-operation!(Queue: CreateQueue -> QueueView, Outcome::Queue(queue) => queue);
 
 impl Queues {
     pub(in crate::queue) fn create_queue(&mut self, command: CreateQueue, cx: &mut Context) -> Reply {

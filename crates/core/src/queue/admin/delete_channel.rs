@@ -4,11 +4,15 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
-use crate::queue::{
-    Error, Outcome, Queues, Removed,
-    state::rows::{PurgePosition, PurgedList},
+use crate::{
+    Context, Feature, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        Error, Queues,
+        state::rows::{PurgePosition, PurgedList},
+    },
 };
-use crate::{Context, Feature, Reply, ids::Selector, limiter::Limiter};
 
 /// Removes the metadata and all items. The work on those in flight is cancelled: see [`super::cancel`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,8 +22,6 @@ pub struct DeleteChannel {
     /// The id of the channel.
     pub channel: Id,
 }
-
-operation!(Queue: DeleteChannel -> Removed, Outcome::Removed(removed) => removed);
 
 impl Queues {
     pub(in crate::queue) fn delete_channel(

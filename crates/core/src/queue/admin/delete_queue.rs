@@ -3,11 +3,18 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use crate::queue::{
-    CHANNEL_REMOVED, Outcome, Queues, ROW_CHANGED,
-    state::rows::{Channel, QueueRow, State},
+use crate::{
+    Context, Reply,
+    context::jobs::Job,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        CHANNEL_REMOVED, Queues, ROW_CHANGED,
+        state::rows::{Channel, QueueRow, State},
+    },
+    table::Slot,
+    types::queue_outcome::Outcome,
 };
-use crate::{Context, Reply, context::jobs::Job, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Deletes a queue and everything in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -17,8 +24,6 @@ pub struct DeleteQueue {
     /// If given, the queue must have this revision.
     pub if_match: Option<Revision>,
 }
-
-operation!(Queue: DeleteQueue -> (), Outcome::Deleting => ());
 
 /// Items of a channel that are removed before the entry's budget is checked again.
 const AT_ONCE: usize = 64;
@@ -64,10 +69,10 @@ impl Queues {
         cx: &mut Context,
     ) -> bool {
         while !cx.work.is_spent()
-            && let Some(schedule) = self.any_schedule(queue)
+            && let Some(schedule) = self.schedules.any_of(queue)
         {
             cx.work.spend(ROW_CHANGED);
-            self.remove_schedule(schedule);
+            self.schedules.remove(schedule);
         }
         while !cx.work.is_spent()
             && let Some(waiter) = self.state(queue).groups.anyone()
@@ -87,11 +92,11 @@ impl Queues {
             self.remove_dead_letter(letter);
         }
         let state = self.state(queue);
-        let is_empty = self.schedules_of(queue) == 0
+        let is_empty = self.schedules.count_of(queue) == 0
             && state.groups.anyone().is_none()
             && state.index.is_empty()
             && state.dead_letters_by_age.is_empty();
-        is_empty && self.delete_history(queue, cx)
+        is_empty && self.histories.delete(queue, cx)
     }
 
     /// Removes some items of a channel. Removes the channel with its last item.
@@ -121,15 +126,13 @@ impl Queues {
             return self.remove_queue(slot, cx);
         }
         self.queue_mut(slot).has_job = false;
-        cx.jobs.remove(Job::Queue(slot));
+        cx.jobs.remove(Job::Queue(slot.tag()));
     }
 
     pub(in crate::queue) fn remove_queue(&mut self, slot: Slot<QueueRow>, cx: &mut Context) {
         let Some(row) = self.queues.remove(slot) else { return };
-        cx.jobs.remove(Job::Queue(slot));
-        self.by_name.remove(&row.name);
-        self.index.0.remove(slot.doc());
-        self.unlink_place(slot);
+        cx.jobs.remove(Job::Queue(slot.tag()));
+        self.directory.remove(slot, &row);
         self.queue_states[slot.index()] = None;
     }
 }

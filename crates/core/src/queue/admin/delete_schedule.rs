@@ -3,8 +3,12 @@
 use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
-use crate::queue::{Error, Outcome, Queues};
-use crate::{Context, Reply, ids::Selector};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    queue::{Error, Queues},
+    types::queue_outcome::Outcome,
+};
 
 /// The item is not added any more. Those that were added already stay.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -15,14 +19,12 @@ pub struct DeleteSchedule {
     pub key_values: KeyValues,
 }
 
-operation!(Queue: DeleteSchedule -> (), Outcome::Scheduled => ());
-
 impl Queues {
     pub(in crate::queue) fn delete_schedule(&mut self, command: &DeleteSchedule, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
         let slot = self.schedule_of(queue, &command.key_values).ok_or(Error::NoSuchSchedule)?;
         cx.next_revision();
-        self.remove_schedule(slot);
+        self.schedules.remove(slot);
         Ok(Outcome::Scheduled.into())
     }
 }

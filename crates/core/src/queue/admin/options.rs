@@ -1,43 +1,6 @@
 //! Options of an item, some of which may be missing.
 
-use serde::{Deserialize, Serialize};
-
-use crate::queue::{Backoff, ItemOptions, Position};
-
-/// Some of the [`ItemOptions`]. Those that are `None` do not change.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct SomeItemOptions {
-    /// See [`ItemOptions`].
-    pub updatable: Option<bool>,
-    /// See [`ItemOptions`]. The inner `None` means no limit.
-    pub max_attempts: Option<Option<u32>>,
-    /// See [`ItemOptions`].
-    pub backoff: SomeBackoff,
-    /// See [`ItemOptions`].
-    pub retry_position: Option<Position>,
-    /// See [`ItemOptions`].
-    pub lease_ms: Option<u64>,
-    /// See [`ItemOptions`].
-    pub priority: Option<i32>,
-    /// See [`ItemOptions`].
-    pub weight: Option<u32>,
-    /// See [`ItemOptions`].
-    #[serde(rename = "+5 in_order")]
-    pub in_order: Option<bool>,
-}
-
-/// Some parts of a [`Backoff`]. Those that are `None` do not change.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct SomeBackoff {
-    /// See [`Backoff`].
-    pub initial_ms: Option<u64>,
-    /// See [`Backoff`].
-    pub factor_milli: Option<u32>,
-    /// See [`Backoff`].
-    pub max_ms: Option<u64>,
-    /// See [`Backoff`].
-    pub jitter_milli: Option<u32>,
-}
+use crate::types::item::{Backoff, ItemOptions, SomeBackoff, SomeItemOptions};
 
 impl ItemOptions {
     /// These options with the changes in `some`.

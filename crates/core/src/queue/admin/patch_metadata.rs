@@ -3,15 +3,23 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::TaintEffect;
 use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 
-use crate::queue::{
-    ChannelView, Error, Outcome, Queues,
-    state::rows::{BlockedBy, Channel, Meta},
-    validate,
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    limits,
+    queue::{
+        Error, Queues,
+        state::rows::{BlockedBy, Channel, Meta},
+        validate,
+    },
+    table::Slot,
+    types::{queue::Taint, queue_outcome::Outcome},
 };
-use crate::{Context, Reply, ids::Selector, limiter::Limiter, limits, table::Slot};
+
+pub use willow_model::words::TaintEffect;
 
 /// Changes the metadata and taints of a channel that exists. See also [`crate::queue::PrepareChannel`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,19 +35,6 @@ pub struct PatchMetadata {
     /// If given, the channel must have this revision.
     pub if_match: Option<Revision>,
 }
-
-/// Keeps consumers away, except those that tolerate it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Taint {
-    /// Its key.
-    pub key: Box<str>,
-    /// The value, which may be empty.
-    pub value: Box<str>,
-    /// The effect.
-    pub effect: TaintEffect,
-}
-
-operation!(Queue: PatchMetadata -> Option<ChannelView>, Outcome::Channel(channel) => channel);
 
 impl Queues {
     pub(in crate::queue) fn patch_metadata(

@@ -3,8 +3,12 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use crate::queue::{Outcome, QueueConfig, QueueView, Queues, SomeItemOptions};
-use crate::{Context, Reply, ids::Selector};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    queue::Queues,
+    types::{item::SomeItemOptions, queue::QueueConfig},
+};
 
 /// Changes some settings of a queue. Settings that are `None` keep the value that they have when the command is
 /// applied. So two callers who change different settings do not undo each other's changes.
@@ -21,8 +25,6 @@ pub struct PatchQueue {
     /// If given, the queue must have this revision.
     pub if_match: Option<Revision>,
 }
-
-operation!(Queue: PatchQueue -> QueueView, Outcome::Queue(queue) => queue);
 
 impl Queues {
     pub(in crate::queue) fn patch_queue(&mut self, command: &PatchQueue, cx: &mut Context) -> Reply {

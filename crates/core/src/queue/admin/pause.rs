@@ -4,19 +4,25 @@
 //! when a consumer is about to get it. If a pause matches, it blocks the channel.
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::PauseKind;
-use willow_model::{Id, KeyValues};
-use willow_query::{Query, eval::pattern_matches};
+use willow_query::Query;
 
-use crate::queue::{
-    Error, Outcome, Queues,
-    state::{
-        channel::value_of,
-        rows::{Channel, PauseRow, QueueRow},
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limits,
+    queue::{
+        Error, Queues,
+        state::{
+            pauses::selection,
+            rows::{PauseRow, QueueRow},
+        },
+        validate,
     },
-    validate,
+    table::Slot,
+    types::queue_outcome::Outcome,
 };
-use crate::{Context, Reply, ids::Selector, limits, table::Slot};
+
+pub use willow_model::words::PauseKind;
 
 /// Starts a pause. It also applies to channels that are created later.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,8 +34,6 @@ pub struct Pause {
     /// What the pause stops.
     pub kind: PauseKind,
 }
-
-operation!(Queue: Pause -> (), Outcome::Paused => ());
 
 impl Queues {
     pub(in crate::queue) fn pause(&mut self, command: Pause, cx: &mut Context) -> Reply {
@@ -61,18 +65,4 @@ impl Queues {
         let pauses = dequeue.filter_map(|pause| Some((pause.id, index.compile(pause.query.as_ref()?)))).collect();
         self.state_mut(slot).pauses = pauses;
     }
-}
-
-/// The part of a query that selects resources.
-pub(crate) fn selection(query: Query) -> Query {
-    let Query { filter, ids, key_count, matching, .. } = query;
-    Query { filter, ids, key_count, matching, ..Query::default() }
-}
-
-/// Whether a query matches a channel, which may not exist yet.
-pub(in crate::queue) fn holds(query: &Query, id: Id, key_values: &KeyValues, channel: Option<&Channel>) -> bool {
-    query.ids.as_ref().is_none_or(|ids| ids.contains(&id))
-        && query.key_count.is_none_or(|count| count.contains(key_values.user_len()))
-        && query.matching.as_ref().is_none_or(|probe| pattern_matches(key_values, probe))
-        && query.filter.matches(&|key: &str| value_of(key_values, channel, key))
 }

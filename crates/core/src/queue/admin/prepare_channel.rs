@@ -3,8 +3,13 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Kind, Value};
 
-use crate::queue::{ChannelView, Outcome, PatchMetadata, Queues, Taint, validate};
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{PatchMetadata, Queues, validate},
+    types::queue::Taint,
+};
 
 /// Changes the metadata and taints of a channel, which is created if it does not exist.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,8 +23,6 @@ pub struct PrepareChannel {
     /// If given, replaces all taints.
     pub taints: Option<Vec<Taint>>,
 }
-
-operation!(Queue: PrepareChannel -> Option<ChannelView>, Outcome::Channel(channel) => channel);
 
 impl Queues {
     pub(in crate::queue) fn prepare_channel(

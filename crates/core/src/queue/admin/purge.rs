@@ -6,16 +6,25 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::{Compiled, Divided, Filter, Query};
 
-use super::pause::selection;
-use crate::queue::{
-    CHANNEL_REMOVED, Error, ItemChange, Outcome, Queues, ROW_CHANGED, RescheduleTo, WorkResult,
-    state::{
-        changed_items::note_change,
-        rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry},
+use crate::{
+    Context, Feature, LogVersion, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, RescheduleTo, WorkResult,
+        state::{
+            changed_items::note_change,
+            pauses::selection,
+            rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry},
+        },
+        validate,
     },
-    validate,
+    table::Slot,
+    types::{
+        item::ItemChange,
+        queue_outcome::{Outcome, Removed},
+    },
 };
-use crate::{Context, Feature, LogVersion, Reply, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Removes waiting and delayed items in steps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -25,17 +34,6 @@ pub struct Purge {
     /// Selects the items, by the key values of their channels and by their fields. `None` means all.
     pub query: Option<Query>,
 }
-
-/// The number of items that were removed at once. The rest follows in steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Removed {
-    /// Number of items so far.
-    pub items: u64,
-    /// Whether more items are removed in the background.
-    pub continuing: bool,
-}
-
-operation!(Queue: Purge -> Removed, Outcome::Removed(removed) => removed);
 
 /// Most unfinished purges on one queue.
 const PURGES_PER_QUEUE: usize = 64;
@@ -311,8 +309,8 @@ impl Queues {
                 if is_remembered {
                     self.remember_cancelled(item, cx);
                 } else {
-                    self.end_for_others(self.item_row(item).id, WorkResult::Cancelled, cx);
-                    self.count_cancelled(self.channel_row(self.item_row(item).channel).queue, cx);
+                    self.end_dependency(self.item_row(item).id, WorkResult::Cancelled, cx);
+                    self.histories.count_cancelled(self.channel_row(self.item_row(item).channel).queue, cx);
                 }
                 self.remove_item(item, cx);
             }

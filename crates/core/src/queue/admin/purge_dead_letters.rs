@@ -3,8 +3,13 @@
 use serde::{Deserialize, Serialize};
 use willow_query::Query;
 
-use crate::queue::{Outcome, Queues, Removed};
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::Queues,
+    types::queue_outcome::{Outcome, Removed},
+};
 
 /// Removes dead letters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,8 +21,6 @@ pub struct PurgeDeadLetters {
     /// At most this many, up to [`crate::limits::ROWS_PER_STEP`].
     pub max_items: u32,
 }
-
-operation!(Queue: PurgeDeadLetters -> Removed, Outcome::Removed(removed) => removed);
 
 impl Queues {
     pub(in crate::queue) fn purge_dead_letters(

@@ -6,16 +6,26 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
-use crate::queue::{
-    Data, Error, Outcome, Position, Queues,
-    state::{
-        after::held_state,
-        positions::position_at,
-        rows::{Channel, DeadLetter, Item, QueueRow, State},
+use crate::{
+    Context, Reply,
+    access::identity::IdentityNumber,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        Error, Position, Queues,
+        state::{
+            dependencies::held_state,
+            positions::position_at,
+            rows::{Channel, DeadLetter, Item, QueueRow, State},
+        },
+        validate,
     },
-    validate,
+    table::Slot,
+    types::{
+        item::Data,
+        queue_outcome::{Outcome, Redriven},
+    },
 };
-use crate::{Context, Reply, access::IdentityNumber, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Moves dead letters back to their channels, oldest first. Their attempts are reset.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,17 +51,6 @@ pub struct Corrected {
     /// The content type of the data.
     pub content_type: Box<str>,
 }
-
-/// The result of a redrive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Redriven {
-    /// Number of dead letters that were moved back.
-    pub items: u64,
-    /// Whether there are more matching dead letters.
-    pub more: bool,
-}
-
-operation!(Queue: Redrive -> Redriven, Outcome::Redriven(redriven) => redriven);
 
 impl Queues {
     /// Moves dead letters back, oldest first, as if they were enqueued now. Resets their attempts and age, and an
@@ -84,7 +83,7 @@ impl Queues {
         if letter.item.options.updatable && newer.is_some() {
             return Err(validate::out_of_bounds("item", "one without newer data in its channel"));
         }
-        let added_by = self.extra_of(*item).added_by;
+        let added_by = self.extras.get(*item).added_by;
         if let Some(mut letter) = self.remove_dead_letter(slot) {
             letter.item.revision = cx.next_revision();
             (letter.item.data, letter.item.content_type) = (data.clone(), Arc::from(&**content_type));

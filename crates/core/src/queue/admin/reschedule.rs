@@ -4,21 +4,32 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
-pub use willow_model::words::RescheduleTo;
 use willow_query::Query;
 
-use super::pause::selection;
-use crate::queue::{
-    Error, ItemOptions, Outcome, Queues,
-    state::{
-        after::held_state,
-        items::is_due,
-        positions::{front_of_priorities, front_of_queue},
-        rows::{Item, PurgePosition, PurgedList, State},
+use crate::{
+    Context, Feature, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    limits,
+    queue::{
+        Error, Queues,
+        state::{
+            dependencies::held_state,
+            items::is_due,
+            pauses::selection,
+            positions::{front_of_priorities, front_of_queue},
+            rows::{Item, PurgePosition, PurgedList, State},
+        },
+        validate,
     },
-    validate,
+    table::Slot,
+    types::{
+        item::{ItemChange, ItemOptions},
+        queue_outcome::{Outcome, Rescheduled},
+    },
 };
-use crate::{Context, Feature, Reply, ids::Selector, limiter::Limiter, limits, table::Slot};
+
+pub use willow_model::words::RescheduleTo;
 
 /// Brings waiting or delayed items forward, in steps.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,28 +46,6 @@ pub struct Reschedule {
     #[serde(rename = "+5 change")]
     pub change: Option<ItemChange>,
 }
-
-/// A change of waiting and delayed items. What is `None` stays.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ItemChange {
-    /// The item is due after this time, in ms.
-    pub delay_ms: Option<u64>,
-    /// The item is due at this time, in ms since the Unix epoch.
-    pub due_ms: Option<u64>,
-    /// Its new priority.
-    pub priority: Option<i32>,
-}
-
-/// The number of items that were brought forward at once. The rest follows in steps.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rescheduled {
-    /// Number of items so far.
-    pub items: u64,
-    /// Whether more items follow in the background.
-    pub continuing: bool,
-}
-
-operation!(Queue: Reschedule -> Rescheduled, Outcome::Rescheduled(rescheduled) => rescheduled);
 
 impl Queues {
     pub(in crate::queue) fn reschedule(

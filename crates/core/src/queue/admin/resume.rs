@@ -3,12 +3,19 @@
 use serde::{Deserialize, Serialize};
 use willow_query::Query;
 
-use super::pause::selection;
-use crate::queue::{
-    Error, Outcome, PauseKind, Queues,
-    state::rows::{BlockedBy, PauseRow},
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        Error, PauseKind, Queues,
+        state::{
+            pauses::selection,
+            rows::{BlockedBy, PauseRow},
+        },
+    },
+    types::queue_outcome::Outcome,
 };
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
 
 /// Ends all pauses and drains that have exactly this query, or those of the whole queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,8 +25,6 @@ pub struct Resume {
     /// The query of the pause.
     pub query: Option<Query>,
 }
-
-operation!(Queue: Resume -> (), Outcome::Paused => ());
 
 impl Queues {
     pub(in crate::queue) fn resume(&mut self, command: &Resume, limiter: &mut Limiter, cx: &mut Context) -> Reply {
@@ -36,7 +41,7 @@ impl Queues {
         cx.next_revision();
         for pause in ended.iter().filter(|pause| pause.kind == PauseKind::Dequeue) {
             if pause.query.is_none() {
-                self.resumed_queues.push_back(slot);
+                self.offers.add_queue(slot);
             } else {
                 self.open_set(slot, BlockedBy::Pause(pause.id), limiter, cx);
             }

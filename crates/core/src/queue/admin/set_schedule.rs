@@ -3,8 +3,13 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Kind};
 
-use crate::queue::{Error, NewItem, Outcome, Queues, Timetable, state::schedules::Schedule, validate};
-use crate::{Context, Reply, ids::Selector, limits};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limits,
+    queue::{Error, Queues, state::schedules::Schedule, validate},
+    types::{item::NewItem, queue::Timetable, queue_outcome::Outcome},
+};
 
 /// Adds an item again and again. Replaces the schedule for the same key values, if there is one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -19,8 +24,6 @@ pub struct SetSchedule {
     /// due time gets lost if somebody sets the same schedule again.
     pub due_ms: Option<u64>,
 }
-
-operation!(Queue: SetSchedule -> (), Outcome::Scheduled => ());
 
 impl Queues {
     pub(in crate::queue) fn set_schedule(&mut self, command: SetSchedule, cx: &mut Context) -> Reply {
@@ -42,22 +45,22 @@ impl Queues {
         let revision = cx.next_revision();
         let set_by = cx.identity;
         if let Some(slot) = self.schedule_of(queue, &item.key_values) {
-            let due_ms = if self.schedule(slot).timetable == timetable { self.schedule(slot).due_ms } else { due_ms };
+            let due_ms =
+                if self.schedules.get(slot).timetable == timetable { self.schedules.get(slot).due_ms } else { due_ms };
             let schedule = self.schedules.get_mut(slot).expect("its slot was just found");
             schedule.item = item;
             schedule.timetable = timetable;
             schedule.revision = revision;
             schedule.set_by = set_by;
-            self.set_due(slot, due_ms);
+            self.schedules.set_due(slot, due_ms);
             return Ok(Outcome::Scheduled.into());
         }
-        if self.schedules_of(queue) >= limits::SCHEDULES_PER_QUEUE as u64 {
+        if self.schedules.count_of(queue) >= limits::SCHEDULES_PER_QUEUE as u64 {
             return Err(Error::TooManySchedules.into());
         }
         let channel = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), item.key_values.as_bytes());
         let last = None;
-        let slot = self.schedules.insert(Schedule { channel, queue, item, timetable, revision, due_ms, last, set_by });
-        self.link_schedule(slot);
+        self.schedules.insert(Schedule { channel, queue, item, timetable, revision, due_ms, last, set_by });
         Ok(Outcome::Scheduled.into())
     }
 }

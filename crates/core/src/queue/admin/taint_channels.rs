@@ -4,8 +4,14 @@ use serde::{Deserialize, Serialize};
 use willow_query::{Filter, Query};
 
 use super::patch_metadata::check_taints;
-use crate::queue::{Error, Outcome, QueryTaints, Queues, Taint, state::rows::QueueRow, validate};
-use crate::{Context, Reply, ids::Selector, limits, table::Slot};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limits,
+    queue::{Error, QueryTaints, Queues, state::rows::QueueRow, validate},
+    table::Slot,
+    types::{queue::Taint, queue_outcome::Outcome},
+};
 
 /// Replaces the taints for all channels that match this query. They also apply to channels that are created later.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -18,8 +24,6 @@ pub struct TaintChannels {
     pub taints: Vec<Taint>,
 }
 
-operation!(Queue: TaintChannels -> (), Outcome::ChannelsTainted => ());
-
 impl Queues {
     pub(in crate::queue) fn taint_channels(&mut self, command: TaintChannels, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
@@ -27,7 +31,7 @@ impl Queues {
         validate::query(&Query::of(filter.clone()))?;
         validate::length("taints", taints.len(), limits::TAINTS)?;
         let taints = check_taints(taints)?;
-        let mut all = self.query_taints.by_key(&queue).map_or_else(Vec::new, |row| row.by_query.clone());
+        let mut all = self.query_taints.of(queue).to_vec();
         let old = all.iter().position(|old| old.filter == filter);
         match old {
             None if taints.is_empty() => return Err(Error::NoSuchQueryTaints.into()),
@@ -35,17 +39,17 @@ impl Queues {
             Some(old) => all[old].taints = taints,
             None => all.push(QueryTaints { filter, taints }),
         }
-        self.check_room_for_taints(queue, &all)?;
+        self.check_capacity_for_taints(queue, &all)?;
         cx.next_revision();
         self.set_query_taints(queue, all);
         if old.is_some() {
             // Waiting consumers may get items now that they did not tolerate before.
-            self.resumed_queues.push_back(queue);
+            self.offers.add_queue(queue);
         }
         Ok(Outcome::ChannelsTainted.into())
     }
 
-    fn check_room_for_taints(&self, queue: Slot<QueueRow>, all: &[QueryTaints]) -> Result<(), Error> {
+    fn check_capacity_for_taints(&self, queue: Slot<QueueRow>, all: &[QueryTaints]) -> Result<(), Error> {
         let joined = Query::of(Filter::or(all.iter().map(|taints| taints.filter.clone())));
         let rows = self.state(queue).index.compile(&joined).rows_per_test();
         let is_small = willow_encoding::fixed_len(&joined.filter) <= limits::QUERY_TAINT_BYTES_PER_QUEUE;

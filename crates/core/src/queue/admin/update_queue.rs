@@ -3,8 +3,13 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use crate::queue::{Error, Outcome, QueueConfig, QueueView, Queues, state::rows::QueueRow, validate};
-use crate::{Context, Reply, ids::Selector, table::Slot};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    queue::{Error, Queues, state::rows::QueueRow, validate},
+    table::Slot,
+    types::{queue::QueueConfig, queue_outcome::Outcome},
+};
 
 /// Replaces all settings of a queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,8 +21,6 @@ pub struct UpdateQueue {
     /// If given, the queue must have this revision.
     pub if_match: Option<Revision>,
 }
-
-operation!(Queue: UpdateQueue -> QueueView, Outcome::Queue(queue) => queue);
 
 impl Queues {
     pub(in crate::queue) fn update_queue(&mut self, command: UpdateQueue, cx: &mut Context) -> Reply {

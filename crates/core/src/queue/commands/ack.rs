@@ -2,8 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::queue::{Delivered, Error, Outcome, Queues, state::rows::QueueRow, validate};
-use crate::{Context, Reply, ids::Selector, limiter::Limiter, table::Slot};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{Error, Queues, state::rows::QueueRow, validate},
+    table::Slot,
+    types::queue_outcome::{Delivered, Outcome},
+};
 
 /// Acknowledges items.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -13,8 +19,6 @@ pub struct Ack {
     /// 1 to [`crate::limits::BATCH_ITEMS`] items. Each has its own result.
     pub items: Vec<Delivered>,
 }
-
-operation!(Queue: Ack -> Vec<Result<(), Error>>, Outcome::Acked(answers) => answers);
 
 impl Queues {
     pub(in crate::queue) fn ack(&mut self, command: &Ack, limiter: &mut Limiter, cx: &mut Context) -> Reply {

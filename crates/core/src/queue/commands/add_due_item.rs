@@ -6,8 +6,13 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use crate::queue::{LastDue, Outcome, Queues};
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::Queues,
+    types::{queue::LastDue, queue_outcome::Outcome},
+};
 
 /// Adds the item of a schedule. Does nothing if the schedule has changed, or is due at another time by now. So it does no
 /// harm if two leaders send this, or one sends it twice.
@@ -27,8 +32,6 @@ pub struct AddDueItem {
     pub is_skipped: bool,
 }
 
-operation!(Queue: AddDueItem -> (), Outcome::Scheduled => ());
-
 impl Queues {
     pub(in crate::queue) fn add_due_item(
         &mut self,
@@ -37,8 +40,8 @@ impl Queues {
         cx: &mut Context,
     ) -> Reply {
         let queue = self.active_queue(&command.queue)?;
-        let Some(slot) = self.schedules.slot(&command.channel) else { return Ok(Outcome::Scheduled.into()) };
-        let schedule = self.schedule(slot);
+        let Some(slot) = self.schedules.of_channel(command.channel) else { return Ok(Outcome::Scheduled.into()) };
+        let schedule = self.schedules.get(slot);
         let is_due = schedule.due_ms == Some(command.due_ms) || bugs::is_on(Bug::DueTimeCountsTwice);
         if schedule.revision != command.revision || !is_due {
             return Ok(Outcome::Scheduled.into());
@@ -50,7 +53,7 @@ impl Queues {
             cx.identity = sender;
             added.map(|added| added.item)
         });
-        self.set_due(slot, command.next_ms);
+        self.schedules.set_due(slot, command.next_ms);
         if let Some(schedule) = self.schedules.get_mut(slot) {
             schedule.last = Some(LastDue { due_ms: command.due_ms, added });
         }

@@ -2,140 +2,26 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-use willow_model::{Id, Key, KeyValues, Revision, Value, limits as model_limits};
-use willow_query::{OrderBy, Query};
+use willow_model::limits as model_limits;
 
-use crate::queue::{
-    Data, Delivered, Error, LeaseToken, Outcome, Queues, TaintEffect,
-    dispatch::take_items::{TakeRequest, Taken},
-    state::{
-        items::mix,
-        rows::{Consumer, LostDeliveries},
-    },
-    validate,
-};
 use crate::{
     Context, LogVersion, Refusal, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},
-    ids::Selector,
     limiter::Limiter,
     limits,
-    table::Slot,
-};
-
-/// Takes items from matching channels.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Dequeue {
-    /// The queue.
-    pub queue: Selector,
-    /// The channels. Only the filter, ids, key_count and matching of the query are used.
-    pub query: Query,
-    /// The order of the channels.
-    pub order: Order,
-    /// Taints that the consumer accepts.
-    pub tolerations: Vec<Toleration>,
-    /// Most items to take, 1 to [`crate::limits::BATCH_ITEMS`].
-    pub max_items: u32,
-    /// Length of the lease in ms. `None` means that of the item.
-    pub lease_ms: Option<u64>,
-    /// How long to wait for the first item, in ms.
-    pub wait_ms: u64,
-    /// The name of the consumer, shown to people.
-    pub consumer: Option<Box<str>>,
-}
-
-/// The order of the channels.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Order {
-    /// The channel whose next item is the oldest.
-    Oldest,
-    /// The channel whose next item has the highest priority, then the oldest.
-    Priority,
-    /// The next channel by id, after the last one that was delivered with this cursor.
-    RoundRobin {
-        /// The name of the cursor in this queue.
-        cursor: Box<str>,
+    paging::draw::mix,
+    queue::{
+        Error, Queues,
+        dispatch::take_items::{TakeRequest, Taken},
+        state::rows::{Consumer, LostDeliveries},
+        validate,
     },
-    /// A random channel. All have the same chance.
-    Random,
-    /// The channel whose last delivery is longest ago. Channels without a delivery come first, oldest first.
-    LongestIdle,
-    /// Ordered by these keys or `metadata.<key>`s, then by channel id.
-    By(Vec<OrderBy>),
-    /// The values of a key take turns, whatever they have queued. In its turn, a value gives the item with the highest
-    /// priority, then the oldest. Channels without the key count as one value.
-    Fair(Box<Fair>),
-}
-
-/// A key whose values take turns.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Fair {
-    /// The key, or `metadata.<key>`.
-    pub key: Key,
-    /// How many turns in a row these values have. All others have one.
-    pub weights: Vec<(Value, u32)>,
-}
-
-impl Order {
-    /// The values of this key take turns. These values have so many in a row, and all others one.
-    #[must_use]
-    pub fn fair(key: Key, weights: Vec<(Value, u32)>) -> Self {
-        Self::Fair(Box::new(Fair { key, weights }))
-    }
-}
-
-/// A toleration for taints, as in Kubernetes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Toleration {
-    /// The key of the taint. `None` accepts every key, and needs `Exists`.
-    pub key: Option<Box<str>>,
-    /// How the value is compared.
-    pub operator: TolerationOperator,
-    /// The effect. `None` accepts every effect.
-    pub effect: Option<TaintEffect>,
-}
-
-/// How the value of a toleration is compared.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum TolerationOperator {
-    /// Accepts any value.
-    Exists,
-    /// Accepts this value.
-    Equal(Box<str>),
-}
-
-/// An item that was delivered to a consumer.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Delivery {
-    /// The item.
-    pub item: Id,
-    /// The id of its channel.
-    pub channel: Id,
-    /// The channel's key values.
-    pub key_values: KeyValues,
-    /// The item's data.
-    pub data: Data,
-    /// The content type of the data.
-    pub content_type: Box<str>,
-    /// Number of deliveries, including this one.
-    pub attempt: u32,
-    /// The revision of the data. Newer data has a larger one.
-    pub revision: Revision,
-    /// The token for ack, nack, release and extend.
-    pub token: LeaseToken,
-    /// Remaining lease, in ms.
-    pub expires_in_ms: u64,
-    /// Its priority.
-    pub priority: i32,
-    /// Time since the item was enqueued, in ms.
-    pub age_ms: u64,
-    /// The trace to which it belongs.
-    #[serde(rename = "+4 trace")]
-    pub trace: Option<Arc<str>>,
-}
-
-operation!(Queue: Dequeue -> Vec<Delivery>, Outcome::Dequeued(deliveries) => deliveries);
+    table::Slot,
+    types::{
+        dequeue::{Dequeue, Order, TolerationOperator},
+        queue_outcome::{Delivered, Outcome},
+    },
+};
 
 /// How long the queue is searched for a dequeue that does not want to wait, in ms.
 pub(in crate::queue) const SEARCH_MS: u64 = 5000;
@@ -146,7 +32,7 @@ impl Queues {
     pub(in crate::queue) fn dequeue(&mut self, dequeue: Dequeue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&dequeue.queue)?;
         check(&dequeue, cx.version)?;
-        self.note_request(queue, &dequeue, cx.now_ms);
+        self.recent_requests.note(self.queue_row(queue).created, &dequeue, cx.now_ms);
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
@@ -185,7 +71,7 @@ impl Queues {
         } else {
             state.groups.insert(consumer.waiter, &consumer.dequeue, &state.index);
         }
-        cx.timers.set(consumer.deadline_ms, Timer::ConsumerWait(slot));
+        cx.timers.set(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
     }
 
     /// Sets a consumer aside whose caller has gone away. Does nothing if it is not a waiter of the Queue.
@@ -220,7 +106,7 @@ impl Queues {
     pub(crate) fn end_wait(&mut self, waiter: WaiterId, reply: Reply, cx: &mut Context) {
         let Some(slot) = self.consumers.slot(&waiter) else { return };
         if let Some(consumer) = self.remove_consumer(slot) {
-            cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot));
+            cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
             cx.resolve(waiter, reply);
         }
     }
@@ -240,7 +126,7 @@ impl Queues {
             let slot = self
                 .lost_deliveries
                 .insert(LostDeliveries { since: cx.next_revision(), deliveries: deliveries[..left].to_vec() });
-            cx.jobs.add(Job::LostDeliveries(slot));
+            cx.jobs.add(Job::LostDeliveries(slot.tag()));
         }
     }
 
@@ -252,7 +138,7 @@ impl Queues {
         deliveries.truncate(left);
         if deliveries.is_empty() {
             self.lost_deliveries.remove(slot);
-            cx.jobs.remove(Job::LostDeliveries(slot));
+            cx.jobs.remove(Job::LostDeliveries(slot.tag()));
         } else if let Some(lost) = self.lost_deliveries.get_mut(slot) {
             lost.deliveries = deliveries;
         }

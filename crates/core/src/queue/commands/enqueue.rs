@@ -1,23 +1,32 @@
 //! Adds items, or updates waiting ones.
 
-use std::{borrow::Cow, ops::Deref, sync::Arc};
+use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use willow_model::{Id, KeyValues, Kind, Revision};
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, KeyValues, Kind};
 
-use crate::queue::{
-    After, Error, ItemOptions, ItemSource, Outcome, PauseKind, Period, Position, Queues, SomeItemOptions,
-    admin::pause,
-    state::{
-        activity::add,
-        after::{Held, held_state},
-        items::{due, earlier, is_due, raise_priority},
-        positions::position_at,
-        rows::{Channel, Item, QueueRow, State},
+use crate::{
+    Context, Feature, LogVersion, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        Error, PauseKind, Position, Queues,
+        state::{
+            dependencies::held_state,
+            history::add,
+            items::{due, earlier, is_due, raise_priority},
+            pauses,
+            positions::position_at,
+            rows::{Channel, Held, Item, QueueRow, State},
+        },
+        validate,
     },
-    validate,
+    table::Slot,
+    types::{
+        item::{Data, ItemOptions, NewItem, Period, SomeItemOptions},
+        queue_outcome::{Enqueued, How, Outcome},
+    },
 };
-use crate::{Context, Feature, LogVersion, Reply, ids::Selector, limiter::Limiter, table::Slot};
 
 /// Adds items. Each has its own result. If one is refused, the others are still added, unless it has a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,47 +50,6 @@ impl Enqueue {
         }
         self
     }
-}
-
-/// A new item.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct NewItem {
-    /// The key values of its channel.
-    pub key_values: KeyValues,
-    /// The item's data.
-    pub data: Data,
-    /// The content type of the data.
-    pub content_type: Box<str>,
-    /// The options. Those that are `None` come from the queue's defaults.
-    pub options: SomeItemOptions,
-    /// Earliest delivery, in ms from now.
-    pub delay_ms: u64,
-    /// If the item is not done after this time, it becomes a dead letter. In ms from now.
-    pub expires_in_ms: Option<u64>,
-    /// If the queue already has an item with the same key, the answer contains that item, and no new one is created. See also
-    /// [`Period::idempotency_key`].
-    pub idempotency_key: Option<Box<str>>,
-    /// The trace to which it belongs, as a text for the tracing system.
-    #[serde(rename = "+4 trace")]
-    pub trace: Option<Arc<str>>,
-    /// When it is due, besides its delay.
-    #[serde(rename = "+5 timing")]
-    pub timing: Option<Box<Timing>>,
-    /// The system from which it comes, and its place there. The queue adds no item of a source twice.
-    #[serde(rename = "+6 source")]
-    pub source: Option<Box<ItemSource>>,
-}
-
-/// When a new item is due, besides its delay.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timing {
-    /// Not before this time, in ms since the Unix epoch.
-    pub due_ms: Option<u64>,
-    /// If it updates a delayed item, that item is postponed until the new one would be due, but for no longer than this since it was
-    /// enqueued, in ms.
-    pub postpone_max_ms: Option<u64>,
-    /// Not before these have ended. If it updates an item, this replaces what that one waits for.
-    pub after: Option<After>,
 }
 
 impl NewItem {
@@ -133,63 +101,6 @@ impl NewItem {
     }
 }
 
-/// The data of an item. It is shared, because every reply needs a copy.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Data(Arc<[u8]>);
-
-impl Deref for Data {
-    type Target = [u8];
-    fn deref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl<T: Into<Arc<[u8]>>> From<T> for Data {
-    fn from(bytes: T) -> Self {
-        Self(bytes.into())
-    }
-}
-
-/// Writes all bytes at once. By default, serde writes and reads them one by one.
-impl Serialize for Data {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Data {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let bytes: Cow<'de, [u8]> = serde_bytes::deserialize(deserializer)?;
-        Ok(bytes.into())
-    }
-}
-
-/// The result of enqueuing an item.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Enqueued {
-    /// The item.
-    pub item: Id,
-    /// Its channel.
-    pub channel: Id,
-    /// The revision of the item's data.
-    pub revision: Revision,
-    /// What happened.
-    pub how: How,
-}
-
-/// What an enqueue did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum How {
-    /// A new item.
-    Created,
-    /// A waiting updatable item got new data.
-    Updated,
-    /// The idempotency key was already used.
-    Duplicate,
-}
-
-operation!(Queue: Enqueue -> Vec<Result<Enqueued, Error>>, Outcome::Enqueued(answers) => answers);
-
 impl Queues {
     pub(in crate::queue) fn enqueue(&mut self, command: Enqueue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
@@ -221,13 +132,12 @@ impl Queues {
             None => new.idempotency_key.clone(),
         };
         if let Some(key) = &key
-            && let Some(known) = self.idempotency_keys.by_key(&(self.queue_row(queue).created, key.clone()))
-            && known.expires_ms > cx.now_ms
+            && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx.now_ms)
         {
-            return Ok(Enqueued { how: How::Duplicate, ..known.enqueued.clone() });
+            return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
         }
         if period.is_some() {
-            self.key_ages.check_room_for_period(self.queue_row(queue).created)?;
+            self.idempotency_keys.check_capacity_for_period(self.queue_row(queue).created)?;
         }
         let channel = self.channels.slot(&id);
         if self.is_draining(queue, id, channel, &new) {
@@ -248,8 +158,8 @@ impl Queues {
             self.want_back(channel, limiter, cx);
         }
         if let Some(key) = key {
-            self.forget_old_idempotency_keys(cx.now_ms);
-            self.remember_idempotency_key(queue, key, enqueued.clone(), cx);
+            self.idempotency_keys.forget_old(cx.now_ms);
+            self.idempotency_keys.remember(self.queue_row(queue).created, key, enqueued.clone(), cx);
         }
         Ok(enqueued)
     }
@@ -296,7 +206,7 @@ impl Queues {
         }
         item.expires_ms = new.expires_in_ms.map(|ms| cx.after(ms));
         let (id, expires_ms) = (item.id, item.expires_ms);
-        let timer = crate::context::timer::Timer::ItemExpiry(slot);
+        let timer = crate::context::timer::Timer::ItemExpiry(slot.tag());
         if let Some(at_ms) = expired_before {
             cx.timers.clear(at_ms, timer);
         }
@@ -364,14 +274,14 @@ impl Queues {
         if cx.identity.is_some() {
             self.change_extra(slot, |extra| extra.added_by = cx.identity);
         }
-        self.count(queue, cx, |minute| add(&mut minute.enqueued));
+        self.histories.count(queue, cx, |minute| add(&mut minute.enqueued));
         Ok(Enqueued { item: item_id, channel: id, revision, how: How::Created })
     }
 
     fn is_draining(&self, queue: Slot<QueueRow>, id: Id, channel: Option<Slot<Channel>>, new: &NewItem) -> bool {
         let mut pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Enqueue);
         let channel = channel.map(|slot| self.channel_row(slot));
-        pauses.any(|pause| pause.query.as_ref().is_none_or(|query| pause::holds(query, id, &new.key_values, channel)))
+        pauses.any(|pause| pause.query.as_ref().is_none_or(|query| pauses::holds(query, id, &new.key_values, channel)))
     }
 
     /// The item's options. Those that it does not set come from the queue's defaults.

@@ -2,11 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::queue::{Delivered, Outcome, Queues, validate};
 use crate::{
     Context, Reply,
     ids::Selector,
-    limiter::{Limiter, Renewal},
+    limiter::Limiter,
+    queue::{Queues, validate},
+    types::{
+        limit::Renewal,
+        queue_outcome::{Delivered, Outcome},
+    },
 };
 
 /// Renews the lease of a delivery.
@@ -19,11 +23,6 @@ pub struct Extend {
     /// New length of the lease, in ms from now. `None` keeps the old length.
     pub lease_ms: Option<u64>,
 }
-
-operation!(
-    Queue: Extend -> Renewal,
-    Outcome::Extended { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back }
-);
 
 impl Queues {
     /// Restarts the lease.

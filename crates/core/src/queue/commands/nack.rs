@@ -2,8 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::queue::{Delivered, Outcome, Position, Queues, state::items::Wishes, validate};
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{Position, Queues, state::items::Wishes, validate},
+    types::queue_outcome::{Delivered, Outcome},
+};
 
 /// Reports a failed item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -19,24 +24,6 @@ pub struct Nack {
     /// A reason for people, which is stored with the item.
     pub reason: Option<Box<str>>,
 }
-
-/// What happened to a failed item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Nacked {
-    /// The item is tried again.
-    Retry {
-        /// After this many ms.
-        delay_ms: u64,
-    },
-    /// The item has had its last attempt, and is now a dead letter.
-    DeadLetter,
-    /// A newer item waits in its place, so the failed one was dropped.
-    Superseded,
-    /// The work was cancelled meanwhile, so the item was dropped.
-    Cancelled,
-}
-
-operation!(Queue: Nack -> Nacked, Outcome::Nacked(nacked) => nacked);
 
 impl Queues {
     /// Handles a failed item: it is tried again, becomes a dead letter, or is dropped if a newer one waits.

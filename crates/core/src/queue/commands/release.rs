@@ -2,8 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::queue::{Delivered, Outcome, Queues};
-use crate::{Context, Reply, ids::Selector, limiter::Limiter};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::Queues,
+    types::queue_outcome::{Delivered, Outcome},
+};
 
 /// Returns an item to its channel.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -13,8 +18,6 @@ pub struct Release {
     /// The delivery.
     pub delivered: Delivered,
 }
-
-operation!(Queue: Release -> (), Outcome::Released => ());
 
 impl Queues {
     /// Returns the item to its old place, without counting the attempt.

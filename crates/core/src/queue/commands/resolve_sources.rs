@@ -5,8 +5,16 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::queue::{Error, ItemSource, Outcome, Queues, SourceStatus, state::rows::QueueRow, validate};
-use crate::{Context, Reply, ids::Selector, table::Slot};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    queue::{Error, Queues, state::rows::QueueRow, validate},
+    table::Slot,
+    types::{
+        item::ItemSource,
+        queue_outcome::{Outcome, Resolved, SourceStatus},
+    },
+};
 
 /// Finds out which of these items a queue has added, and closes the positions of the others.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,17 +24,6 @@ pub struct ResolveSources {
     /// The sources of 1 to [`crate::limits::BATCH_ITEMS`] items.
     pub items: Vec<ItemSource>,
 }
-
-/// What became of one item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Resolved {
-    /// Whether it was added.
-    pub status: SourceStatus,
-    /// The last position of its source. New items need higher ones.
-    pub last: u64,
-}
-
-operation!(Queue: ResolveSources -> Vec<Resolved>, Outcome::SourcesResolved(answers) => answers);
 
 impl Queues {
     pub(in crate::queue) fn resolve_sources(&mut self, command: ResolveSources, cx: &Context) -> Reply {

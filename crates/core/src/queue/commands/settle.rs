@@ -3,21 +3,29 @@
 use serde::{Deserialize, Serialize};
 
 use super::dequeue;
-use crate::queue::{
-    Data, Delivered, Delivery, Dequeue, Error, Nacked, Outcome, Position, Queues, WorkResult,
-    dispatch::take_items::TakeRequest,
-    state::{
-        items::{EndedDelivery, Wishes, mix},
-        rows::{Item, QueueRow, State},
-    },
-    validate,
-};
 use crate::{
     Context, LogVersion, Reply,
     context::timer::Timer,
     ids::Selector,
-    limiter::{Limiter, Renewal},
+    limiter::Limiter,
+    paging::draw::mix,
+    queue::{
+        Error, Position, Queues, WorkResult,
+        dispatch::take_items::TakeRequest,
+        state::{
+            history::EndedDelivery,
+            items::Wishes,
+            rows::{Item, QueueRow, State},
+        },
+        validate,
+    },
     table::Slot,
+    types::{
+        dequeue::Dequeue,
+        item::Data,
+        limit::Renewal,
+        queue_outcome::{Delivered, Delivery, Outcome, SettleReply, Settled},
+    },
 };
 
 /// Settles deliveries, and takes the next items. This never waits for the next items, because the caller must know at once
@@ -79,60 +87,6 @@ pub enum How {
     },
 }
 
-/// What happened to a delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Settled {
-    /// The item is done.
-    Done,
-    /// The item waits once more, as the caller wanted.
-    Again,
-    /// The item has failed, and is tried again.
-    Retry {
-        /// After this many ms.
-        delay_ms: u64,
-    },
-    /// The item has had its last attempt, and is now a dead letter.
-    DeadLetter,
-    /// A newer item waits in its place, so this one was dropped.
-    Superseded,
-    /// The item was returned.
-    Released,
-    /// The lease was renewed.
-    Extended {
-        /// Remaining lease, in ms.
-        expires_in_ms: u64,
-        /// Whether a newer item waits in its place. Then the consumer may stop early.
-        is_superseded: bool,
-        /// Whether others need the room that it has borrowed. Then the lease is renewed no more.
-        #[serde(rename = "+6 is_wanted_back")]
-        is_wanted_back: bool,
-    },
-    /// The work was cancelled meanwhile. The consumer has to stop, and nothing of the item comes back.
-    Cancelled,
-}
-
-/// The answer to a [`Settle`].
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct SettleReply {
-    /// A result for each delivery, in order.
-    pub results: Vec<Result<Settled, Error>>,
-    /// The next items. There are none if others have waited for them, or if it would take long to find some.
-    pub next: Vec<Delivery>,
-}
-
-operation!(Queue: Settle -> SettleReply, Outcome::Settled(reply) => reply);
-
-impl From<Nacked> for Settled {
-    fn from(nacked: Nacked) -> Self {
-        match nacked {
-            Nacked::Retry { delay_ms } => Self::Retry { delay_ms },
-            Nacked::DeadLetter => Self::DeadLetter,
-            Nacked::Superseded => Self::Superseded,
-            Nacked::Cancelled => Self::Cancelled,
-        }
-    }
-}
-
 impl Queues {
     pub(in crate::queue) fn settle(&mut self, command: Settle, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
@@ -140,11 +94,11 @@ impl Queues {
         if let Some(next) = &command.next {
             dequeue::check(next, cx.version)?;
             validate::range("next.wait_ms", next.wait_ms, 0, 0)?;
-            self.note_request(queue, next, cx.now_ms);
+            self.recent_requests.note(self.queue_row(queue).created, next, cx.now_ms);
         }
         let settlements = command.settlements.into_iter();
         let results = settlements.map(|settlement| self.settle_one(queue, settlement, limiter, cx)).collect();
-        self.end_holds(limiter, cx);
+        self.release_dependents(limiter, cx);
         let next = command.next.map(|next| self.take_next(queue, &next, limiter, cx));
         Ok(Outcome::Settled(SettleReply { results, next: next.unwrap_or_default() }).into())
     }
@@ -223,10 +177,10 @@ impl Queues {
         let Some(Item { state: State::InFlight(lease), .. }) = self.items.get_mut(slot) else {
             return Err(Error::StaleLease { item });
         };
-        cx.timers.clear(lease.expires_ms, Timer::ItemLease(slot));
+        cx.timers.clear(lease.expires_ms, Timer::ItemLease(slot.tag()));
         lease.lease_ms = lease_ms.unwrap_or(lease.lease_ms);
         lease.expires_ms = cx.after(lease.lease_ms).min(give_back_ms.unwrap_or(u64::MAX));
-        cx.timers.set(lease.expires_ms, Timer::ItemLease(slot));
+        cx.timers.set(lease.expires_ms, Timer::ItemLease(slot.tag()));
         let expires_in_ms = lease.expires_ms.saturating_sub(cx.after(0));
         Ok(Renewal { expires_in_ms, is_wanted_back: give_back_ms.is_some() })
     }

@@ -15,23 +15,28 @@
 use std::collections::BTreeSet;
 
 use super::serve::Served;
-use crate::queue::{
-    Dequeue, Outcome, Queues, ROW_CHANGED,
-    state::rows::{BackgroundSearch, BlockedBy, ChannelScan, ConsumerSweep, QueueRow},
+use crate::{
+    Context, WaiterId,
+    limiter::Limiter,
+    queue::{
+        Queues, ROW_CHANGED,
+        state::rows::{BackgroundSearch, BlockedBy, ChannelScan, ConsumerSweep, QueueRow},
+    },
+    table::{Slot, Table},
+    types::{dequeue::Dequeue, queue_outcome::Outcome},
 };
-use crate::{Context, WaiterId, limiter::Limiter, table::Slot};
 
 /// Rows in one step of a search. Several searches have a turn in each entry.
 const STEP_ROWS: usize = 2000;
 
 /// The background searches of one queue, in the two orders in which they continue.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct BackgroundSearches {
+pub(in crate::queue) struct SearchOrders {
     by_rows: BTreeSet<(u64, WaiterId)>,
     by_age: BTreeSet<WaiterId>,
 }
 
-impl BackgroundSearches {
+impl SearchOrders {
     pub(in crate::queue) fn is_empty(&self) -> bool {
         self.by_age.is_empty()
     }
@@ -52,6 +57,17 @@ impl BackgroundSearches {
 
     fn oldest(&self) -> Option<WaiterId> {
         self.by_age.first().copied()
+    }
+}
+
+/// The background searches of all queues of a space.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct BackgroundSearches(Table<BackgroundSearch>);
+
+impl BackgroundSearches {
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<BackgroundSearch> {
+        &mut self.0
     }
 }
 
@@ -87,8 +103,8 @@ impl Queues {
         cx: &mut Context,
     ) {
         let Some(queue) = self.consumers.by_key(&waiter).map(|consumer| consumer.queue) else { return };
-        let slot = self.background_searches.slot(&waiter);
-        if let Some(search) = slot.and_then(|slot| self.background_searches.get_mut(slot)) {
+        let slot = self.background_searches.0.slot(&waiter);
+        if let Some(search) = slot.and_then(|slot| self.background_searches.0.get_mut(slot)) {
             search.repeat = true;
             search.open_set = search.open_set.filter(|_| search.open_set == open_set);
         } else {
@@ -113,7 +129,7 @@ impl Queues {
         let first = self.state(queue).groups.first_like(dequeue)?;
         let sweep = self.queue_row(queue).sweep.as_ref();
         let is_in_sweep = sweep.is_some_and(|sweep| sweep.repeat || (sweep.next..=sweep.until).contains(&first));
-        Some(!is_in_sweep && self.background_searches.slot(&first).is_none())
+        Some(!is_in_sweep && self.background_searches.0.slot(&first).is_none())
     }
 
     /// The wait of this consumer has ended, or its caller is away: the search continues for the next one that wants the
@@ -121,7 +137,7 @@ impl Queues {
     pub(in crate::queue) fn hand_on_search(&mut self, waiter: WaiterId, dequeue: &Dequeue) {
         let Some(search) = self.remove_search(waiter) else { return };
         if let Some(next) = self.state(search.queue).groups.first_like(dequeue)
-            && self.background_searches.slot(&next).is_none()
+            && self.background_searches.0.slot(&next).is_none()
         {
             self.insert_search(BackgroundSearch { waiter: next, scan: None, repeat: false, ..search });
         }
@@ -129,11 +145,11 @@ impl Queues {
 
     fn insert_search(&mut self, search: BackgroundSearch) {
         self.state_mut(search.queue).searches.insert(&search);
-        self.background_searches.insert(search);
+        self.background_searches.0.insert(search);
     }
 
     fn remove_search(&mut self, waiter: WaiterId) -> Option<BackgroundSearch> {
-        let search = self.background_searches.remove(self.background_searches.slot(&waiter)?)?;
+        let search = self.background_searches.0.remove(self.background_searches.0.slot(&waiter)?)?;
         self.state_mut(search.queue).searches.remove(&search);
         Some(search)
     }
@@ -178,7 +194,7 @@ impl Queues {
             self.queue_mut(queue).sweep = sweep.repeat.then_some(ConsumerSweep { next, until, repeat: false, ..sweep });
             return;
         };
-        if self.background_searches.slot(&waiter).is_some() {
+        if self.background_searches.0.slot(&waiter).is_some() {
             self.search_in_background(waiter, None, sweep.open_set, cx);
         } else {
             match self.serve_consumer(waiter, None, None, limiter, cx) {
@@ -206,8 +222,8 @@ impl Queues {
     }
 
     fn continue_search(&mut self, queue: Slot<QueueRow>, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
-        let slot = self.background_searches.slot(&waiter);
-        let Some(search) = slot.and_then(|slot| self.background_searches.get_mut(slot)) else { return };
+        let slot = self.background_searches.0.slot(&waiter);
+        let Some(search) = slot.and_then(|slot| self.background_searches.0.get_mut(slot)) else { return };
         let (scan, open_set) = (search.scan.take(), search.open_set);
         let state = self.state(queue);
         let is_set_closed = open_set.is_some_and(|blocked_by| !state.pools.is_open(blocked_by));

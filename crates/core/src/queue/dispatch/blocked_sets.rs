@@ -9,12 +9,20 @@
 //! ```
 //! So if a limit gets room, it takes one step to make all its channels available, however many there are.
 
-use super::pool::{ChannelOrder, ChannelSet};
-use crate::queue::{
-    Queues,
-    state::rows::{BlockedBy, OpenSet, QueueRow},
+use super::{channel_order::ChannelOrder, pool::ChannelSet};
+use crate::{
+    Context, Feature,
+    limiter::Limiter,
+    queue::{
+        Queues,
+        state::rows::{BlockedBy, OpenSet, QueueRow},
+    },
+    table::{Slot, Table},
 };
-use crate::{Context, Feature, limiter::Limiter, table::Slot};
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::collections::VecDeque;
+use willow_model::Id;
 
 /// Open sets that are searched beside the ready channels. If there are more, the smallest is emptied. So a dequeue
 /// looks at a bounded number of pools.
@@ -22,7 +30,17 @@ const OPEN_SETS_MAX: usize = 64;
 /// Sets of this size or smaller are emptied when they open: this is cheaper than searching them.
 const SMALL_SET: u64 = 4;
 
-impl Queues {
+/// Which blocked sets are open, and which limits the closed ones wait for. Their channels are in the pools of each queue.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct BlockedSets {
+    open: Table<OpenSet>,
+    /// Derived: queues that have a closed set, by the bucket and the weight that the Limiter watches for them.
+    watchers: BTreeMap<(Id, u64), BTreeSet<Slot<QueueRow>>>,
+    /// Sets that have just been opened. Empty between applies.
+    newly_open: VecDeque<(Slot<QueueRow>, BlockedBy)>,
+}
+
+impl BlockedSets {
     /// Watches the limit that blocks a closed set.
     pub(in crate::queue) fn watch(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
         let BlockedBy::Limit { bucket, weight } = blocked_by else { return };
@@ -43,6 +61,39 @@ impl Queues {
         }
     }
 
+    /// The first queue from `from` on that waits for this bucket and weight.
+    pub(super) fn next_watcher(&self, watched: (Id, u64), from: Slot<QueueRow>) -> Option<Slot<QueueRow>> {
+        self.watchers.get(&watched)?.range(from..).next().copied()
+    }
+
+    /// The closed sets that wait for this bucket.
+    pub(in crate::queue) fn closed_by(&self, bucket: Id) -> impl Iterator<Item = (Slot<QueueRow>, BlockedBy)> {
+        self.watchers.range((bucket, 0)..=(bucket, u64::MAX)).flat_map(move |((_, weight), queues)| {
+            queues.iter().map(move |queue| (*queue, BlockedBy::Limit { bucket, weight: *weight }))
+        })
+    }
+
+    /// The next limit or pause whose sets have just been opened, with the queues of these sets.
+    pub(super) fn take_newly_open(&mut self) -> Option<(BlockedBy, Vec<Slot<QueueRow>>)> {
+        let (queue, blocked_by) = self.newly_open.pop_front()?;
+        let mut queues = vec![queue];
+        self.newly_open.retain(|(other, of)| {
+            let is_same = *of == blocked_by;
+            if is_same {
+                queues.push(*other);
+            }
+            !is_same
+        });
+        Some((blocked_by, queues))
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<OpenSet> {
+        &mut self.open
+    }
+}
+
+impl Queues {
     /// Forgets a set whose last channel has left.
     pub(in crate::queue) fn forget_empty_set(
         &mut self,
@@ -51,7 +102,7 @@ impl Queues {
         limiter: &mut Limiter,
     ) {
         if self.state(queue).pools.is_closed(blocked_by) {
-            self.unwatch(queue, blocked_by, limiter);
+            self.blocked_sets.unwatch(queue, blocked_by, limiter);
         } else {
             self.remove_open_set(queue, blocked_by);
         }
@@ -59,15 +110,15 @@ impl Queues {
 
     fn remove_open_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy) {
         self.state_mut(queue).pools.close(blocked_by);
-        if let Some(slot) = self.open_sets.slot(&(queue, blocked_by)) {
-            self.open_sets.remove(slot);
+        if let Some(slot) = self.blocked_sets.open.slot(&(queue, blocked_by)) {
+            self.blocked_sets.open.remove(slot);
         }
     }
 
     /// Closes an open set, because one of its channels was tried and is still blocked.
     pub(in crate::queue) fn close_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
         self.remove_open_set(queue, blocked_by);
-        self.watch(queue, blocked_by, limiter);
+        self.blocked_sets.watch(queue, blocked_by, limiter);
     }
 
     /// Opens a set, because its limit has room or its pause has ended.
@@ -78,11 +129,11 @@ impl Queues {
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
-        self.unwatch(queue, blocked_by, limiter);
+        self.blocked_sets.unwatch(queue, blocked_by, limiter);
         let Some(len) = self.state(queue).pools.blocked_set(blocked_by).map(ChannelSet::len) else { return };
         self.add_open_set(queue, blocked_by, len <= SMALL_SET);
         if len > SMALL_SET {
-            self.newly_open_sets.push_back((queue, blocked_by));
+            self.blocked_sets.newly_open.push_back((queue, blocked_by));
         }
         if let Some(smallest) = self.state(queue).pools.smallest_open_beyond(OPEN_SETS_MAX) {
             self.add_open_set(queue, smallest, true);
@@ -92,10 +143,10 @@ impl Queues {
 
     fn add_open_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, is_emptying: bool) {
         self.state_mut(queue).pools.open(blocked_by, is_emptying);
-        match self.open_sets.slot(&(queue, blocked_by)).and_then(|slot| self.open_sets.get_mut(slot)) {
+        match self.blocked_sets.open.slot(&(queue, blocked_by)).and_then(|slot| self.blocked_sets.open.get_mut(slot)) {
             Some(set) => set.is_emptying = is_emptying,
             None => {
-                self.open_sets.insert(OpenSet { queue, blocked_by, is_emptying });
+                self.blocked_sets.open.insert(OpenSet { queue, blocked_by, is_emptying });
             }
         }
     }

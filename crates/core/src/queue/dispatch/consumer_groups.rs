@@ -14,8 +14,17 @@ use willow_encoding::Layout;
 use willow_model::KeyValues;
 use willow_query::{Compiled, Filter, Index, Op, Query};
 
-use crate::queue::{Dequeue, Order, Taint, Toleration, TolerationOperator, state::rows::Channel};
-use crate::{WaiterId, context::work::Work, limits, table::Slot};
+use crate::{
+    WaiterId,
+    context::work::Work,
+    limits,
+    queue::state::{channel::metadata_key, query_taints::tolerates, rows::Channel},
+    table::Slot,
+    types::{
+        dequeue::{Dequeue, Order, Toleration},
+        queue::Taint,
+    },
+};
 
 /// A key with a value, encoded so that equal numbers of different types are the same.
 type Term = (Box<str>, Box<[u8]>);
@@ -75,19 +84,6 @@ pub(in crate::queue) fn channel_query(dequeue: &Dequeue) -> Query {
     };
     let Query { filter, ids, key_count, matching, .. } = dequeue.query.clone();
     Query { filter, ids, key_count, matching, order_by, limit: 1, ..Query::default() }
-}
-
-/// Whether the tolerations cover every taint.
-pub(in crate::queue) fn tolerates(tolerations: &[Toleration], taints: &[Taint]) -> bool {
-    let tolerated = |taint: &Taint, toleration: &Toleration| {
-        toleration.key.as_ref().is_none_or(|key| *key == taint.key)
-            && toleration.effect.is_none_or(|effect| effect == taint.effect)
-            && match &toleration.operator {
-                TolerationOperator::Exists => true,
-                TolerationOperator::Equal(value) => *value == taint.value,
-            }
-    };
-    taints.iter().all(|taint| tolerations.iter().any(|toleration| tolerated(taint, toleration)))
 }
 
 /// The cost of comparing so many taints for queries with these tolerations, in rows. The taints of a channel itself cost nothing,
@@ -301,9 +297,4 @@ fn terms_of(channel: &Channel) -> impl Iterator<Item = Term> {
     let own = |pairs: &KeyValues| pairs.iter().map(|(key, value)| term(key, value)).collect::<Vec<Term>>();
     let metadata = channel.meta.iter().flat_map(|meta| &meta.pairs);
     own(&channel.key_values).into_iter().chain(metadata.map(|(key, value)| term(&metadata_key(key), value.as_ref())))
-}
-
-/// How queries name a key of metadata.
-pub(in crate::queue) fn metadata_key(key: &str) -> String {
-    format!("{}{key}", willow_model::METADATA_PREFIX)
 }

@@ -17,13 +17,17 @@ use willow_model::visits;
 use willow_query::{Compiled, Index, Query};
 
 use super::{
-    consumer_groups::tolerates,
-    fair_keys::TurnPlace,
     match_cache::{END, QUERY_BYTES},
-    pool::PoolKey,
+    turns::{FairKey, TurnPlace},
 };
-use crate::queue::{FairKey, Taint, Toleration, state::rows::Channel};
-use crate::table::{Row, Slot};
+use crate::{
+    queue::state::{
+        query_taints::tolerates,
+        rows::{Channel, PoolKey},
+    },
+    table::{Row, Slot},
+    types::{dequeue::Toleration, queue::Taint},
+};
 
 /// Queries that are remembered for one pool. The one that was not used for the longest time is forgotten first.
 fn queries_max() -> usize {
@@ -36,8 +40,8 @@ fn gaps_max() -> usize {
 }
 
 /// Before and after all places.
-pub(in crate::queue) const FIRST_PLACE: TurnPlace = (0, (0, 0, Slot::MIN));
-pub(in crate::queue) const LAST_PLACE: TurnPlace = (u64::MAX, END);
+pub(in crate::queue) const FIRST_POSITION: TurnPlace = (0, (0, 0, Slot::MIN));
+pub(in crate::queue) const LAST_POSITION: TurnPlace = (u64::MAX, END);
 
 /// What is remembered for one pool.
 #[derive(Debug, Serialize, Deserialize)]

@@ -9,30 +9,24 @@
 //!
 //! The order is only there to be quick. Without it, a dequeue gets the same channel, but has to look at all of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-use willow_model::{
-    Id, Key, ValueRef,
-    bugs::{self, Bug},
-};
+use willow_model::Key;
 
 use super::{
+    channel_order::ChannelOrder,
     fair_cache::FairCache,
-    pool::{ChannelOrder, PoolKey, Rank},
-};
-use crate::queue::{
-    Queues,
-    state::{
-        channel::value_of,
-        rows::{Channel, QueueRow},
-    },
+    turns::{Change, FairKey, LAST_ID, SortedPools, turn_of},
 };
 use crate::{
     Context,
     context::timer::Timer,
     limits,
-    table::{Row, Slot, Table},
+    queue::{
+        Queues,
+        state::rows::{Channel, PoolKey, QueueRow},
+    },
+    table::{Slot, Table},
 };
 
 /// The cost of sorting a channel by a key, in rows.
@@ -41,61 +35,10 @@ const SORTED: usize = 6;
 const SORTED_AT_ONCE: usize = 128;
 /// Rows in one step of sorting. Searches have the rest of the entry's time.
 const STEP_ROWS: usize = 2000;
-/// After every id.
-const LAST_ID: Id = Id::from_bytes([0xFF; 16]);
 /// Pools of one order for which searches are remembered.
 const CACHES_MAX: usize = 64;
 /// Places of old orders that are freed after each command. This takes some µs.
 const FREED_AT_ONCE: usize = 64;
-
-/// A key by which a queue sorts its channels.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct FairKey {
-    pub(in crate::queue) queue: Slot<QueueRow>,
-    pub(in crate::queue) key: Key,
-    /// Channels with ids up to this one are sorted.
-    pub(in crate::queue) sorted_to: Option<Id>,
-    /// Whether a consumer has asked for the key since the last check.
-    pub(in crate::queue) is_used: bool,
-    /// The time of the next check.
-    pub(in crate::queue) check_ms: u64,
-}
-
-impl Row for FairKey {
-    type Key = (Slot<QueueRow>, Key);
-    fn key(&self) -> (Slot<QueueRow>, Key) {
-        (self.queue, self.key.clone())
-    }
-}
-
-impl FairKey {
-    /// The same key after the queue has moved. All channels are sorted when the new space begins.
-    pub(in crate::queue) fn moved_to(self, queue: Slot<QueueRow>) -> Self {
-        Self { queue, sorted_to: Some(LAST_ID), ..self }
-    }
-
-    fn is_sorted(&self) -> bool {
-        self.sorted_to == Some(LAST_ID)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
-    Enter,
-    Leave,
-}
-
-/// Stands for a value of a key. Values take turns in the order of these numbers.
-pub(in crate::queue) type Turn = u64;
-
-/// The turn of channels that do not have the key.
-const WITHOUT_KEY: Turn = 0;
-
-/// A channel's place: by the value of its key, then by priority and age.
-pub(in crate::queue) type TurnPlace = (Turn, Rank);
-
-/// The channels of each pool, sorted by a key.
-pub(in crate::queue) type SortedPools = BTreeMap<PoolKey, BTreeSet<TurnPlace>>;
 
 /// The channels of a queue, sorted by a key. Derived.
 #[derive(Debug)]
@@ -114,8 +57,9 @@ impl FairOrder {
         &mut self,
         key: Slot<FairKey>,
         pool: PoolKey,
-        caches: &'a mut Table<FairCache>,
+        keys: &'a mut FairKeys,
     ) -> Option<&'a mut FairCache> {
+        let caches = &mut keys.caches;
         if !self.caches.contains_key(&pool) && self.caches.len() < CACHES_MAX {
             self.caches.insert(pool, caches.insert(FairCache::new(key, pool)));
         }
@@ -123,18 +67,37 @@ impl FairOrder {
     }
 }
 
-/// The turn of a value. Equal numbers have the same one, whatever their type.
-fn turn_of_value(value: ValueRef<'_>) -> Turn {
-    let hash = blake3::hash(&value.equal_range().start);
-    hash.as_bytes().first_chunk().map_or(WITHOUT_KEY, |start| Turn::from_be_bytes(*start))
+/// The keys by which the queues of a space sort their channels, and the caches of searches in these orders.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct FairKeys {
+    rows: Table<FairKey>,
+    caches: Table<FairCache>,
+    /// Orders that are no longer used, and that still have to be freed.
+    old_orders: Vec<SortedPools>,
 }
 
-/// The turn in which a channel has its share.
-pub(in crate::queue) fn turn_of(channel: &Channel, key: &Key) -> Turn {
-    if bugs::is_on(Bug::TurnForEachChannel) {
-        return channel.id.to_u128() as Turn;
+impl FairKeys {
+    pub(super) fn cache(&self, slot: Slot<FairCache>) -> Option<&FairCache> {
+        self.caches.get(slot)
     }
-    value_of(&channel.key_values, Some(channel), key).map_or(WITHOUT_KEY, turn_of_value)
+
+    /// Frees some of the memory of orders that are no longer used. To free all at once may take long. Nothing that is
+    /// replicated depends on this.
+    pub(in crate::queue) fn free_old_orders(&mut self) {
+        for _ in 0..FREED_AT_ONCE {
+            let Some(pools) = self.old_orders.last_mut() else { return };
+            match pools.first_entry() {
+                Some(mut pool) if pool.get().len() > 1 => drop(pool.get_mut().pop_first()),
+                Some(pool) => drop(pool.remove()),
+                None => drop(self.old_orders.pop()),
+            }
+        }
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn tables(&mut self) -> (&mut Table<FairKey>, &mut Table<FairCache>) {
+        (&mut self.rows, &mut self.caches)
+    }
 }
 
 impl Queues {
@@ -142,8 +105,8 @@ impl Queues {
     pub(in crate::queue) fn use_fair_key(&mut self, queue: Slot<QueueRow>, key: &Key, cx: &mut Context) {
         let orders = &self.state(queue).fair_orders;
         if let Some(row) = orders.iter().find(|(_, order)| order.key == *key).map(|(row, _)| *row) {
-            if self.fair_keys.get(row).is_some_and(|row| !row.is_used)
-                && let Some(row) = self.fair_keys.get_mut(row)
+            if self.fair_keys.rows.get(row).is_some_and(|row| !row.is_used)
+                && let Some(row) = self.fair_keys.rows.get_mut(row)
             {
                 row.is_used = true;
             }
@@ -153,7 +116,8 @@ impl Queues {
             return;
         }
         let check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
-        let row = self.fair_keys.insert(FairKey { queue, key: key.clone(), sorted_to: None, is_used: true, check_ms });
+        let row =
+            self.fair_keys.rows.insert(FairKey { queue, key: key.clone(), sorted_to: None, is_used: true, check_ms });
         self.link_fair_key(row, cx);
         // The dequeue needs the rest.
         let aside = cx.work.set_aside();
@@ -163,14 +127,14 @@ impl Queues {
 
     /// Sets up what is derived from a key. Its channels are added when they come into their pools.
     pub(in crate::queue) fn link_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
-        let row = self.fair_keys.get(slot).expect("the caller's key is stored");
+        let row = self.fair_keys.rows.get(slot).expect("the caller's key is stored");
         let order = FairOrder {
             key: row.key.clone(),
             pools: BTreeMap::new(),
             caches: BTreeMap::new(),
             is_complete: row.is_sorted(),
         };
-        cx.timers.set(row.check_ms, Timer::FairKey(slot));
+        cx.timers.set(row.check_ms, Timer::FairKey(slot.tag()));
         self.queue_states[row.queue.index()].as_mut().expect("a key's queue is stored").fair_orders.insert(slot, order);
     }
 
@@ -195,7 +159,7 @@ impl Queues {
                 return self.add_job(queue, cx);
             }
             let most = (cx.work.left() / SORTED).clamp(1, SORTED_AT_ONCE);
-            let sorted_to = self.fair_keys.get(row).and_then(|row| row.sorted_to);
+            let sorted_to = self.fair_keys.rows.get(row).and_then(|row| row.sorted_to);
             let channels: Vec<Slot<Channel>> =
                 self.state(queue).index.by_id(sorted_to).take(most).map(Slot::of_doc).collect();
             cx.work.spend(1 + channels.len() * SORTED);
@@ -204,7 +168,7 @@ impl Queues {
             for channel in channels {
                 self.change_place(channel, Some(row), Change::Enter);
             }
-            if let Some(row) = self.fair_keys.get_mut(row) {
+            if let Some(row) = self.fair_keys.rows.get_mut(row) {
                 row.sorted_to = if is_complete { Some(LAST_ID) } else { last };
             }
             if let Some(order) = self.state_mut(queue).fair_orders.get_mut(&row) {
@@ -235,7 +199,7 @@ impl Queues {
         let Some(entry) = channel.state.pool_entry.filter(|_| !state.fair_orders.is_empty()) else { return };
         let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
         for (row, order) in &mut state.fair_orders {
-            let is_sorted = || self.fair_keys.get(*row).is_some_and(|row| row.sorted_to >= Some(channel.id));
+            let is_sorted = || self.fair_keys.rows.get(*row).is_some_and(|row| row.sorted_to >= Some(channel.id));
             if !only.map_or_else(is_sorted, |only| only == *row) {
                 continue;
             }
@@ -244,7 +208,7 @@ impl Queues {
             match change {
                 Change::Enter => {
                     order.pools.entry(pool).or_default().insert(place);
-                    if let Some(cache) = cache.and_then(|cache| self.fair_caches.get_mut(cache)) {
+                    if let Some(cache) = cache.and_then(|cache| self.fair_keys.caches.get_mut(cache)) {
                         cache.insert(place, channel.taints(), &state.index);
                     }
                 }
@@ -253,7 +217,7 @@ impl Queues {
                     places.remove(&place);
                     if places.is_empty() {
                         order.pools.remove(&pool);
-                        order.caches.remove(&pool).and_then(|cache| self.fair_caches.remove(cache));
+                        order.caches.remove(&pool).and_then(|cache| self.fair_keys.caches.remove(cache));
                     }
                 }
             }
@@ -262,10 +226,10 @@ impl Queues {
 
     /// Checks whether consumers still ask for a key. If not, the queue no longer sorts its channels by it.
     pub(crate) fn check_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
-        let Some(row) = self.fair_keys.get_mut(slot) else { return };
+        let Some(row) = self.fair_keys.rows.get_mut(slot) else { return };
         if std::mem::take(&mut row.is_used) {
             row.check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
-            cx.timers.set(row.check_ms, Timer::FairKey(slot));
+            cx.timers.set(row.check_ms, Timer::FairKey(slot.tag()));
         } else {
             self.forget_fair_key(slot);
         }
@@ -275,43 +239,30 @@ impl Queues {
     pub(in crate::queue) fn forget_fair_keys(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
         let rows: Vec<Slot<FairKey>> = self.state(queue).fair_orders.keys().copied().collect();
         for slot in rows {
-            if let Some(row) = self.fair_keys.get(slot) {
-                cx.timers.clear(row.check_ms, Timer::FairKey(slot));
+            if let Some(row) = self.fair_keys.rows.get(slot) {
+                cx.timers.clear(row.check_ms, Timer::FairKey(slot.tag()));
             }
             self.forget_fair_key(slot);
         }
     }
 
     fn forget_fair_key(&mut self, slot: Slot<FairKey>) {
-        let Some(row) = self.fair_keys.remove(slot) else { return };
+        let Some(row) = self.fair_keys.rows.remove(slot) else { return };
         let Some(order) = self.state_mut(row.queue).fair_orders.remove(&slot) else { return };
-        order.caches.into_values().for_each(|cache| drop(self.fair_caches.remove(cache)));
-        self.old_fair_orders.push(order.pools);
+        order.caches.into_values().for_each(|cache| drop(self.fair_keys.caches.remove(cache)));
+        self.fair_keys.old_orders.push(order.pools);
     }
 
     /// Sets up what is derived from the caches, after all channels have come into their pools.
     pub(in crate::queue) fn link_fair_caches(&mut self) {
-        let slots: Vec<Slot<FairCache>> = self.fair_caches.iter().map(|(slot, _)| slot).collect();
+        let slots: Vec<Slot<FairCache>> = self.fair_keys.caches.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
-            let cache = self.fair_caches.get_mut(slot).expect("its slot was just listed");
-            let queue = self.fair_keys.get(cache.key).expect("a cache's key is stored").queue;
+            let cache = self.fair_keys.caches.get_mut(slot).expect("its slot was just listed");
+            let queue = self.fair_keys.rows.get(cache.key).expect("a cache's key is stored").queue;
             let state = self.queue_states[queue.index()].as_mut().expect("a key's queue is stored");
             cache.compile(&state.index);
             let order = state.fair_orders.get_mut(&cache.key).expect("a stored key has an order");
             order.caches.insert(cache.pool, slot);
-        }
-    }
-
-    /// Frees some of the memory of orders that are no longer used. To free all at once may take long. Nothing that is
-    /// replicated depends on this.
-    pub(in crate::queue) fn free_old_fair_orders(&mut self) {
-        for _ in 0..FREED_AT_ONCE {
-            let Some(pools) = self.old_fair_orders.last_mut() else { return };
-            match pools.first_entry() {
-                Some(mut pool) if pool.get().len() > 1 => drop(pool.get_mut().pop_first()),
-                Some(pool) => drop(pool.remove()),
-                None => drop(self.old_fair_orders.pop()),
-            }
         }
     }
 }

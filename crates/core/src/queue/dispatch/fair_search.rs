@@ -17,21 +17,26 @@ use std::{
 use willow_model::{Id, Key, Value, ValueRef};
 
 use super::{
-    consumer_groups::{self, tolerates},
-    fair_cache::{FIRST_PLACE, Gap, Gaps, LAST_PLACE, WantedInTurn},
-    fair_keys::{Turn, TurnPlace, turn_of},
+    channel_order::{ChannelOrder, Rank},
+    consumer_groups::{self},
+    fair_cache::{FIRST_POSITION, Gap, Gaps, LAST_POSITION, WantedInTurn},
     match_cache::is_long,
     pick_channel::{Pick, Picker, Place},
-    pool::{ChannelOrder, PoolKey, Rank},
-};
-use crate::queue::{
-    Dequeue, Fair, Order, Queues,
-    state::{channel::value_of, rows::Channel},
+    turns::{Turn, TurnPlace, turn_of},
 };
 use crate::{
     Context,
     cursor::{CursorName, Stop},
+    queue::{
+        Queues,
+        state::{
+            channel::value_of,
+            query_taints::tolerates,
+            rows::{Channel, PoolKey},
+        },
+    },
     table::Slot,
+    types::dequeue::{Dequeue, Fair, Order},
 };
 
 /// If so many channels of a value are blocked, one after the other, the next value has its turn. They are not tried again
@@ -74,7 +79,7 @@ impl<'a> PoolTurns<'a> {
         let gap = self.gaps.and_then(|gaps| gaps.around(place));
         if let Some(Gap { end, .. }) = gap {
             self.rest = if is_second_part {
-                self.channels.range(end.min(self.start)..self.start).chain(self.channels.range(..FIRST_PLACE))
+                self.channels.range(end.min(self.start)..self.start).chain(self.channels.range(..FIRST_POSITION))
             } else {
                 self.channels.range(end..).chain(self.channels.range(..self.start))
             };
@@ -89,9 +94,9 @@ impl<'a> PoolTurns<'a> {
         let [first, second] = self.passed;
         let gap = |end, channels| Gap { end, channels };
         match self.next {
-            None => vec![(FIRST_PLACE, gap(LAST_PLACE, first + second))],
+            None => vec![(FIRST_POSITION, gap(LAST_POSITION, first + second))],
             Some(next) if next >= self.start => vec![(self.start, gap(next, first))],
-            Some(next) => vec![(self.start, gap(LAST_PLACE, first)), (FIRST_PLACE, gap(next, second))],
+            Some(next) => vec![(self.start, gap(LAST_POSITION, first)), (FIRST_POSITION, gap(next, second))],
         }
     }
 }
@@ -112,7 +117,7 @@ impl Queues {
         let wanted = WantedInTurn { query: &picker.query, compiled: &picker.compiled, tolerations };
         let start = (picker.first_turn(), START);
         let turns = |(pool, _)| {
-            let cache = order.caches.get(&pool).and_then(|cache| self.fair_caches.get(*cache));
+            let cache = order.caches.get(&pool).and_then(|cache| self.fair_keys.cache(*cache));
             let gaps = cache.and_then(|cache| cache.gaps(&wanted));
             Some(PoolTurns::new(pool, order.pools.get(&pool)?, gaps, start))
         };
@@ -129,7 +134,7 @@ impl Queues {
         let searched: Vec<_> =
             searched.map(|pool| (pool.pool, if is_long(pool.looked_at) { pool.new_gaps() } else { vec![] })).collect();
         for (pool, gaps) in searched {
-            if let Some(cache) = order.cache(*row, pool, &mut self.fair_caches) {
+            if let Some(cache) = order.cache(*row, pool, &mut self.fair_keys) {
                 cache.record(&wanted, &gaps);
             }
         }

@@ -5,11 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::queue::{
-    PauseKind, Queues,
-    state::rows::{Channel, Item},
+use crate::{
+    WaiterId,
+    context::work::Work,
+    limiter::NextItem,
+    queue::{
+        PauseKind, Queues,
+        state::rows::{Channel, Item},
+    },
+    table::Slot,
 };
-use crate::{WaiterId, context::work::Work, limiter::NextItem, table::Slot};
 
 /// Groups of consumers that are asked whether they want a channel.
 const GROUPS_MAX: usize = 16;
@@ -44,7 +49,7 @@ impl<'a> FurtherItems<'a> {
 
     /// The weight of the next item of a claim, if a consumer is left for it.
     fn next(&mut self, claim: WaiterId, work: &mut Work) -> Option<u64> {
-        let channel = *self.queues.waiting_claims.get(&claim)?;
+        let channel = self.queues.waiting_claims.channel_of(claim)?;
         if self.looked_at >= ITEMS_MAX || work.is_spent() {
             return None;
         }

@@ -28,15 +28,15 @@ use serde::{Deserialize, Serialize};
 use willow_model::visits;
 use willow_query::{Compiled, Filter, Index, Op, Query};
 
-use super::{
-    consumer_groups::tolerates,
-    pool::{ChannelOrder, PoolKey, Rank},
+use super::channel_order::{ChannelOrder, Rank};
+use crate::{
+    queue::state::{
+        query_taints::tolerates,
+        rows::{Channel, PoolEntry, PoolKey, QueueRow},
+    },
+    table::{Row, Slot},
+    types::{dequeue::Toleration, queue::Taint},
 };
-use crate::queue::{
-    Taint, Toleration,
-    state::rows::{Channel, PoolEntry, QueueRow},
-};
-use crate::table::{Row, Slot};
 
 /// A search that looked at no more channels in vain is not worth remembering: it costs less than a dequeue.
 fn long_search() -> usize {

@@ -15,13 +15,18 @@ use willow_query::{Filter, Op, Query};
 use super::{
     further_items::FurtherItems,
     pick_channel::{Pick, Picker},
-    waiting_claims::WAITING_CLAIMS_MAX,
 };
-use crate::queue::{
-    Dequeue, Order, PauseKind, Queues,
-    state::rows::{Channel, Item, LimitHistory, QueueRow},
+use crate::{
+    Context,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        PauseKind, Queues,
+        state::rows::{Channel, Item, LimitHistory, QueueRow},
+    },
+    table::Slot,
+    types::dequeue::{Dequeue, Order},
 };
-use crate::{Context, ids::Selector, limiter::Limiter, table::Slot};
 
 /// What it costs to look for the work of a share, in rows.
 const COST_OF_OWNER: usize = 4;
@@ -70,7 +75,7 @@ impl Queues {
     /// If others use the room that is guaranteed to the next item of a channel, its claim waits in line. So they are asked to give the
     /// room back.
     pub(in crate::queue) fn want_back(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
-        if !limiter.has_shares() || self.waiting_claims.len() >= WAITING_CLAIMS_MAX {
+        if !limiter.has_shares() || self.waiting_claims.is_full() {
             return;
         }
         let Some(channel) = self.channels.get(slot).filter(|channel| channel.state.pool_entry.is_some()) else {

@@ -19,19 +19,25 @@ use roaring::RoaringBitmap;
 use willow_query::{Compiled, Filter, Missing, OrderBy, Query};
 
 use super::{
-    consumer_groups::{channel_query, rows_to_tolerate, tolerates},
-    fair_keys::Turn,
-    pool::ChannelOrder,
+    channel_order::ChannelOrder,
+    consumer_groups::{channel_query, rows_to_tolerate},
+    turns::Turn,
 };
-use crate::queue::{
-    Dequeue, Order, QueueState, Queues,
-    state::{
-        items::mix,
-        query_taints::CompiledTaints,
-        rows::{Channel, ChannelScan, QueueRow},
+use crate::{
+    Context,
+    context::work::Work,
+    cursor::Stop,
+    paging::draw::mix,
+    queue::{
+        QueueState, Queues,
+        state::{
+            query_taints::{CompiledTaints, tolerates},
+            rows::{Channel, ChannelScan, QueueRow},
+        },
     },
+    table::Slot,
+    types::dequeue::{Dequeue, Order},
 };
-use crate::{Context, context::work::Work, cursor::Stop, table::Slot};
 
 /// Channels that are looked at in the consumer's order, before another way is considered.
 const TRIED_FIRST: usize = 32;

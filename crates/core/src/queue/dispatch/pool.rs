@@ -18,54 +18,18 @@ use std::{
 };
 
 use roaring::RoaringBitmap;
-use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 use willow_query::Index;
 
-use super::match_cache::MatchCache;
-use crate::queue::{
-    Taint,
-    state::rows::{BlockedBy, Channel, PoolEntry},
+use super::{
+    channel_order::{ChannelOrder, Rank},
+    match_cache::MatchCache,
 };
-use crate::table::{Slot, Table};
-
-/// A place in an order, and the channel. The slot is only decisive among items that were moved to the front of the queue.
-pub(in crate::queue) type Rank = (u64, u64, Slot<Channel>);
-
-/// The orders in which pools are sorted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::queue) enum ChannelOrder {
-    Oldest,
-    Priority,
-    LongestIdle,
-}
-
-/// A number that is smaller for a larger priority. Flipping the sign bit gives u32 the order of i32, and `!` reverses it.
-pub(in crate::queue) const fn inverse(priority: i32) -> u64 {
-    !(priority.cast_unsigned() ^ (1 << 31)) as u64
-}
-
-impl ChannelOrder {
-    pub(in crate::queue) const ALL: [Self; 3] = [Self::Oldest, Self::Priority, Self::LongestIdle];
-
-    pub(in crate::queue) fn rank(self, entry: &PoolEntry, channel: Slot<Channel>) -> Rank {
-        let (first, second) = entry.place;
-        match self {
-            Self::Oldest => (first, second, channel),
-            Self::Priority if entry.is_before_priorities => (0, second, channel),
-            Self::Priority => (inverse(entry.priority), first, channel),
-            Self::LongestIdle => (entry.delivered.0, first, channel),
-        }
-    }
-}
-
-/// Which pool of a queue.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(in crate::queue) struct PoolKey {
-    /// What blocks its channels; `None` if they are ready.
-    pub(in crate::queue) blocked_by: Option<BlockedBy>,
-    pub(in crate::queue) tainted: bool,
-}
+use crate::{
+    queue::state::rows::{BlockedBy, Channel, PoolEntry, PoolKey},
+    table::{Slot, Table},
+    types::queue::Taint,
+};
 
 /// Channels that are ready, or that the same thing blocks; either all with taints or all without.
 #[derive(Debug, Default)]

@@ -14,17 +14,20 @@ use std::{
 use willow_query::{Filter, Index};
 
 use super::{
-    consumer_groups::tolerates,
+    channel_order::{ChannelOrder, Rank},
     match_cache::{self, END, FirstMatch, MatchCache, Wanted},
     pick_channel::{Pick, Picker},
-    pool::{ChannelOrder, Pool, PoolKey, Pools, Rank},
-};
-use crate::queue::{
-    Queues,
-    state::rows::{Channel, QueueRow},
+    pool::{Pool, Pools},
 };
 use crate::{
     Context,
+    queue::{
+        Queues,
+        state::{
+            query_taints::tolerates,
+            rows::{Channel, PoolKey, QueueRow},
+        },
+    },
     table::{Slot, Table},
 };
 

@@ -14,11 +14,17 @@ use std::sync::Arc;
 use willow_model::Id;
 
 use super::{consumer_groups::Taker, take_items::TakeRequest};
-use crate::queue::{
-    Outcome, PauseKind, Queues,
-    state::rows::{BlockedBy, Channel, ChannelScan, Offer, QueueRow},
+use crate::{
+    Context, WaiterId,
+    limiter::Limiter,
+    queue::{
+        PauseKind, Queues,
+        state::rows::{BlockedBy, Channel, ChannelScan, Offer, QueueRow},
+    },
+    table::{Slot, Table},
+    types::queue_outcome::Outcome,
 };
-use crate::{Context, WaiterId, limiter::Limiter, table::Slot};
+use std::collections::VecDeque;
 
 /// What a search brought a waiting consumer.
 #[derive(Debug)]
@@ -31,21 +37,56 @@ pub(in crate::queue) enum Served {
     Later(Option<Box<ChannelScan>>),
 }
 
+/// What has become available while consumers wait.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Offers {
+    /// Offers that the job of their queue continues.
+    stored: Table<Offer>,
+    /// Channels that have become available. Empty between applies, like the next field.
+    channels: VecDeque<Slot<Channel>>,
+    /// Queues in which any channel may have become available.
+    queues: VecDeque<Slot<QueueRow>>,
+}
+
+impl Offers {
+    pub(in crate::queue) fn add_channel(&mut self, channel: Slot<Channel>) {
+        self.channels.push_back(channel);
+    }
+
+    pub(in crate::queue) fn add_queue(&mut self, queue: Slot<QueueRow>) {
+        self.queues.push_back(queue);
+    }
+
+    /// Restored channels were offered before the snapshot.
+    pub(in crate::queue) fn forget_channels(&mut self) {
+        self.channels.clear();
+    }
+
+    pub(in crate::queue) fn has_stored(&self) -> bool {
+        !self.stored.is_empty()
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<Offer> {
+        &mut self.stored
+    }
+}
+
 impl Queues {
     /// Gives what became available to waiting consumers: each channel to the one that waits longest of those whose
     /// query and tolerations match.
     pub(crate) fn serve_consumers(&mut self, limiter: &mut Limiter, cx: &mut Context) {
-        self.forget_old_idempotency_keys(cx.now_ms);
-        self.free_old_fair_orders();
-        self.end_holds(limiter, cx);
+        self.idempotency_keys.forget_old(cx.now_ms);
+        self.fair_keys.free_old_orders();
+        self.release_dependents(limiter, cx);
         let aside = cx.work.set_aside();
         loop {
             let mut is_done = true;
-            for claim in std::mem::take(&mut self.cancelled_claims) {
+            for claim in self.waiting_claims.take_cancelled() {
                 limiter.cancel_claim(claim, cx);
                 is_done = false;
             }
-            for (bucket, weight) in limiter.take_buckets_with_room(cx) {
+            for (bucket, weight) in limiter.take_buckets_with_capacity(cx) {
                 self.open_sets_of_bucket((bucket, weight), Slot::MIN, limiter, cx);
                 is_done = false;
             }
@@ -53,15 +94,15 @@ impl Queues {
                 self.serve_ready_claim(claim, limiter, cx);
                 is_done = false;
             }
-            if let Some(channel) = self.new_offers.pop_front() {
+            if let Some(channel) = self.offers.channels.pop_front() {
                 if self.has_stored_offers(channel) {
                     self.offer_later(channel, WaiterId(0), cx);
                 } else {
                     self.offer(channel, WaiterId(0), limiter, cx);
                 }
-            } else if let Some((queue, blocked_by)) = self.newly_open_sets.pop_front() {
-                self.serve_from_open_sets(queue, blocked_by, limiter, cx);
-            } else if let Some(queue) = self.resumed_queues.pop_front() {
+            } else if let Some((blocked_by, queues)) = self.blocked_sets.take_newly_open() {
+                self.serve_all_waiting(queues, Some(blocked_by), limiter, cx);
+            } else if let Some(queue) = self.offers.queues.pop_front() {
                 self.serve_all_waiting(vec![queue], None, limiter, cx);
             } else if is_done {
                 break;
@@ -86,8 +127,7 @@ impl Queues {
     ) {
         let mut is_first = true;
         loop {
-            let queues = self.watchers.get(&(bucket, weight));
-            let Some(queue) = queues.and_then(|queues| queues.range(from..).next().copied()) else { return };
+            let Some(queue) = self.blocked_sets.next_watcher((bucket, weight), from) else { return };
             if !std::mem::take(&mut is_first) && cx.work.is_spent() {
                 self.queue_mut(queue).buckets_with_room.push((bucket, weight));
                 return self.add_job(queue, cx);
@@ -160,10 +200,10 @@ impl Queues {
     /// Leaves an offer to the queue's job, which starts at the consumer `next`.
     fn offer_later(&mut self, channel: Slot<Channel>, next: WaiterId, cx: &mut Context) {
         let Some(queue) = self.channels.get(channel).map(|channel| channel.queue) else { return };
-        if let Some(offer) = self.offers.slot(&channel).and_then(|slot| self.offers.get_mut(slot)) {
+        if let Some(offer) = self.offers.stored.slot(&channel).and_then(|slot| self.offers.stored.get_mut(slot)) {
             offer.next = offer.next.min(next);
         } else if self.state(queue).groups.waiting() > 0 {
-            self.offers.insert(Offer { channel, next });
+            self.offers.stored.insert(Offer { channel, next });
             self.state_mut(queue).offers.insert(channel);
         }
         self.add_job(queue, cx);
@@ -171,27 +211,7 @@ impl Queues {
 
     pub(in crate::queue) fn remove_offer(&mut self, queue: Slot<QueueRow>, channel: Slot<Channel>) -> Option<Offer> {
         self.state_mut(queue).offers.remove(&channel);
-        self.offers.remove(self.offers.slot(&channel)?)
-    }
-
-    /// Gives the channels of a newly opened set to the consumers that wait longest, on whichever queue, until the set
-    /// is closed again or nobody wants its channels.
-    fn serve_from_open_sets(
-        &mut self,
-        queue: Slot<QueueRow>,
-        blocked_by: BlockedBy,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let mut queues = vec![queue];
-        self.newly_open_sets.retain(|(other, of)| {
-            let is_same = *of == blocked_by;
-            if is_same {
-                queues.push(*other);
-            }
-            !is_same
-        });
-        self.serve_all_waiting(queues, Some(blocked_by), limiter, cx);
+        self.offers.stored.remove(self.offers.stored.slot(&channel)?)
     }
 
     /// Searches for all consumers that wait on these queues, the longest waiting first. If it is only because of an

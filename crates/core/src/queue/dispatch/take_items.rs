@@ -9,14 +9,22 @@ use super::{
     fair_search,
     pick_channel::{Pick, Picker},
 };
-use crate::queue::{
-    Delivery, Dequeue, Order, PauseKind, QueueState, Queues,
-    state::{
-        items::mix,
-        rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
+use crate::{
+    Context,
+    cursor::CursorName,
+    limiter::Limiter,
+    limits,
+    paging::draw::mix,
+    queue::{
+        PauseKind, QueueState, Queues,
+        state::rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
+    },
+    table::Slot,
+    types::{
+        dequeue::{Dequeue, Order},
+        queue_outcome::Delivery,
     },
 };
-use crate::{Context, cursor::CursorName, limiter::Limiter, limits, table::Slot};
 
 /// After this many bytes of data, a dequeue takes no more items. The whole answer is in memory, and 1000 items of 1 MiB
 /// would need a gigabyte.

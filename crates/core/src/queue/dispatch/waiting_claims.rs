@@ -12,17 +12,49 @@
 use willow_model::Id;
 
 use super::consumer_groups::Taker;
-use crate::queue::{
-    Queues,
-    state::rows::{BlockedBy, Channel, LimitHistory},
+use crate::{
+    Context, WaiterId,
+    limiter::Limiter,
+    limits,
+    queue::{
+        Queues,
+        state::rows::{BlockedBy, Channel, LimitHistory},
+    },
+    table::Slot,
 };
-use crate::{Context, WaiterId, limiter::Limiter, limits, table::Slot};
+use std::collections::BTreeMap;
 
 /// Claims that wait at the same time. Further channels are tried as usual until there are fewer.
-pub(in crate::queue) const WAITING_CLAIMS_MAX: usize = 1000;
+const WAITING_CLAIMS_MAX: usize = 1000;
 /// How often the blocking limit must change before the claim of a channel waits. Most channels get through without
 /// this, and then each consumer gets the best channel in its own order. A waiting claim comes before that order.
 const LIMIT_CHANGES_MIN: u32 = 10;
+
+/// The channels whose claims wait in the Limiter. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct WaitingClaims {
+    channels: BTreeMap<WaiterId, Slot<Channel>>,
+    /// Claims that the Limiter has yet to cancel. Empty between applies.
+    cancelled: Vec<WaiterId>,
+}
+
+impl WaitingClaims {
+    pub(in crate::queue) fn insert(&mut self, claim: WaiterId, channel: Slot<Channel>) {
+        self.channels.insert(claim, channel);
+    }
+
+    pub(super) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
+        self.channels.get(&claim).copied()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.channels.len() >= WAITING_CLAIMS_MAX
+    }
+
+    pub(super) fn take_cancelled(&mut self) -> Vec<WaiterId> {
+        std::mem::take(&mut self.cancelled)
+    }
+}
 
 impl Queues {
     /// Remembers which limit has blocked a channel, because the next one may be another.
@@ -55,7 +87,7 @@ impl Queues {
             return;
         }
         let changes = history.map_or(0, |history| history.changes) + 1;
-        if changes < LIMIT_CHANGES_MIN || self.waiting_claims.len() >= WAITING_CLAIMS_MAX {
+        if changes < LIMIT_CHANGES_MIN || self.waiting_claims.is_full() {
             self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: None }));
             return;
         }
@@ -71,7 +103,7 @@ impl Queues {
             && let Some(history) = self.channel_mut(slot).limit_history.take()
             && let Some(waiter) = history.waiter
         {
-            self.waiting_claims.remove(&waiter);
+            self.waiting_claims.channels.remove(&waiter);
         }
     }
 
@@ -81,14 +113,14 @@ impl Queues {
             && let Some(history) = self.channel_mut(slot).limit_history.take()
             && let Some(waiter) = history.waiter
         {
-            self.waiting_claims.remove(&waiter);
-            self.cancelled_claims.push(waiter);
+            self.waiting_claims.channels.remove(&waiter);
+            self.waiting_claims.cancelled.push(waiter);
         }
     }
 
     /// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it.
     pub(in crate::queue) fn serve_ready_claim(&mut self, claim: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(slot) = self.waiting_claims.get(&claim).copied() else { return limiter.cancel_claim(claim, cx) };
+        let Some(slot) = self.waiting_claims.channel_of(claim) else { return limiter.cancel_claim(claim, cx) };
         cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
         let is_taken = match self.find_taker(slot, true, WaiterId(0), cx) {
             Taker::Consumer(consumer) => self.serve_only(consumer, slot, limiter, cx),

@@ -3,13 +3,13 @@
 
 use willow_model::{KeyValues, Origin, Value, reserved};
 
-use crate::queue::{
-    Error, Queues,
-    state::rows::{Channel, QueueRow},
-};
 use crate::{
     Context,
     limiter::{Limiter, state::rows::Rule},
+    queue::{
+        Error, Queues,
+        state::rows::{Channel, QueueRow},
+    },
     table::Slot,
 };
 
@@ -53,10 +53,10 @@ impl Queues {
 
     /// Continues to count the items that wait, for a new rule.
     pub(crate) fn count_waiting_items(&self, rule: Slot<Rule>, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(mut next) = limiter.next_channel_to_count(rule) else { return };
+        let Some(mut next) = limiter.next_channel_to_count(rule).map(Slot::row) else { return };
         while next < self.channels.end() {
             if cx.work.is_spent() {
-                return limiter.counted_channels(rule, Some(next));
+                return limiter.counted_channels(rule, Some(next.tag()));
             }
             cx.work.spend(1);
             let channel = self.channels.get(next);

@@ -16,16 +16,17 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
-use crate::queue::{
-    PauseKind, QueueState, Queues, Taint,
-    dispatch::pool::ChannelOrder,
-    state::rows::{BlockedBy, Channel, QueueRow},
-};
+use super::Services;
 use crate::{
-    Space,
-    limiter::{AwaitedPosition, BucketOfLimit, BucketView, Limiter},
+    limiter::{AwaitedPosition, BlockedItems, BucketId, BucketOfLimit, BucketView, Limiter},
     locker::{self, rows::Lock},
+    queue::{
+        PauseKind, QueueState, Queues,
+        dispatch::channel_order::ChannelOrder,
+        state::rows::{Channel, QueueRow},
+    },
     table::Slot,
+    types::queue::Taint,
 };
 
 /// Causes in one answer.
@@ -115,8 +116,8 @@ impl CauseSearch {
     }
 
     /// Notes what is in the way of the items of one queue, except limits that have blocked channels. Returns the cost in rows.
-    pub(in crate::queue) fn look_at_queue(&mut self, space: &Space, slot: Slot<QueueRow>, now_ms: u64) -> usize {
-        let queues = &space.queues;
+    pub(in crate::queue) fn look_at_queue(&mut self, space: Services<'_>, slot: Slot<QueueRow>, now_ms: u64) -> usize {
+        let queues = space.queues;
         let (row, state) = (queues.queue_row(slot), queues.state(slot));
         let name = &row.name;
         let mut add = |kind, items| {
@@ -145,7 +146,7 @@ impl CauseSearch {
                     && !taints.is_empty()
                 {
                     *tainted.entry(taints.into_owned()).or_default() += items;
-                } else if let Some((id, bucket)) = queues.limit_before(*slot, &space.limiter, now_ms) {
+                } else if let Some((id, bucket)) = queues.limit_before(*slot, space.limiter, now_ms) {
                     let limited = self.untried.entry(id).or_insert_with(|| Candidate {
                         found: Found::Limit(bucket),
                         waiting: 0,
@@ -173,7 +174,7 @@ impl CauseSearch {
     /// counted, and no callers.
     pub(in crate::queue) fn look_at_limits_and_locks(
         &mut self,
-        space: &Space,
+        space: Services<'_>,
         is_seen: Option<&dyn Fn(&QueueRow) -> bool>,
         rows: &mut usize,
     ) -> bool {
@@ -218,12 +219,12 @@ impl CauseSearch {
     }
 
     /// Describes what was found.
-    pub(in crate::queue) fn finish(&mut self, space: &Space, now_ms: u64) -> Vec<Cause> {
+    pub(in crate::queue) fn finish(&mut self, space: Services<'_>, now_ms: u64) -> Vec<Cause> {
         let largest = std::mem::take(&mut self.largest).into_iter();
         let describe = |Candidate { found, waiting, queues }| {
             let kind = match found {
                 Found::Limit(bucket) => {
-                    let bucket = space.limiter.describe_bucket(&bucket, &space.queues, now_ms)?;
+                    let bucket = space.limiter.describe_bucket(&bucket, space.queues, now_ms)?;
                     CauseKind::Limit(BucketView { held_back: waiting, ..bucket })
                 }
                 Found::Lock(slot) => {
@@ -253,11 +254,8 @@ impl Candidate {
 impl Queues {
     /// The queues with channels that a limit has blocked, and how many items wait in them.
     pub(crate) fn blocked_by(&self, bucket: Id) -> impl Iterator<Item = (&QueueRow, u64)> {
-        let watchers = self.watchers.range((bucket, 0)..=(bucket, u64::MAX));
-        watchers.flat_map(move |((_, weight), queues)| {
-            let blocked_by = BlockedBy::Limit { bucket, weight: *weight };
-            let items = move |queue| self.state(queue).pools.blocked_set(blocked_by).map_or(0, |set| set.items());
-            queues.iter().map(move |queue| (self.queue_row(*queue), items(*queue)))
+        self.blocked_sets.closed_by(bucket).map(|(queue, blocked_by)| {
+            (self.queue_row(queue), self.state(queue).pools.blocked_set(blocked_by).map_or(0, |set| set.items()))
         })
     }
 
@@ -272,4 +270,10 @@ pub(in crate::queue) fn join(causes: &mut Vec<Cause>, others: &[Cause]) {
     causes.extend_from_slice(others);
     causes.sort_by_key(|cause| std::cmp::Reverse(cause.waiting));
     causes.truncate(CAUSES);
+}
+
+impl BlockedItems for Queues {
+    fn items_blocked_by(&self, bucket: BucketId) -> u64 {
+        self.blocked_by(bucket).map(|(_, items)| items).sum()
+    }
 }

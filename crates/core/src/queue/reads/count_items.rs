@@ -3,18 +3,19 @@
 use serde::{Deserialize, Serialize};
 use willow_query::{Divided, Query, Scan};
 
-use crate::queue::{
-    ItemState, Queues,
-    admin::pause::selection,
-    state::rows::{
-        Channel,
-        item_list::{ItemEntry, ItemList},
-    },
-};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
-    read::{Answer, Answered, Lookup, Step},
+    queue::{
+        ItemState, Queues,
+        state::{
+            pauses::selection,
+            rows::{
+                Channel,
+                item_list::{ItemEntry, ItemList},
+            },
+        },
+    },
     table::Slot,
 };
 
@@ -41,11 +42,11 @@ pub struct ItemsCounted {
 }
 
 impl Answer for CountItems {
+    type Input<'a> = &'a Queues;
     type Reply = u64;
     type Progress = ItemsCounted;
 
-    fn answer(&self, counted: &mut ItemsCounted, space: &Space, lookup: Lookup<'_>) -> Answered<u64> {
-        let queues = &space.queues;
+    fn answer(&self, counted: &mut ItemsCounted, queues: &Queues, lookup: Lookup<'_>) -> Answered<u64> {
         let index = &queues.state(queues.queue_to_read(&self.queue)?).index;
         let Divided { keys, rest } = self.query.clone().map_or_else(Query::default, selection).divide();
         let compiled = index.compile(&keys);

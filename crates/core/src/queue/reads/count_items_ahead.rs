@@ -13,17 +13,18 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::{Compiled, Query};
 
-use crate::queue::{
-    Error, QueueState, Queues,
-    admin::pause::selection,
-    dispatch::pool::{ChannelOrder, PoolKey, Rank},
-    state::rows::{BlockedBy, Channel, Item, QueueRow, State, Turn},
-};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
     limits,
-    read::{Answer, Answered, Lookup, Step},
+    queue::{
+        Error, QueueState, Queues,
+        dispatch::channel_order::{ChannelOrder, Rank},
+        state::{
+            pauses::selection,
+            rows::{BlockedBy, Channel, Item, PoolKey, QueueRow, State, Turn},
+        },
+    },
     table::Slot,
 };
 
@@ -78,11 +79,11 @@ impl AheadCount {
 
 impl Answer for CountItemsAhead {
     /// `None` if the item does not wait.
+    type Input<'a> = &'a Queues;
     type Reply = Option<ItemsAhead>;
     type Progress = AheadCount;
 
-    fn answer(&self, count: &mut AheadCount, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let queues = &space.queues;
+    fn answer(&self, count: &mut AheadCount, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let queue = queues.queue_to_read(&self.queue)?;
         let channel = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
         let turn = match count.turn {

@@ -6,16 +6,20 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::Query;
 
-use crate::queue::{
-    ChannelView, Error, ItemView, PauseKind, QueryTaints, QueueState, Queues, Taint,
-    state::rows::{Channel, Item, QueueRow, State},
-};
+use super::Services;
 use crate::{
-    Space,
-    limiter::{Blocking, Claim, Limiter, Selector},
+    answer::{Answer, Answered, Lookup, Step},
+    limiter::{Claim, Limiter, Selector},
     limits,
-    read::{Answer, Answered, Lookup, Step},
+    queue::{
+        Error, ItemView, PauseKind, QueryTaints, QueueState, Queues,
+        state::rows::{Channel, Item, QueueRow, State},
+    },
     table::Slot,
+    types::{
+        limit::Blocking,
+        queue::{ChannelView, Taint},
+    },
 };
 
 /// How many of the items that others wait for an answer names.
@@ -86,17 +90,18 @@ pub enum Reason {
 }
 
 impl Answer for ExplainChannel {
+    type Input<'a> = Services<'a>;
     type Reply = ChannelExplanation;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<ChannelExplanation> {
-        let queues = &space.queues;
+    fn answer(&self, (): &mut (), space: Services<'_>, lookup: Lookup<'_>) -> Answered<ChannelExplanation> {
+        let queues = space.queues;
         let queue = queues.queue_to_read(&self.queue)?;
         let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
         let mut reasons = queues.line_reasons(slot, lookup.now_ms);
         let before = reasons.len();
         reasons.extend(queues.pause_reason(queue, slot));
-        reasons.extend(queues.limit_reason(slot, &space.limiter, lookup.now_ms));
+        reasons.extend(queues.limit_reason(slot, space.limiter, lookup.now_ms));
         // The following reasons only exclude some consumers.
         let eligible = before == 0 && reasons.is_empty();
         let (row, state) = (queues.channel_row(slot), queues.state(queue));

@@ -3,14 +3,12 @@
 use willow_query::Facets;
 
 use super::fields::of_dead_letter;
-use crate::queue::Queues;
 use crate::{
     Refusal,
+    answer::Lookup,
     ids::Selector,
-    read::{
-        Lookup,
-        facets::{FacetRead, FindFacets},
-    },
+    paging::facets::{FacetRead, FindFacets},
+    queue::Queues,
     table::Slot,
 };
 
@@ -22,7 +20,7 @@ impl Queues {
         lookup: Lookup<'_>,
     ) -> Option<Facets> {
         let field = |doc, field: &str| self.field_of_queue(Slot::of_doc(doc), field);
-        find.count(read, &self.index.0, field, |_| 0, lookup)
+        find.count(read, self.directory.index(), field, |_| 0, lookup)
     }
 
     pub(crate) fn facets_of_channels(

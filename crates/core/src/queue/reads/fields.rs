@@ -3,14 +3,14 @@
 use willow_model::{ValueRef, fields};
 
 use super::view::state_of;
-use crate::queue::{
-    Death, ItemState, PauseKind, Queues,
-    state::{
-        rows::{Channel, DeadLetter, Item, QueueRow, State},
-        trace::split_old_trace,
+use crate::{
+    queue::{
+        Death, ItemState, PauseKind, Queues,
+        state::rows::{Channel, DeadLetter, Item, QueueRow, State},
     },
+    table::Slot,
+    types::item::split_old_trace,
 };
-use crate::table::Slot;
 
 impl ItemState {
     /// Its name in the API.

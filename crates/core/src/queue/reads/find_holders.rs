@@ -3,14 +3,15 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Kind, Origin, ValueRef, reserved};
 
-use crate::queue::{
-    Queues, queue_id,
-    state::rows::{Channel, State},
-};
+use super::Services;
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
+    ids::queue_id,
     limiter::{NamedBucket, UsersHold},
-    read::{Answer, Answered, Lookup, Step},
+    queue::{
+        Queues,
+        state::rows::{Channel, State},
+    },
 };
 
 /// Asks who uses up a limit.
@@ -77,10 +78,11 @@ pub struct HolderSearch {
 
 impl Answer for FindHolders {
     /// At most [`HOLDERS_NAMED`].
+    type Input<'a> = Services<'a>;
     type Reply = Vec<Holder>;
     type Progress = HolderSearch;
 
-    fn answer(&self, search: &mut HolderSearch, space: &Space, lookup: Lookup<'_>) -> Answered<Vec<Holder>> {
+    fn answer(&self, search: &mut HolderSearch, space: Services<'_>, lookup: Lookup<'_>) -> Answered<Vec<Holder>> {
         let users = space.limiter.users_of(&self.bucket, search.next, lookup.rows, HOLDERS_NAMED);
         for user in users.found {
             let held = |amount, kind| Holder { key_values: user.key_values.clone(), amount, kind };

@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 use willow_query::{Filter, Query};
 
-use crate::queue::{Data, Error, HistoryEntry, ItemState, WorkResult, state::rows::DeadLetter};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
-    read::{Answer, Answered, Lookup, Step},
+    queue::{Error, HistoryEntry, ItemState, Queues, WorkResult, state::rows::DeadLetter},
+    types::item::Data,
 };
 
 /// Asks how the work on an item has ended, and waits for it.
@@ -63,12 +63,12 @@ impl From<&HistoryEntry> for ItemResult {
 }
 
 impl Answer for GetItemResult {
+    type Input<'a> = &'a Queues;
     type Reply = ItemResult;
     /// Only entries with smaller numbers are still to be read.
     type Progress = Option<u64>;
 
-    fn answer(&self, before: &mut Option<u64>, space: &Space, lookup: Lookup<'_>) -> Answered<ItemResult> {
-        let queues = &space.queues;
+    fn answer(&self, before: &mut Option<u64>, queues: &Queues, lookup: Lookup<'_>) -> Answered<ItemResult> {
         let queue = queues.queue_to_read(&self.queue)?;
         let is_visible = |key_values: &KeyValues| self.within.matches(&|key: &str| key_values.get(key));
         if let Some(slot) = queues.item_slot(queue, self.item) {

@@ -5,19 +5,16 @@ use willow_model::{Id, Key};
 use willow_query::Query;
 
 use super::fields::of_dead_letter;
-use crate::queue::{
-    ChannelView, Error, ItemView, OLDEST_LOOKED_AT, QueueView, Queues,
-    state::rows::{Channel, QueueRow},
-};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
-    paging::{
-        indexed::{Indexed, Listing, PageRead, scope},
-        with_fields::WithFields,
+    paging::{Listing, PageRead, indexed::Indexed, scope, with_fields::WithFields},
+    queue::{
+        Error, ItemView, OLDEST_LOOKED_AT, Queues,
+        state::rows::{Channel, QueueRow},
     },
-    read::{Answer, Answered, Lookup, Step, all_spaces::Collection},
     table::Slot,
+    types::queue::{ChannelView, QueueView},
 };
 
 /// Reads a queue.
@@ -28,12 +25,13 @@ pub struct GetQueue {
 }
 
 impl Answer for GetQueue {
+    type Input<'a> = &'a Queues;
     type Reply = QueueView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<QueueView> {
-        let queue = space.queues.queue_to_read(&self.queue)?;
-        Ok(Step::Done(space.queues.queue_view(queue)))
+    fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<QueueView> {
+        let queue = queues.queue_to_read(&self.queue)?;
+        Ok(Step::Done(queues.queue_view(queue)))
     }
 }
 
@@ -45,33 +43,15 @@ pub struct QueryQueues {
 }
 
 impl Answer for QueryQueues {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<QueueView>;
     type Progress = PageRead<QueueView>;
 
-    fn answer(&self, page: &mut PageRead<QueueView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+    fn answer(&self, page: &mut PageRead<QueueView>, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         // A queue that has moved is listed here, too, because it can be used from here.
-        let rows = Indexed { within: None, ..Self::of(space, lookup.now_ms) };
-        let field = |doc, field: &str, _| space.queues.field_of_queue(Slot::of_doc(doc), field);
+        let rows = Indexed { within: None, ..queues.collection() };
+        let field = |doc, field: &str, _| queues.field_of_queue(Slot::of_doc(doc), field);
         page.step(&self.query, &WithFields::new(rows, field, |_| 0), lookup)
-    }
-}
-
-impl Collection for QueryQueues {
-    const NAME: &'static [u8] = b"queues";
-    type View = QueueView;
-
-    fn new(query: Query) -> Self {
-        Self { query }
-    }
-
-    fn query(&self) -> &Query {
-        &self.query
-    }
-
-    fn of(space: &Space, _: u64) -> Indexed<'_, impl Fn(u32) -> QueueView> {
-        let queues = &space.queues;
-        let view = |doc| queues.queue_view(Slot::of_doc(doc));
-        Indexed { scope: Self::NAME, index: &queues.index.0, within: queues.only_here(), view }
     }
 }
 
@@ -85,11 +65,11 @@ pub struct GetChannel {
 }
 
 impl Answer for GetChannel {
+    type Input<'a> = &'a Queues;
     type Reply = ChannelView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<ChannelView> {
-        let queues = &space.queues;
+    fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<ChannelView> {
         let queue = queues.queue_to_read(&self.queue)?;
         let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
         Ok(Step::Done(queues.channel_view(slot, lookup.now_ms)))
@@ -106,11 +86,11 @@ pub struct QueryChannels {
 }
 
 impl Answer for QueryChannels {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<ChannelView>;
     type Progress = PageRead<ChannelView>;
 
-    fn answer(&self, page: &mut PageRead<ChannelView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let queues = &space.queues;
+    fn answer(&self, page: &mut PageRead<ChannelView>, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let queue = queues.queue_to_read(&self.queue)?;
         let channels = Indexed {
             scope: &scope(b"channels", queues.queue_row(queue).id),
@@ -135,12 +115,13 @@ pub struct FindUnknownKeys {
 }
 
 impl Answer for FindUnknownKeys {
+    type Input<'a> = &'a Queues;
     type Reply = Vec<Key>;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<Vec<Key>> {
-        let queue = space.queues.queue_to_read(&self.queue)?;
-        Ok(Step::Done(space.queues.state(queue).index.unknown_keys(&self.query, None)))
+    fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<Vec<Key>> {
+        let queue = queues.queue_to_read(&self.queue)?;
+        Ok(Step::Done(queues.state(queue).index.unknown_keys(&self.query, None)))
     }
 }
 
@@ -154,11 +135,11 @@ pub struct GetItem {
 }
 
 impl Answer for GetItem {
+    type Input<'a> = &'a Queues;
     type Reply = ItemView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<ItemView> {
-        let queues = &space.queues;
+    fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<ItemView> {
         let queue = queues.queue_to_read(&self.queue)?;
         if let Some(slot) = queues.item_slot(queue, self.item) {
             return Ok(Step::Done(queues.item_view(slot, lookup.now_ms)));
@@ -180,11 +161,11 @@ pub struct QueryDeadLetters {
 }
 
 impl Answer for QueryDeadLetters {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<ItemView>;
     type Progress = PageRead<ItemView>;
 
-    fn answer(&self, page: &mut PageRead<ItemView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let queues = &space.queues;
+    fn answer(&self, page: &mut PageRead<ItemView>, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let queue = queues.queue_to_read(&self.queue)?;
         let dead_letters = Indexed {
             scope: &scope(b"dead letters", queues.queue_row(queue).id),
@@ -206,5 +187,18 @@ impl Queues {
     /// The channel's row, if it belongs to this queue.
     pub(in crate::queue) fn channel_of(&self, queue: Slot<QueueRow>, channel: Id) -> Option<Slot<Channel>> {
         self.channels.slot(&channel).filter(|slot| self.channel_row(*slot).queue == queue)
+    }
+}
+
+impl QueryQueues {
+    /// Page tokens and cursors belong to this name.
+    pub(crate) const SCOPE: &[u8] = b"queues";
+}
+
+impl Queues {
+    /// The queues, as a source of pages.
+    pub(crate) fn collection(&self) -> Indexed<'_, impl Fn(u32) -> QueueView> {
+        let view = |doc| self.queue_view(Slot::of_doc(doc));
+        Indexed { scope: QueryQueues::SCOPE, index: self.directory.index(), within: self.directory.only_here(), view }
     }
 }

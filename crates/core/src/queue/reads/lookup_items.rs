@@ -22,23 +22,19 @@ use willow_model::{
 };
 use willow_query::{Direction, Missing, OrderBy, PageSearch, Position, Query};
 
-use crate::queue::{
-    ItemState, ItemView, Queues,
-    state::rows::{
-        Channel, Item, QueueRow,
-        item_list::{ItemEntry, ItemList},
-    },
-};
 use crate::{
-    Refusal, Space,
+    Refusal,
+    answer::{Answer, Answered, Lookup, Step},
     cursor::{self, Matches},
     limiter::Selector,
-    paging::{
-        draw::Draw,
-        first_places::Found,
-        indexed::{Listing, PageRead, Search, Source, plan, scope},
+    paging::{Listing, PageRead, Source, draw::Draw, first_positions::Found, indexed::plan, scope},
+    queue::{
+        ItemState, ItemView, Queues,
+        state::rows::{
+            Channel, Item, QueueRow,
+            item_list::{ItemEntry, ItemList},
+        },
     },
-    read::{Answer, Answered, Lookup, Step},
     table::Slot,
 };
 use count::ItemCount;
@@ -68,11 +64,11 @@ pub struct QueryItems {
 }
 
 impl Answer for QueryItems {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<ItemView>;
     type Progress = PageRead<ItemView>;
 
-    fn answer(&self, page: &mut PageRead<ItemView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let queues = &space.queues;
+    fn answer(&self, page: &mut PageRead<ItemView>, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let queue = queues.queue_to_read(&self.queue)?;
         let mut states = self.states.clone();
         states.sort_unstable();
@@ -138,14 +134,15 @@ impl Source<ItemView> for LiveItems<'_> {
         let queues = self.queues;
         let mut selection = Selection::new(self, query, page.at_ms.unwrap_or(lookup.now_ms));
         let mut rows = lookup.rows;
-        let mut search = match std::mem::take(&mut page.search) {
-            Search::Items(search) => Some(*search),
-            _ => queues.begin_items(&mut selection, page, lookup)?,
+        let mut search = match page.take_search() {
+            Some(search) => Some(*search),
+            None => queues.begin_items(&mut selection, page, lookup)?,
         };
         page.at_ms = Some(selection.at_ms);
         while let Some(going) = search {
             if rows == 0 {
-                page.search = Search::Items(Box::new(queues.walk_or_scan(&selection, going, page)));
+                let search = queues.walk_or_scan(&selection, going, page);
+                page.keep_search(Box::new(search));
                 return Ok(Step::Continue);
             }
             search = match going {

@@ -2,15 +2,15 @@
 
 use willow_model::{Id, KeyValues};
 
-use crate::queue::{
-    Error, Queues,
-    state::rows::{Channel, Item, State},
-};
 use crate::{
     Refusal,
-    chain::{Need, Party, PartyKind},
-    limiter::{Claim, Limiter, Selector},
+    limiter::{Claim, LimitNeed, Limiter, Selector},
+    queue::{
+        Error, Queues,
+        state::rows::{Channel, Item, State},
+    },
     table::Slot,
+    types::chain::{Need, Party, PartyKind},
 };
 
 impl Queues {
@@ -21,7 +21,7 @@ impl Queues {
         item: Id,
         limiter: &Limiter,
         now_ms: u64,
-    ) -> Result<Option<Vec<Need>>, Refusal> {
+    ) -> Result<Option<Vec<Need<LimitNeed>>>, Refusal> {
         let queue = self.queue_to_read(queue)?;
         let item = self.items.by_key(&item).filter(|item| self.channel_row(item.channel).queue == queue);
         let item = item.ok_or(Error::NoSuchItem)?;

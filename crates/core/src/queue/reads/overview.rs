@@ -5,19 +5,23 @@ use std::ops::ControlFlow;
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
-use super::causes::{self, Cause, CauseSearch};
-use crate::queue::{
-    Counts, Minute, PauseKind, QueueState, Queues,
-    dispatch::pool::{ChannelOrder, PoolKey},
-    state::{
-        activity::last_hour,
-        rows::{BlockedBy, Channel, QueueRow},
-    },
+use super::{
+    Services,
+    causes::{self, Cause, CauseSearch},
 };
 use crate::{
-    Space, SpaceNumber,
-    read::{Answer, Answered, Lookup, Step},
+    SpaceNumber,
+    answer::{Answer, Answered, Lookup, Step},
+    queue::{
+        Minute, PauseKind, QueueState, Queues,
+        dispatch::channel_order::ChannelOrder,
+        state::{
+            activity::last_hour,
+            rows::{BlockedBy, Channel, PoolKey, QueueRow},
+        },
+    },
     table::Slot,
+    types::queue::Counts,
 };
 
 /// Channels named in one overview.
@@ -98,11 +102,12 @@ pub struct SumOfQueues {
 }
 
 impl Answer for GetOverview {
+    type Input<'a> = Services<'a>;
     type Reply = Overview;
     type Progress = SumOfQueues;
 
-    fn answer(&self, sum: &mut SumOfQueues, space: &Space, lookup: Lookup<'_>) -> Answered<Overview> {
-        let queues = &space.queues;
+    fn answer(&self, sum: &mut SumOfQueues, space: Services<'_>, lookup: Lookup<'_>) -> Answered<Overview> {
+        let queues = space.queues;
         let now_ms = *sum.now_ms.get_or_insert_with(|| {
             sum.overview.minutes =
                 last_hour(lookup.now_ms).map(|number| Minute { number, ..Minute::default() }).collect();
@@ -159,7 +164,7 @@ impl Queues {
             dead_letters: state.dead_letters_by_age.len() as u64,
             consumers_waiting: state.groups.waiting() as u64,
         });
-        let minutes = self.history_row(slot).into_iter().flat_map(|row| &row.minutes);
+        let minutes = self.histories.row(slot).into_iter().flat_map(|row| &row.minutes);
         minutes.for_each(|minute| overview.add_minute(minute));
     }
 

@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, ValueRef, fields};
 use willow_query::Query;
 
-use crate::queue::{commands::dequeue::SEARCH_MS, dispatch::consumer_groups::channel_query, state::rows::Consumer};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup},
     ids::Selector,
     paging::{
-        indexed::{Listing, PageRead, Shown, scope},
+        Listing, PageRead, Shown,
         scanned_rows::{ScannedRow, ScannedRows},
+        scope,
     },
-    read::{Answer, Answered, Lookup},
+    queue::{Queues, commands::dequeue::SEARCH_MS, dispatch::consumer_groups::channel_query, state::rows::Consumer},
     table::Slot,
 };
 
@@ -55,11 +55,16 @@ struct ConsumerRow<'a> {
 }
 
 impl Answer for QueryConsumers {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<WaitingConsumer>;
     type Progress = PageRead<WaitingConsumer>;
 
-    fn answer(&self, page: &mut PageRead<WaitingConsumer>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let queues = &space.queues;
+    fn answer(
+        &self,
+        page: &mut PageRead<WaitingConsumer>,
+        queues: &Queues,
+        lookup: Lookup<'_>,
+    ) -> Answered<Self::Reply> {
         let queue = queues.queue_to_read(&self.queue)?;
         let away = &queues.state(queue).groups.away;
         let row = |number, now_ms| {

@@ -12,16 +12,13 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, Value, ValueRef, fields};
 use willow_query::{Count, Missing, PageTokens, Position, Query, eval::pattern_matches};
 
-use crate::queue::{Error, HistoryEntry, Queues, state::rows::QueueRow, validate};
 use crate::{
-    Refusal, Space,
+    Refusal,
+    answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
     limits,
-    paging::{
-        first_places::place_of,
-        indexed::{Listing, Shown, scope},
-    },
-    read::{Answer, Answered, Lookup, Step},
+    paging::{Listing, Shown, first_positions::position_of, scope},
+    queue::{Error, HistoryEntry, Queues, state::rows::QueueRow, validate},
     table::Slot,
 };
 
@@ -112,11 +109,12 @@ pub struct HistoryCount {
 }
 
 impl Answer for QueryHistory {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<HistoryView>;
     type Progress = HistorySearch;
 
-    fn answer(&self, search: &mut HistorySearch, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let (queues, query) = (&space.queues, &self.query);
+    fn answer(&self, search: &mut HistorySearch, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        let (queues, query) = (queues, &self.query);
         let queue = queues.queue_to_read(&self.queue)?;
         let tokens = || PageTokens::new(lookup.secret, &scope(b"history", queues.queue_row(queue).id), query);
         if search.unknown_keys.is_none() {
@@ -160,7 +158,7 @@ impl Answer for QueryHistory {
         }
         listing.count = query.count.then_some(Count { value: *count, exact: true });
         // If something was found, not all entries were read.
-        let has_history = !queues.state(queue).history.parts.is_empty();
+        let has_history = queues.histories.has_entries(queue);
         if listing.items.is_empty() && query.page_token.is_none() && has_history {
             listing.unknown_keys = unknown_keys.take().unwrap_or_default();
         }
@@ -169,11 +167,12 @@ impl Answer for QueryHistory {
 }
 
 impl Answer for CountHistory {
+    type Input<'a> = &'a Queues;
     type Reply = HistoryCounts;
     type Progress = HistoryCount;
 
-    fn answer(&self, progress: &mut HistoryCount, space: &Space, lookup: Lookup<'_>) -> Answered<HistoryCounts> {
-        let (queues, query) = (&space.queues, &self.query);
+    fn answer(&self, progress: &mut HistoryCount, queues: &Queues, lookup: Lookup<'_>) -> Answered<HistoryCounts> {
+        let (queues, query) = (queues, &self.query);
         let queue = queues.queue_to_read(&self.queue)?;
         check(query)?;
         validate::range("group_by", self.group_by.len() as u64, 1, limits::HISTORY_GROUP_KEYS as u64)?;
@@ -226,21 +225,15 @@ impl Queues {
     ) -> bool {
         let cost = ENTRY_ROWS + self.state(queue).index.compile(query).rows_per_test();
         let ids = query.ids.as_ref().map(|ids| ids.iter().collect::<BTreeSet<&Id>>());
-        let parts = &self.state(queue).history.parts;
-        let part = |slot| self.history_parts.get(slot).expect("a queue knows the parts of its history");
-        let end = before.unwrap_or(u64::MAX);
-        let next = parts.partition_point(|slot| part(*slot).begin < end);
-        for slot in parts.iter().take(next).rev() {
-            for entry in part(*slot).entries.iter().rev().filter(|entry| entry.number < end) {
-                if rows == 0 {
-                    *before = Some(entry.number + 1);
-                    return false;
-                }
-                rows = rows.saturating_sub(cost);
-                let is_match = ids.as_ref().is_none_or(|ids| ids.contains(&entry.item)) && matches(query, entry);
-                if visit(entry, is_match).is_break() {
-                    return true;
-                }
+        for entry in self.histories.entries_before(queue, before.unwrap_or(u64::MAX)) {
+            if rows == 0 {
+                *before = Some(entry.number + 1);
+                return false;
+            }
+            rows = rows.saturating_sub(cost);
+            let is_match = ids.as_ref().is_none_or(|ids| ids.contains(&entry.item)) && matches(query, entry);
+            if visit(entry, is_match).is_break() {
+                return true;
             }
         }
         true
@@ -264,7 +257,7 @@ fn matches(query: &Query, entry: &HistoryEntry) -> bool {
 /// The place of an entry. Equal ones are ordered by age, the newest first. `None` if the order excludes the entry.
 fn position(query: &Query, entry: &HistoryEntry) -> Option<Position> {
     let id = Id::from_u128(u128::MAX - u128::from(entry.number));
-    let position = place_of(&query.order_by, id, |key| entry.value(key));
+    let position = position_of(&query.order_by, id, |key| entry.value(key));
     let mut values = query.order_by.iter().zip(&position.values);
     let is_excluded = values.any(|(order, value)| value.is_none() && order.missing == Missing::Exclude);
     (!is_excluded).then_some(position)

@@ -9,12 +9,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Revision, Value};
 use willow_query::{Filter, Op};
 
-use crate::queue::{Dequeue, Order, Queues, TolerationOperator, state::rows::QueueRow};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
-    read::{Answer, Answered, Lookup, Step},
-    table::Slot,
+    queue::Queues,
+    types::dequeue::{Dequeue, Order, TolerationOperator},
 };
 
 /// A space remembers between one and two times as many bytes. This is enough for a thousand consumers.
@@ -65,11 +64,11 @@ pub(in crate::queue) struct RecentRequests {
 }
 
 impl Answer for GetRecentConsumers {
+    type Input<'a> = &'a Queues;
     type Reply = RecentConsumers;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<RecentConsumers> {
-        let queues = &space.queues;
+    fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<RecentConsumers> {
         let created = queues.queue_row(queues.queue_to_read(&self.queue)?).created;
         let RecentRequests { newer, older, .. } = &queues.recent_requests;
         let names = [newer, older].into_iter().filter_map(|generation| generation.get(&created));
@@ -78,12 +77,11 @@ impl Answer for GetRecentConsumers {
     }
 }
 
-impl Queues {
-    /// Notes a valid request of a consumer.
-    pub(in crate::queue) fn note_request(&mut self, queue: Slot<QueueRow>, dequeue: &Dequeue, now_ms: u64) {
-        let (created, name) = (self.queue_row(queue).created, dequeue.consumer.as_deref().unwrap_or_default());
-        let recent = &mut self.recent_requests;
-        let mut known = recent.newer.get_mut(&created).and_then(|names| names.get_mut(name)).into_iter().flatten();
+impl RecentRequests {
+    /// Notes a valid request of a consumer, for the queue that was created at this revision.
+    pub(in crate::queue) fn note(&mut self, created: Revision, dequeue: &Dequeue, now_ms: u64) {
+        let name = dequeue.consumer.as_deref().unwrap_or_default();
+        let mut known = self.newer.get_mut(&created).and_then(|names| names.get_mut(name)).into_iter().flatten();
         if let Some(request) = known.find(|request| request.dequeue.wants_the_same_as(dequeue)) {
             request.asked_ms = now_ms;
             return;
@@ -92,16 +90,16 @@ impl Queues {
         if bytes > REQUEST_BYTES_MAX {
             return;
         }
-        if recent.bytes + bytes > GENERATION_BYTES {
-            (recent.older, recent.bytes) = (std::mem::take(&mut recent.newer), 0);
+        if self.bytes + bytes > GENERATION_BYTES {
+            (self.older, self.bytes) = (std::mem::take(&mut self.newer), 0);
         }
-        let requests = recent.newer.entry(created).or_default().entry(name.into()).or_default();
+        let requests = self.newer.entry(created).or_default().entry(name.into()).or_default();
         if requests.len() == REQUESTS_OF_NAME {
             requests.sort_by_key(|request| request.asked_ms);
-            recent.bytes -= bytes_of(&requests.remove(0).dequeue);
+            self.bytes -= bytes_of(&requests.remove(0).dequeue);
         }
         requests.push(RecentRequest { dequeue: Arc::new(dequeue.clone()), asked_ms: now_ms });
-        recent.bytes += bytes;
+        self.bytes += bytes;
     }
 }
 

@@ -3,12 +3,12 @@
 use willow_model::{Id, KeyValues, Kind};
 use willow_query::Filter;
 
-use crate::queue::{Queues, SetSchedule, id_of, state::rows::QueueRow};
 use crate::{
     Refusal,
-    ids::Selector,
-    journal::{Found, Settings, Thing},
+    ids::{Selector, id_of},
+    queue::{Queues, SetSchedule, state::rows::QueueRow},
     table::Slot,
+    types::journal::{Found, Settings, Thing},
 };
 
 impl Queues {
@@ -21,14 +21,14 @@ impl Queues {
     /// A queue that is not being deleted.
     pub(crate) fn find_settings(&self, queue: &Selector) -> Option<Found> {
         let slot = self.active_queue(queue).ok()?;
-        let (config, history_bytes) = (self.queue_row(slot).config.clone(), self.history_bytes_of(slot));
+        let (config, history_bytes) = (self.queue_row(slot).config.clone(), self.histories.max_bytes(slot));
         Some(Found { thing: self.thing_of(slot), settings: Some(Settings::Queue { config, history_bytes }) })
     }
 
     /// A queue, and its taints for exactly this condition.
     pub(crate) fn find_query_taints(&self, queue: &Selector, filter: &Filter) -> Option<Found> {
         let slot = self.active_queue(queue).ok()?;
-        let mut all = self.query_taints.by_key(&slot).into_iter().flat_map(|row| &row.by_query);
+        let mut all = self.query_taints.of(slot).iter();
         let taints = all.find(|taints| taints.filter == *filter).map(|found| Settings::Taints(found.taints.clone()));
         Some(Found { thing: self.thing_of(slot), settings: taints })
     }
@@ -45,7 +45,7 @@ impl Queues {
     /// The schedule of the item with these key values.
     pub(crate) fn find_schedule(&self, queue: &Selector, key_values: &KeyValues) -> Option<Found> {
         let queue = self.active_queue(queue).ok()?;
-        let schedule = self.schedule(self.schedule_of(queue, key_values)?);
+        let schedule = self.schedules.get(self.schedule_of(queue, key_values)?);
         let settings = Settings::Schedule(schedule.timetable.clone());
         Some(Found { thing: self.part_of(queue, schedule.channel, key_values), settings: Some(settings) })
     }
@@ -54,7 +54,8 @@ impl Queues {
     pub(crate) fn has_same_schedule(&self, set: &SetSchedule) -> bool {
         let queue = self.active_queue(&set.queue).ok();
         let slot = queue.and_then(|queue| self.schedule_of(queue, &set.item.key_values));
-        slot.map(|slot| self.schedule(slot)).is_some_and(|old| old.timetable == set.timetable && old.item == set.item)
+        slot.map(|slot| self.schedules.get(slot))
+            .is_some_and(|old| old.timetable == set.timetable && old.item == set.item)
     }
 
     /// The id of the channel with these key values, whether it exists or not.

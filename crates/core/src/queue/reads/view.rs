@@ -3,76 +3,22 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::Death;
 use willow_model::{Id, KeyValues, Revision};
-use willow_query::Query;
 
-use crate::queue::{
-    Data, ItemOptions, PauseKind, QueueConfig, Queues, Taint,
-    state::rows::{Channel, DeadLetter, Item, QueueRow, State},
+use crate::{
+    paging::Shown,
+    queue::{
+        Queues,
+        state::rows::{Channel, DeadLetter, Item, QueueRow, State},
+    },
+    table::Slot,
+    types::{
+        item::{Data, ItemOptions},
+        queue::{ChannelView, Counts, QueueView},
+    },
 };
-use crate::{SpaceNumber, table::Slot};
 
-/// A queue.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct QueueView {
-    /// Its id.
-    pub id: Id,
-    /// Its name.
-    pub name: Box<str>,
-    /// Its labels.
-    pub key_values: Option<KeyValues>,
-    /// Its settings.
-    pub config: QueueConfig,
-    /// Revision of its last change.
-    pub revision: Revision,
-    /// Whether the queue is being deleted.
-    pub deleting: bool,
-    /// The space that has the queue now. The numbers below and the settings are only known there.
-    pub moved_to: Option<SpaceNumber>,
-    /// The pauses.
-    pub pauses: Vec<(PauseKind, Option<Query>)>,
-    /// Number of items by state.
-    pub counts: Counts,
-    /// Number of channels.
-    pub channels: u64,
-    /// Number of dead letters.
-    pub dead_letters: u64,
-    /// Number of waiting consumers.
-    pub consumers_waiting: u64,
-}
-
-/// Numbers of items by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
-    /// Items that are due.
-    pub waiting: u64,
-    /// Items that are not due yet.
-    pub delayed: u64,
-    /// Delivered items whose lease is running.
-    pub in_flight: u64,
-}
-
-/// A channel.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ChannelView {
-    /// Its id.
-    pub id: Id,
-    /// The key values.
-    pub key_values: KeyValues,
-    /// Its metadata, if any.
-    pub metadata: Option<KeyValues>,
-    /// Its taints.
-    pub taints: Vec<Taint>,
-    /// The revision of the last change of its metadata.
-    pub revision: Revision,
-    /// Number of items by state.
-    pub counts: Counts,
-    /// Age of the oldest waiting item, in ms.
-    pub oldest_waiting_ms: Option<u64>,
-    /// Time since the last delivery, in ms.
-    pub idle_ms: Option<u64>,
-}
+pub use willow_model::words::Death;
 
 /// An item, without its lease token.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -271,5 +217,32 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         waited_ms: None,
         worked_ms: None,
         turn: item.turn(),
+    }
+}
+
+impl Shown for QueueView {
+    fn bytes(&self) -> usize {
+        let queries = self.pauses.iter().filter_map(|(_, query)| query.as_ref());
+        let labels = self.key_values.as_ref().map_or(0, |key_values| key_values.as_bytes().len());
+        labels + queries.map(|query| query.to_json().len()).sum::<usize>()
+    }
+}
+
+impl Shown for ChannelView {
+    fn bytes(&self) -> usize {
+        let metadata = self.metadata.as_ref().map_or(0, |metadata| metadata.as_bytes().len());
+        let taints = self.taints.iter().map(|taint| taint.key.len() + taint.value.len());
+        self.key_values.as_bytes().len() + metadata + taints.sum::<usize>()
+    }
+
+    fn rows(&self) -> usize {
+        // To find the age of the oldest item.
+        usize::try_from(self.counts.waiting).unwrap_or(usize::MAX).min(OLDEST_LOOKED_AT)
+    }
+}
+
+impl Shown for ItemView {
+    fn bytes(&self) -> usize {
+        self.key_values.as_bytes().len() + self.data.as_ref().map_or(0, |data| data.len())
     }
 }

@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Filter;
 
-use crate::queue::Delivered;
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
-    read::{Answer, Answered, Lookup, Step},
+    queue::Queues,
+    types::queue_outcome::Delivered,
 };
 
 /// Finds the deliveries that are cancelled, or no longer valid. If there are none, it waits for one.
@@ -41,11 +41,11 @@ pub struct DeliveryCheck {
 }
 
 impl Answer for WatchDeliveries {
+    type Input<'a> = &'a Queues;
     type Reply = EndedDeliveries;
     type Progress = DeliveryCheck;
 
-    fn answer(&self, check: &mut DeliveryCheck, space: &Space, lookup: Lookup<'_>) -> Answered<EndedDeliveries> {
-        let queues = &space.queues;
+    fn answer(&self, check: &mut DeliveryCheck, queues: &Queues, lookup: Lookup<'_>) -> Answered<EndedDeliveries> {
         let queue = queues.queue_to_read(&self.queue)?;
         let valid = |delivered| {
             queues.delivery(queue, delivered, lookup.now_ms).ok().filter(|slot| {

@@ -4,40 +4,20 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use super::rows::QueueRow;
-use crate::queue::Queues;
+use super::{
+    history::{Histories, Minute, add},
+    rows::QueueRow,
+};
 use crate::{
-    Context, Feature, Space,
+    Context, Feature,
+    answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
     limits::ACTIVITY_MINUTES,
-    read::{Answer, Answered, Lookup, Step},
+    queue::Queues,
     table::Slot,
 };
 
 const MINUTE_MS: u64 = 60_000;
-
-/// What a queue did in one minute.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Minute {
-    /// Minutes since the Unix epoch.
-    pub number: u64,
-    /// Items that were added.
-    pub enqueued: u32,
-    /// Items that a consumer got.
-    pub started: u32,
-    /// Items that were acknowledged.
-    pub done: u32,
-    /// Attempts that failed. The item is tried again, or a newer one replaces it.
-    pub failed: u32,
-    /// Items that had their last attempt, or expired.
-    pub dead: u32,
-    /// Items that were removed before they were done.
-    pub cancelled: u32,
-    /// How long all `started` items had waited together, in ms.
-    pub waited_ms: u64,
-    /// How long the work on all `done` items took together, in ms.
-    pub worked_ms: u64,
-}
 
 /// Reads what a queue did lately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,19 +36,19 @@ pub struct Activity {
 }
 
 impl Answer for GetActivity {
+    type Input<'a> = &'a Queues;
     type Reply = Activity;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Activity> {
-        let queues = &space.queues;
+    fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<Activity> {
         let queue = queues.queue_to_read(&self.queue)?;
-        let known = queues.history_row(queue).map(|row| &row.minutes);
+        let known = queues.histories.row(queue).map(|row| &row.minutes);
         let minute = |number| {
             let known = known.and_then(|minutes| minutes.iter().find(|minute| minute.number == number));
             known.copied().unwrap_or_else(|| Minute { number, ..Minute::default() })
         };
         let minutes = last_hour(lookup.now_ms).map(minute).collect();
-        Ok(Step::Done(Activity { minutes, history_bytes: queues.history_bytes_of(queue) }))
+        Ok(Step::Done(Activity { minutes, history_bytes: queues.histories.max_bytes(queue) }))
     }
 }
 
@@ -97,13 +77,13 @@ impl Minute {
     }
 }
 
-impl Queues {
+impl Histories {
     /// Counts something in the current minute.
     pub(in crate::queue) fn count(&mut self, queue: Slot<QueueRow>, cx: &Context, count: impl FnOnce(&mut Minute)) {
-        if !cx.has(Feature::QueueHistory) || self.history_bytes_of(queue) == 0 {
+        if !cx.has(Feature::QueueHistory) || self.max_bytes(queue) == 0 {
             return;
         }
-        let minutes = &mut self.history_row_mut(queue).minutes;
+        let minutes = &mut self.row_mut(queue).minutes;
         let number = cx.now_ms / MINUTE_MS;
         if minutes.back().is_none_or(|last| last.number != number) {
             while minutes.front().is_some_and(|first| first.number + ACTIVITY_MINUTES <= number) {
@@ -118,9 +98,4 @@ impl Queues {
     pub(in crate::queue) fn count_cancelled(&mut self, queue: Slot<QueueRow>, cx: &Context) {
         self.count(queue, cx, |minute| add(&mut minute.cancelled));
     }
-}
-
-/// Counts one more.
-pub(in crate::queue) fn add(count: &mut u32) {
-    *count = count.saturating_add(1);
 }

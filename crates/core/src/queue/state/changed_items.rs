@@ -1,8 +1,7 @@
 //! Notes which items have changed, for callers who follow them: see [`crate::changes`].
 
 use super::rows::{Channel, Item};
-use crate::queue::Queues;
-use crate::{Refusal, changes::NewChanges, limiter::Selector, table::Table};
+use crate::{Refusal, context::changes::NewChanges, limiter::Selector, queue::Queues, table::Table};
 
 /// Notes that an item was added, changed or removed. Its channel must still be stored.
 pub(in crate::queue) fn note_change(changes: &mut NewChanges, channels: &Table<Channel>, item: &Item) {

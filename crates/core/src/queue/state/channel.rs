@@ -24,13 +24,9 @@ use willow_model::{
 
 use super::{
     positions::is_before_priorities,
-    rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, QueueRow},
+    rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, PoolKey, QueueRow},
 };
-use crate::queue::{
-    Queues, Taint,
-    dispatch::{consumer_groups::metadata_key, pool::PoolKey},
-};
-use crate::{Context, limiter::Limiter, table::Slot};
+use crate::{Context, limiter::Limiter, queue::Queues, table::Slot, types::queue::Taint};
 
 impl Queues {
     pub(in crate::queue) fn channel_row(&self, slot: Slot<Channel>) -> &Channel {
@@ -164,7 +160,7 @@ impl Queues {
         if let Some(blocked_by) = blocked_by
             && pools.is_closed(blocked_by)
         {
-            self.watch(queue, blocked_by, limiter);
+            self.blocked_sets.watch(queue, blocked_by, limiter);
         }
         self.count_pooled_items(slot);
         self.enter_fair_orders(slot);
@@ -207,7 +203,7 @@ impl Queues {
     pub(in crate::queue) fn offer_soon(&mut self, slot: Slot<Channel>) {
         let Some(channel) = self.channels.get(slot) else { return };
         if self.state(channel.queue).groups.waiting() > 0 {
-            self.new_offers.push_back(slot);
+            self.offers.add_channel(slot);
         }
     }
 
@@ -216,7 +212,7 @@ impl Queues {
         self.leave_pool(slot, limiter);
         if let Some(channel) = self.channels.remove(slot) {
             self.state_mut(channel.queue).index.remove(slot.doc());
-            if !self.offers.is_empty() {
+            if self.offers.has_stored() {
                 self.remove_offer(channel.queue, slot);
             }
         }
@@ -249,4 +245,9 @@ pub(in crate::queue) fn value_of<'a>(
         Some(key) => channel?.meta.as_ref()?.pairs.get(key).map(Value::as_ref),
         None => key_values.get(key),
     }
+}
+
+/// How queries name a key of metadata.
+pub(in crate::queue) fn metadata_key(key: &str) -> String {
+    format!("{}{key}", willow_model::METADATA_PREFIX)
 }

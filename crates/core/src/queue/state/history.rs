@@ -12,20 +12,18 @@
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::WorkResult;
 use willow_model::{Id, KeyValues, Revision, ValueRef, fields};
 
-use super::{
-    activity::{Minute, add},
-    items::EndedDelivery,
-    rows::{Item, QueueRow, State},
-};
-use crate::queue::{Data, QueueState, Queues};
+use super::rows::{Item, QueueRow, State};
 use crate::{
     Context, Feature, limits,
-    shared_room::Sizes,
-    table::{Row, Slot},
+    queue::Queues,
+    shared_capacity::Sizes,
+    table::{Row, Slot, Table},
+    types::item::Data,
 };
+
+pub use willow_model::words::WorkResult;
 
 /// Memory of an entry besides its texts.
 const ENTRY_BYTES: usize = 160;
@@ -98,6 +96,48 @@ impl HistoryEntry {
     }
 }
 
+/// What a queue did in one minute.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Minute {
+    /// Minutes since the Unix epoch.
+    pub number: u64,
+    /// Items that were added.
+    pub enqueued: u32,
+    /// Items that a consumer got.
+    pub started: u32,
+    /// Items that were acknowledged.
+    pub done: u32,
+    /// Attempts that failed. The item is tried again, or a newer one replaces it.
+    pub failed: u32,
+    /// Items that had their last attempt, or expired.
+    pub dead: u32,
+    /// Items that were removed before they were done.
+    pub cancelled: u32,
+    /// How long all `started` items had waited together, in ms.
+    pub waited_ms: u64,
+    /// How long the work on all `done` items took together, in ms.
+    pub worked_ms: u64,
+}
+
+/// Counts one more.
+pub(in crate::queue) fn add(count: &mut u32) {
+    *count = count.saturating_add(1);
+}
+
+/// What is known of a delivery that has ended.
+#[derive(Debug)]
+pub(in crate::queue) struct EndedDelivery {
+    pub(in crate::queue) consumer: Option<Box<str>>,
+    /// Since when the item had waited.
+    pub(in crate::queue) due_ms: u64,
+    /// When it was delivered.
+    pub(in crate::queue) started_ms: u64,
+    /// What the work has returned.
+    pub(in crate::queue) output: Option<Data>,
+    /// What the consumer has said last about how far the work is.
+    pub(in crate::queue) progress: Option<Box<str>>,
+}
+
 /// What a queue remembers besides the entries of its history. Queues that were never used have no such row.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct QueueHistory {
@@ -137,47 +177,188 @@ impl Row for HistoryPart {
 
 /// Where the history of a queue is. Derived.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct HistoryPlace {
+struct HistoryIndex {
     row: Option<Slot<QueueHistory>>,
     /// Oldest first.
-    pub(in crate::queue) parts: VecDeque<Slot<HistoryPart>>,
+    parts: VecDeque<Slot<HistoryPart>>,
     /// Bytes of all entries.
     bytes: usize,
 }
 
-/// How much memory the histories of a space take. Derived.
+/// The histories of all queues of a space.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct HistorySizes {
-    queues: Sizes<Slot<QueueRow>, 1024>,
+pub(in crate::queue) struct Histories {
+    rows: Table<QueueHistory>,
+    parts: Table<HistoryPart>,
+    /// Derived, like the fields below. By the slot of the queue.
+    places: Vec<HistoryIndex>,
+    sizes: Sizes<Slot<QueueRow>, 1024>,
     bytes: usize,
 }
 
-impl Queues {
-    pub(in crate::queue) fn history_row(&self, queue: Slot<QueueRow>) -> Option<&QueueHistory> {
-        self.histories.get(self.state(queue).history.row?)
+impl Histories {
+    pub(in crate::queue) fn row(&self, queue: Slot<QueueRow>) -> Option<&QueueHistory> {
+        self.rows.get(self.places.get(queue.index())?.row?)
     }
 
-    pub(in crate::queue) fn history_row_mut(&mut self, queue: Slot<QueueRow>) -> &mut QueueHistory {
-        let place = place(&mut self.queue_states, queue);
+    pub(in crate::queue) fn row_mut(&mut self, queue: Slot<QueueRow>) -> &mut QueueHistory {
+        let place = place(&mut self.places, queue);
         let row = *place.row.get_or_insert_with(|| {
-            self.histories.insert(QueueHistory { queue, max_bytes: None, next: 0, minutes: VecDeque::new() })
+            self.rows.insert(QueueHistory { queue, max_bytes: None, next: 0, minutes: VecDeque::new() })
         });
-        self.histories.get_mut(row).expect("a queue knows the row of its history")
+        self.rows.get_mut(row).expect("a queue knows the row of its history")
     }
 
     /// The most bytes of a queue's history.
-    pub(in crate::queue) fn history_bytes_of(&self, queue: Slot<QueueRow>) -> u64 {
-        self.history_row(queue).and_then(|row| row.max_bytes).unwrap_or(limits::HISTORY_BYTES_DEFAULT)
+    pub(in crate::queue) fn max_bytes(&self, queue: Slot<QueueRow>) -> u64 {
+        self.row(queue).and_then(|row| row.max_bytes).unwrap_or(limits::HISTORY_BYTES_DEFAULT)
+    }
+
+    fn add_entry(&mut self, queue: Slot<QueueRow>, entry: HistoryEntry) {
+        let bytes = entry.bytes();
+        self.resize(queue, |size| size + bytes);
+        let parts = &mut place(&mut self.places, queue).parts;
+        let last = parts.back().and_then(|last| self.parts.get_mut(*last));
+        if let Some(part) = last.filter(|part| part.bytes < PART_BYTES) {
+            part.bytes += bytes;
+            part.entries.push_back(entry);
+            return;
+        }
+        let part = HistoryPart { queue, begin: entry.number, bytes, entries: VecDeque::from([entry]) };
+        parts.push_back(self.parts.insert(part));
+    }
+
+    /// Forgets the oldest entries while there are too many bytes. Returns false if the log entry has no time left for this.
+    pub(in crate::queue) fn trim(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
+        let max_bytes = self.max_bytes(queue);
+        self.forget_entries(queue, max_bytes, 0, cx)
+    }
+
+    /// Forgets the history of a queue that is being deleted. Returns whether this is done.
+    pub(in crate::queue) fn delete(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
+        if !self.forget_entries(queue, 0, 0, cx) {
+            return false;
+        }
+        if let Some(row) = place(&mut self.places, queue).row.take() {
+            self.rows.remove(row);
+        }
+        true
+    }
+
+    /// Forgets the oldest entries while there are more than `max_bytes`. After `at_least` bytes, it stops if the log entry has
+    /// no time left, and returns false.
+    fn forget_entries(&mut self, queue: Slot<QueueRow>, max_bytes: u64, at_least: usize, cx: &mut Context) -> bool {
+        let mut freed = 0;
+        while self.bytes_used(queue) as u64 > max_bytes {
+            if freed >= at_least && cx.work.is_spent() {
+                return false;
+            }
+            freed += self.forget_oldest(queue);
+            cx.work.spend(1);
+        }
+        true
+    }
+
+    /// Returns the bytes of the oldest entry.
+    fn forget_oldest(&mut self, queue: Slot<QueueRow>) -> usize {
+        let parts = &mut place(&mut self.places, queue).parts;
+        let Some(&slot) = parts.front() else { return 0 };
+        let part = self.parts.get_mut(slot).expect("a queue knows the parts of its history");
+        let bytes = part.entries.pop_front().map_or(0, |entry| entry.bytes());
+        if part.entries.is_empty() {
+            parts.pop_front();
+            self.parts.remove(slot);
+        }
+        self.resize(queue, |size| size - bytes);
+        bytes
+    }
+
+    fn resize(&mut self, queue: Slot<QueueRow>, change: impl FnOnce(usize) -> usize) {
+        let history = place(&mut self.places, queue);
+        let before = history.bytes;
+        history.bytes = change(before);
+        let after = history.bytes;
+        self.bytes = self.bytes + after - before;
+        if after > before {
+            self.sizes.add(queue, after - before);
+        } else {
+            self.sizes.subtract(queue, before - after);
+        }
+    }
+
+    pub(in crate::queue) fn rebuild(&mut self) {
+        for (slot, row) in self.rows.iter() {
+            place(&mut self.places, row.queue).row = Some(slot);
+        }
+        let mut parts: Vec<_> = self.parts.iter().map(|(slot, part)| (part.key(), slot)).collect();
+        parts.sort_unstable();
+        for ((queue, _), slot) in parts {
+            let part = self.parts.get(slot).expect("its slot was just found");
+            let bytes = part.entries.iter().map(HistoryEntry::bytes).sum::<usize>();
+            place(&mut self.places, queue).parts.push_back(slot);
+            self.resize(queue, |size| size + bytes);
+        }
+    }
+
+    /// The queue with the longest history loses its oldest entries.
+    fn free(&mut self, bytes: usize) {
+        let mut freed = 0;
+        while freed < bytes
+            && let Some(queue) = self.sizes.largest_or_any()
+        {
+            let before = freed;
+            while freed < before + PART_BYTES && self.bytes_used(queue) > 0 {
+                freed += self.forget_oldest(queue);
+            }
+        }
+    }
+
+    fn bytes_used(&self, queue: Slot<QueueRow>) -> usize {
+        self.places.get(queue.index()).map_or(0, |place| place.bytes)
+    }
+
+    pub(in crate::queue) fn has_entries(&self, queue: Slot<QueueRow>) -> bool {
+        self.places.get(queue.index()).is_some_and(|place| !place.parts.is_empty())
+    }
+
+    /// The entries of a queue whose numbers are below `end`, newest first.
+    pub(in crate::queue) fn entries_before(
+        &self,
+        queue: Slot<QueueRow>,
+        end: u64,
+    ) -> impl Iterator<Item = &HistoryEntry> {
+        let part = |slot: &Slot<HistoryPart>| self.parts.get(*slot).expect("a queue knows the parts of its history");
+        let slots = self.places.get(queue.index()).into_iter().flat_map(move |place| {
+            place.parts.iter().take(place.parts.partition_point(|slot| part(slot).begin < end)).rev()
+        });
+        slots.flat_map(move |slot| part(slot).entries.iter().rev()).filter(move |entry| entry.number < end)
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn tables(&mut self) -> (&mut Table<QueueHistory>, &mut Table<HistoryPart>) {
+        (&mut self.rows, &mut self.parts)
+    }
+}
+
+impl Queues {
+    /// Bytes of the histories of all queues.
+    pub(crate) const fn history_bytes(&self) -> usize {
+        self.histories.bytes
+    }
+
+    /// Frees memory for other spaces.
+    pub(crate) fn free_history(&mut self, bytes: usize) {
+        self.histories.free(bytes);
     }
 
     /// Changes the most bytes of a queue's history.
     pub(in crate::queue) fn set_history_bytes(&mut self, queue: Slot<QueueRow>, max_bytes: u64, cx: &mut Context) {
-        let row = self.history_row_mut(queue);
+        let row = self.histories.row_mut(queue);
         row.max_bytes = Some(max_bytes);
         if max_bytes == 0 {
             row.minutes = VecDeque::new();
         }
-        if !self.trim_history(queue, cx) {
+        if !self.histories.trim(queue, cx) {
             self.add_job(queue, cx);
         }
     }
@@ -193,7 +374,7 @@ impl Queues {
         if !cx.has(Feature::QueueHistory) {
             return;
         }
-        self.end_for_others(self.item_row(slot).id, result, cx);
+        self.end_dependency(self.item_row(slot).id, result, cx);
         let item = self.item_row(slot);
         let channel = self.channel_row(item.channel);
         let queue = channel.queue;
@@ -219,7 +400,7 @@ impl Queues {
             runs_alone: has_options && item.runs_alone(),
         };
         let worked_ms = entry.worked_ms;
-        self.count(queue, cx, |minute| match result {
+        self.histories.count(queue, cx, |minute| match result {
             WorkResult::Done => {
                 add(&mut minute.done);
                 minute.worked_ms = minute.worked_ms.saturating_add(worked_ms);
@@ -228,16 +409,16 @@ impl Queues {
             WorkResult::Dead => add(&mut minute.dead),
             WorkResult::Cancelled => add(&mut minute.cancelled),
         });
-        if entry.bytes() as u64 > self.history_bytes_of(queue) {
+        if entry.bytes() as u64 > self.histories.max_bytes(queue) {
             entry.output = None;
         }
         let bytes = entry.bytes();
-        let Some(max_bytes) = self.history_bytes_of(queue).checked_sub(bytes as u64) else { return };
-        self.forget_entries(queue, max_bytes, bytes, cx);
-        let row = self.history_row_mut(queue);
+        let Some(max_bytes) = self.histories.max_bytes(queue).checked_sub(bytes as u64) else { return };
+        self.histories.forget_entries(queue, max_bytes, bytes, cx);
+        let row = self.histories.row_mut(queue);
         entry.number = row.next;
         row.next += 1;
-        self.add_entry(queue, entry);
+        self.histories.add_entry(queue, entry);
     }
 
     /// An item is cancelled while nobody works on it. It is still stored.
@@ -252,118 +433,12 @@ impl Queues {
         let delivery = EndedDelivery { consumer: None, due_ms, started_ms: cx.now_ms, output: None, progress: None };
         self.remember_work(slot, delivery, result, cx);
     }
-
-    fn add_entry(&mut self, queue: Slot<QueueRow>, entry: HistoryEntry) {
-        let bytes = entry.bytes();
-        self.resize_history(queue, |size| size + bytes);
-        let parts = &mut place(&mut self.queue_states, queue).parts;
-        let last = parts.back().and_then(|last| self.history_parts.get_mut(*last));
-        if let Some(part) = last.filter(|part| part.bytes < PART_BYTES) {
-            part.bytes += bytes;
-            part.entries.push_back(entry);
-            return;
-        }
-        let part = HistoryPart { queue, begin: entry.number, bytes, entries: VecDeque::from([entry]) };
-        parts.push_back(self.history_parts.insert(part));
-    }
-
-    /// Forgets the oldest entries while there are too many bytes. Returns false if the log entry has no time left for this.
-    pub(in crate::queue) fn trim_history(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
-        let max_bytes = self.history_bytes_of(queue);
-        self.forget_entries(queue, max_bytes, 0, cx)
-    }
-
-    /// Forgets the history of a queue that is being deleted. Returns whether this is done.
-    pub(in crate::queue) fn delete_history(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
-        if !self.forget_entries(queue, 0, 0, cx) {
-            return false;
-        }
-        if let Some(row) = self.state_mut(queue).history.row.take() {
-            self.histories.remove(row);
-        }
-        true
-    }
-
-    /// Forgets the oldest entries while there are more than `max_bytes`. After `at_least` bytes, it stops if the log entry has
-    /// no time left, and returns false.
-    fn forget_entries(&mut self, queue: Slot<QueueRow>, max_bytes: u64, at_least: usize, cx: &mut Context) -> bool {
-        let mut freed = 0;
-        while self.state(queue).history.bytes as u64 > max_bytes {
-            if freed >= at_least && cx.work.is_spent() {
-                return false;
-            }
-            freed += self.forget_oldest(queue);
-            cx.work.spend(1);
-        }
-        true
-    }
-
-    /// Returns the bytes of the oldest entry.
-    fn forget_oldest(&mut self, queue: Slot<QueueRow>) -> usize {
-        let parts = &mut place(&mut self.queue_states, queue).parts;
-        let Some(&slot) = parts.front() else { return 0 };
-        let part = self.history_parts.get_mut(slot).expect("a queue knows the parts of its history");
-        let bytes = part.entries.pop_front().map_or(0, |entry| entry.bytes());
-        if part.entries.is_empty() {
-            parts.pop_front();
-            self.history_parts.remove(slot);
-        }
-        self.resize_history(queue, |size| size - bytes);
-        bytes
-    }
-
-    fn resize_history(&mut self, queue: Slot<QueueRow>, change: impl FnOnce(usize) -> usize) {
-        let history = place(&mut self.queue_states, queue);
-        let before = history.bytes;
-        history.bytes = change(before);
-        self.history_sizes.change(queue, before, history.bytes);
-    }
-
-    /// Bytes of the histories of all queues.
-    pub(crate) const fn history_bytes(&self) -> usize {
-        self.history_sizes.bytes
-    }
-
-    /// Makes room for other spaces. The queue with the longest history loses its oldest entries.
-    pub(crate) fn free_history(&mut self, bytes: usize) {
-        let mut freed = 0;
-        while freed < bytes
-            && let Some(queue) = self.history_sizes.queues.largest_or_any()
-        {
-            let before = freed;
-            while freed < before + PART_BYTES && self.state(queue).history.bytes > 0 {
-                freed += self.forget_oldest(queue);
-            }
-        }
-    }
-
-    pub(in crate::queue) fn link_histories(&mut self) {
-        for (slot, row) in self.histories.iter() {
-            place(&mut self.queue_states, row.queue).row = Some(slot);
-        }
-        let mut parts: Vec<_> = self.history_parts.iter().map(|(slot, part)| (part.key(), slot)).collect();
-        parts.sort_unstable();
-        for ((queue, _), slot) in parts {
-            let part = self.history_parts.get(slot).expect("its slot was just found");
-            let bytes = part.entries.iter().map(HistoryEntry::bytes).sum::<usize>();
-            self.state_mut(queue).history.parts.push_back(slot);
-            self.resize_history(queue, |size| size + bytes);
-        }
-    }
 }
 
-/// Like [`Queues::state_mut`], while other tables are in use.
-fn place(states: &mut [Option<Box<QueueState>>], queue: Slot<QueueRow>) -> &mut HistoryPlace {
-    &mut states[queue.index()].as_mut().expect("a stored queue has derived state").history
-}
-
-impl HistorySizes {
-    fn change(&mut self, queue: Slot<QueueRow>, before: usize, after: usize) {
-        self.bytes = self.bytes + after - before;
-        if after > before {
-            self.queues.add(queue, after - before);
-        } else {
-            self.queues.subtract(queue, before - after);
-        }
+/// Like a method of [`Histories`], while its tables are in use.
+fn place(places: &mut Vec<HistoryIndex>, queue: Slot<QueueRow>) -> &mut HistoryIndex {
+    if places.len() <= queue.index() {
+        places.resize_with(queue.index() + 1, HistoryIndex::default);
     }
+    &mut places[queue.index()]
 }

@@ -11,14 +11,15 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use willow_model::Revision;
 
-use super::rows::{IdempotencyKey, QueueRow};
-use crate::queue::{Enqueued, Error, Period, Queues, validate::out_of_bounds};
+use super::rows::IdempotencyKey;
 use crate::{
     Context, Feature, LogVersion,
-    access::IdentityNumber,
+    access::identity::IdentityNumber,
     limits,
-    shared_room::{SharedRoom, Sizes},
-    table::Slot,
+    queue::{Error, validate::out_of_bounds},
+    shared_capacity::{SharedCapacity, Sizes},
+    table::{Slot, Table},
+    types::{item::Period, queue_outcome::Enqueued},
 };
 
 /// The memory of a key beside its text, which is stored twice.
@@ -27,9 +28,81 @@ const ROW_BYTES: usize = 240;
 /// When a key may be forgotten, and its row.
 type Age = (u64, Slot<IdempotencyKey>);
 
+/// The idempotency keys of all queues of a space. A queue is given by the revision at which it was created.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct IdempotencyKeys {
+    rows: Table<IdempotencyKey>,
+    ages: KeyAges,
+}
+
+impl IdempotencyKeys {
+    /// The reply to the first use of a key, unless the key has expired.
+    pub(in crate::queue) fn first_reply(&self, queue: Revision, name: &str, now_ms: u64) -> Option<&Enqueued> {
+        self.rows.by_key(&(queue, name.into())).filter(|row| row.expires_ms > now_ms).map(|row| &row.enqueued)
+    }
+
+    /// Refuses another key of a period if there is no room. If one were forgotten too early, its item would be added twice.
+    pub(in crate::queue) fn check_capacity_for_period(&self, queue: Revision) -> Result<(), Error> {
+        let of_queue = self.ages.of_periods_by_queue.get(&queue).copied().unwrap_or(0);
+        if of_queue < limits::ONCE_PER_KEYS_OF_QUEUE && self.ages.of_periods < limits::ONCE_PER_KEYS {
+            return Ok(());
+        }
+        let bounds = format!(
+            "at most {} channels of a queue, and {} of all queues, in periods that have not ended; use shorter periods",
+            limits::ONCE_PER_KEYS_OF_QUEUE,
+            limits::ONCE_PER_KEYS
+        );
+        Err(out_of_bounds("once_per", bounds))
+    }
+
+    /// Remembers the answer to the first use of a key.
+    pub(in crate::queue) fn remember(&mut self, queue: Revision, name: Box<str>, enqueued: Enqueued, cx: &Context) {
+        if let Some(slot) = self.rows.slot(&(queue, name.clone())) {
+            // It is too old. Otherwise the item would not have been enqueued.
+            self.forget(slot);
+        }
+        let period = Period::of_stored_key(&name);
+        while period.is_none()
+            && let Some(slot) = self.ages.to_forget(queue, cx.version)
+        {
+            self.forget(slot);
+        }
+        let expires_ms = period
+            .map_or_else(|| cx.after(limits::REQUEST_ID_RETENTION_MS), |period| period.remembered_until_ms(cx.now_ms));
+        let row = IdempotencyKey { queue, name, enqueued, expires_ms };
+        self.ages.insert(self.rows.vacant(), &row);
+        self.rows.insert(row);
+    }
+
+    /// Forgets up to two old keys. This is done at least once for each new key, so old ones do not pile up.
+    pub(in crate::queue) fn forget_old(&mut self, now_ms: u64) {
+        for _ in 0..2 {
+            match self.ages.all.first() {
+                Some(&(at_ms, slot)) if at_ms <= now_ms => self.forget(slot),
+                _ => return,
+            }
+        }
+    }
+
+    fn forget(&mut self, slot: Slot<IdempotencyKey>) {
+        if let Some(row) = self.rows.remove(slot) {
+            self.ages.remove(slot, &row);
+        }
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<IdempotencyKey> {
+        &mut self.rows
+    }
+
+    pub(in crate::queue) fn rebuild(&mut self) {
+        self.rows.iter().for_each(|(slot, row)| self.ages.insert(slot, row));
+    }
+}
+
 /// All keys by age, with their bytes. Derived.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct KeyAges {
+struct KeyAges {
     all: BTreeSet<Age>,
     bytes: usize,
     /// The keys of each queue, given by the revision at which it was created. Its identities share the room.
@@ -43,7 +116,7 @@ pub(in crate::queue) struct KeyAges {
 
 #[derive(Debug)]
 struct Rooms<K, O> {
-    rooms: BTreeMap<K, SharedRoom<O, Age>>,
+    rooms: BTreeMap<K, SharedCapacity<O, Age>>,
     sizes: Sizes<K>,
 }
 
@@ -68,13 +141,13 @@ impl<K: Copy + Ord, O: Copy + Ord> Rooms<K, O> {
         self.sizes.subtract(room, bytes);
     }
 
-    fn largest(&self) -> Option<&SharedRoom<O, Age>> {
+    fn largest(&self) -> Option<&SharedCapacity<O, Age>> {
         self.rooms.get(&self.sizes.largest()?)
     }
 }
 
 impl KeyAges {
-    pub(in crate::queue) fn insert(&mut self, slot: Slot<IdempotencyKey>, row: &IdempotencyKey) {
+    fn insert(&mut self, slot: Slot<IdempotencyKey>, row: &IdempotencyKey) {
         let (age, bytes, identity) = ((row.expires_ms, slot), bytes(row), IdentityNumber::of_name(&row.name));
         self.all.insert(age);
         if Period::of_stored_key(&row.name).is_some() {
@@ -105,23 +178,9 @@ impl KeyAges {
         self.by_identity.remove(identity, row.queue, age, bytes);
     }
 
-    /// Refuses another key of a period if there is no room. If one were forgotten too early, its item would be added twice.
-    pub(in crate::queue) fn check_room_for_period(&self, queue: Revision) -> Result<(), Error> {
-        let of_queue = self.of_periods_by_queue.get(&queue).copied().unwrap_or(0);
-        if of_queue < limits::ONCE_PER_KEYS_OF_QUEUE && self.of_periods < limits::ONCE_PER_KEYS {
-            return Ok(());
-        }
-        let bounds = format!(
-            "at most {} channels of a queue, and {} of all queues, in periods that have not ended; use shorter periods",
-            limits::ONCE_PER_KEYS_OF_QUEUE,
-            limits::ONCE_PER_KEYS
-        );
-        Err(out_of_bounds("once_per", bounds))
-    }
-
     /// The key that must be forgotten before this queue may have another one.
     fn to_forget(&self, queue: Revision, version: LogVersion) -> Option<Slot<IdempotencyKey>> {
-        let is_full = |keys: &&SharedRoom<_, _>| {
+        let is_full = |keys: &&SharedCapacity<_, _>| {
             keys.len() >= limits::IDEMPOTENCY_KEYS_OF_QUEUE || keys.size() >= limits::IDEMPOTENCY_BYTES_OF_QUEUE
         };
         let next = match self.by_queue.rooms.get(&queue).filter(is_full) {
@@ -140,48 +199,4 @@ impl KeyAges {
 
 fn bytes(row: &IdempotencyKey) -> usize {
     ROW_BYTES + 2 * row.name.len()
-}
-
-impl Queues {
-    /// Remembers the answer to the first use of a key.
-    pub(in crate::queue) fn remember_idempotency_key(
-        &mut self,
-        queue: Slot<QueueRow>,
-        name: Box<str>,
-        enqueued: Enqueued,
-        cx: &Context,
-    ) {
-        let queue = self.queue_row(queue).created;
-        if let Some(slot) = self.idempotency_keys.slot(&(queue, name.clone())) {
-            // It is too old. Otherwise the item would not have been enqueued.
-            self.forget_idempotency_key(slot);
-        }
-        let period = Period::of_stored_key(&name);
-        while period.is_none()
-            && let Some(slot) = self.key_ages.to_forget(queue, cx.version)
-        {
-            self.forget_idempotency_key(slot);
-        }
-        let expires_ms = period
-            .map_or_else(|| cx.after(limits::REQUEST_ID_RETENTION_MS), |period| period.remembered_until_ms(cx.now_ms));
-        let row = IdempotencyKey { queue, name, enqueued, expires_ms };
-        self.key_ages.insert(self.idempotency_keys.vacant(), &row);
-        self.idempotency_keys.insert(row);
-    }
-
-    /// Forgets up to two old keys. This is done at least once for each new key, so old ones do not pile up.
-    pub(in crate::queue) fn forget_old_idempotency_keys(&mut self, now_ms: u64) {
-        for _ in 0..2 {
-            match self.key_ages.all.first() {
-                Some(&(at_ms, slot)) if at_ms <= now_ms => self.forget_idempotency_key(slot),
-                _ => return,
-            }
-        }
-    }
-
-    fn forget_idempotency_key(&mut self, slot: Slot<IdempotencyKey>) {
-        if let Some(row) = self.idempotency_keys.remove(slot) {
-            self.key_ages.remove(slot, &row);
-        }
-    }
 }

@@ -1,12 +1,16 @@
 //! What happens to an item when one of its times comes.
 
 use super::{
-    activity::add,
+    history::add,
     items::Wishes,
     rows::{Item, State},
 };
-use crate::queue::{Death, Queues, WorkResult};
-use crate::{Context, Feature, limiter::Limiter, table::Slot};
+use crate::{
+    Context, Feature,
+    limiter::Limiter,
+    queue::{Death, Queues, WorkResult},
+    table::Slot,
+};
 
 impl Queues {
     /// Ends a delivery whose lease has ended. This counts as a failed attempt.
@@ -28,7 +32,7 @@ impl Queues {
     pub(crate) fn item_due(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
         let Some(item) = self.items.get(slot) else { return };
         if item.after.is_some() {
-            return self.give_up_after_failure(slot, limiter, cx);
+            return self.dead_letter_after_failure(slot, limiter, cx);
         }
         let channel = item.channel;
         self.unlink_fired_item(slot, cx, true);
@@ -50,7 +54,7 @@ impl Queues {
         if cx.has(Feature::ItemResults) {
             self.remember_unworked(slot, WorkResult::Dead, cx);
         } else {
-            self.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.dead));
+            self.histories.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.dead));
         }
         if let Some(item) = self.remove_item(slot, cx) {
             self.add_dead_letter(item, added_by, Death::Expired, cx);

@@ -1,17 +1,17 @@
 //! What not all items have: somebody who added them, failures of earlier data, a cancelled or renewed delivery, or a time at
 //! which they became due.
 //!
-//! This is not in the row of the item, because the rows are the same in every version of the log.
+//! This is kept beside the row of the item, because most items have none of it.
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use super::rows::{Item, State};
-use crate::queue::Queues;
 use crate::{
     Context, Feature,
-    access::IdentityNumber,
-    table::{Row, Slot},
+    access::identity::IdentityNumber,
+    queue::Queues,
+    table::{Row, Slot, Table},
 };
 
 /// What an item or a dead letter has besides its row.
@@ -54,35 +54,53 @@ impl Row for ItemExtra {
     }
 }
 
-impl Queues {
-    /// What this item has besides its row.
-    pub(in crate::queue) fn extra(&self, slot: Slot<Item>) -> ItemExtra {
-        let item = self.item_row(slot).id;
-        self.extra_of(item)
-    }
+/// The extras of all items and dead letters of a space that have any.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct ItemExtras(Table<ItemExtra>);
 
+impl ItemExtras {
     /// What the item or the dead letter with this id has besides its row.
-    pub(in crate::queue) fn extra_of(&self, item: Id) -> ItemExtra {
-        self.item_extras.by_key(&item).copied().unwrap_or_else(|| ItemExtra::none(item))
-    }
-
-    /// Changes what this item has besides its row.
-    pub(in crate::queue) fn change_extra(&mut self, slot: Slot<Item>, change: impl FnOnce(&mut ItemExtra)) {
-        self.change_extra_of(self.item_row(slot).id, change);
+    pub(in crate::queue) fn get(&self, item: Id) -> ItemExtra {
+        self.0.by_key(&item).copied().unwrap_or_else(|| ItemExtra::none(item))
     }
 
     /// Changes what the item or the dead letter with this id has besides its row.
-    pub(in crate::queue) fn change_extra_of(&mut self, item: Id, change: impl FnOnce(&mut ItemExtra)) {
-        let mut extra = self.extra_of(item);
+    pub(in crate::queue) fn change(&mut self, item: Id, change: impl FnOnce(&mut ItemExtra)) {
+        let mut extra = self.get(item);
         let before = extra;
         change(&mut extra);
         if extra == before {
             return;
         }
-        self.forget_extra(extra.item);
+        self.remove(extra.item);
         if extra != ItemExtra::none(item) {
-            self.item_extras.insert(extra);
+            self.0.insert(extra);
         }
+    }
+
+    /// The item is gone.
+    pub(in crate::queue) fn remove(&mut self, item: Id) {
+        if let Some(slot) = self.0.slot(&item) {
+            self.0.remove(slot);
+        }
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<ItemExtra> {
+        &mut self.0
+    }
+}
+
+impl Queues {
+    /// What this item has besides its row.
+    pub(in crate::queue) fn extra(&self, slot: Slot<Item>) -> ItemExtra {
+        let item = self.item_row(slot).id;
+        self.extras.get(item)
+    }
+
+    /// Changes what this item has besides its row.
+    pub(in crate::queue) fn change_extra(&mut self, slot: Slot<Item>, change: impl FnOnce(&mut ItemExtra)) {
+        self.extras.change(self.item_row(slot).id, change);
     }
 
     /// Since when this item could be delivered.
@@ -111,13 +129,6 @@ impl Queues {
         {
             let started_ms = lease.started_ms();
             self.change_extra(slot, |extra| extra.started_ms = extra.started_ms.or(Some(started_ms)));
-        }
-    }
-
-    /// The item is gone.
-    pub(in crate::queue) fn forget_extra(&mut self, item: Id) {
-        if let Some(slot) = self.item_extras.slot(&item) {
-            self.item_extras.remove(slot);
         }
     }
 }

@@ -12,74 +12,33 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-pub use willow_model::words::Position;
 use willow_model::{
-    Id, Revision,
+    Id,
     bugs::{self, Bug},
 };
 
 use super::{
-    activity::add,
-    after::held_state,
     changed_items::note_change,
+    dependencies::held_state,
+    history::{EndedDelivery, add},
     item_extras::ItemExtra,
     positions::position_at,
     rows::{Channel, Item, Lease, QueueRow, State},
 };
-use crate::queue::{Data, Death, Error, Nacked, Queues, Settled, WorkResult};
-use crate::{Context, Feature, context::timer::Timer, limiter::Limiter, table::Slot};
+use crate::{
+    Context, Feature,
+    context::timer::Timer,
+    limiter::Limiter,
+    paging::draw::mix,
+    queue::{Death, Error, Queues, WorkResult},
+    table::Slot,
+    types::{
+        item::{Backoff, ItemOptions},
+        queue_outcome::{Delivered, LeaseToken, Nacked, Settled},
+    },
+};
 
-/// Options of an item.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ItemOptions {
-    /// Whether a later enqueue to its channel updates the item while it waits.
-    pub updatable: bool,
-    /// Number of deliveries before the item becomes a dead letter. `None` means no limit.
-    pub max_attempts: Option<u32>,
-    /// The delay between attempts.
-    pub backoff: Backoff,
-    /// The place of a failed item in its channel.
-    pub retry_position: Position,
-    /// Length of a lease (visibility timeout), in ms.
-    pub lease_ms: u64,
-    /// Items with a larger priority come first in their channel, and in the order `priority`.
-    pub priority: i32,
-    /// How much a delivery counts under the limits, at least 1. For example, the GPUs of a job.
-    pub weight: u32,
-    /// Whether it is done strictly in order: nothing else of its channel is in flight beside it, and if it fails, the others
-    /// wait until it is tried again.
-    #[serde(rename = "+5 in_order")]
-    pub in_order: bool,
-}
-
-/// Exponential backoff. The delay before attempt n+1 is `min(max, initial · factor^(n-1))`. It then changes randomly by
-/// up to ± `jitter` of itself.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Backoff {
-    /// First delay in ms. With 0, the item is retried at once.
-    pub initial_ms: u64,
-    /// Growth in thousandths: 2000 doubles the delay.
-    pub factor_milli: u32,
-    /// Longest delay, ms.
-    pub max_ms: u64,
-    /// Jitter as a part of the delay, in thousandths (0–1000).
-    pub jitter_milli: u32,
-}
-
-/// What is known of a delivery that has ended.
-#[derive(Debug)]
-pub(in crate::queue) struct EndedDelivery {
-    pub(in crate::queue) consumer: Option<Box<str>>,
-    /// Since when the item had waited.
-    pub(in crate::queue) due_ms: u64,
-    /// When it was delivered.
-    pub(in crate::queue) started_ms: u64,
-    /// What the work has returned.
-    pub(in crate::queue) output: Option<Data>,
-    /// What the consumer has said last about how far the work is.
-    pub(in crate::queue) progress: Option<Box<str>>,
-}
+pub use willow_model::words::Position;
 
 /// What a consumer wants for an item that has failed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,24 +49,6 @@ pub(in crate::queue) struct Wishes {
     pub(in crate::queue) position: Option<Position>,
     /// It is never tried again.
     pub(in crate::queue) gives_up: bool,
-}
-
-/// Identifies a delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Delivered {
-    /// The item.
-    pub item: Id,
-    /// Its lease token.
-    pub token: LeaseToken,
-}
-
-/// The token for acknowledging a delivered item. It is valid for one delivery only.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct LeaseToken {
-    /// The revision of the delivery, which is its fencing token.
-    pub revision: Revision,
-    /// A random part that makes the token hard to guess.
-    pub nonce: u32,
 }
 
 impl Queues {
@@ -124,7 +65,7 @@ impl Queues {
     /// Stores an item and puts it into the list of its state.
     pub(in crate::queue) fn insert_item(&mut self, item: Item, cx: &mut Context) -> Slot<Item> {
         if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
-            cx.timers.set(at_ms, Timer::ItemExpiry(self.items.vacant()));
+            cx.timers.set(at_ms, Timer::ItemExpiry(self.items.vacant().tag()));
         }
         note_change(&mut self.changes, &self.channels, &item);
         let slot = self.items.insert(item);
@@ -137,9 +78,9 @@ impl Queues {
         self.unlink_item(slot, cx);
         let item = self.items.remove(slot)?;
         note_change(&mut self.changes, &self.channels, &item);
-        self.forget_extra(item.id);
+        self.extras.remove(item.id);
         if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
-            cx.timers.clear(at_ms, Timer::ItemExpiry(slot));
+            cx.timers.clear(at_ms, Timer::ItemExpiry(slot.tag()));
         }
         Some(item)
     }
@@ -160,15 +101,15 @@ impl Queues {
                 channel.state.delayed.insert(entry, item.revision);
                 state.counts.delayed += 1;
                 if item.waits_for().is_empty() {
-                    cx.timers.set(*due_ms, Timer::ItemDue(slot));
+                    cx.timers.set(*due_ms, Timer::ItemDue(slot.tag()));
                 }
-                self.held.extend(item.waits_for().iter().map(|other| (*other, slot)));
+                self.dependents.insert(slot, item.waits_for());
                 true
             }
             State::InFlight(lease) => {
                 channel.state.in_flight.insert(entry, item.revision);
                 state.counts.in_flight += 1;
-                cx.timers.set(lease.expires_ms, Timer::ItemLease(slot));
+                cx.timers.set(lease.expires_ms, Timer::ItemLease(slot.tag()));
                 false
             }
         };
@@ -199,14 +140,14 @@ impl Queues {
                 channel.state.delayed.remove(entry, item.revision);
                 state.counts.delayed -= 1;
                 for other in item.waits_for() {
-                    self.held.remove(&(*other, slot));
+                    self.dependents.remove(slot, *other);
                 }
-                item.waits_for().is_empty().then_some((*due_ms, Timer::ItemDue(slot)))
+                item.waits_for().is_empty().then_some((*due_ms, Timer::ItemDue(slot.tag())))
             }
             State::InFlight(lease) => {
                 channel.state.in_flight.remove(entry, item.revision);
                 state.counts.in_flight -= 1;
-                Some((lease.expires_ms, Timer::ItemLease(slot)))
+                Some((lease.expires_ms, Timer::ItemLease(slot.tag())))
             }
         };
         if let Some((at_ms, timer)) = timer.filter(|_| !fired) {
@@ -257,9 +198,9 @@ impl Queues {
     pub(in crate::queue) fn remove_ended_item(&mut self, slot: Slot<Item>, cx: &mut Context) -> Option<Item> {
         let item = self.items.remove(slot)?;
         note_change(&mut self.changes, &self.channels, &item);
-        self.forget_extra(item.id);
+        self.extras.remove(item.id);
         if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
-            cx.timers.clear(at_ms, Timer::ItemExpiry(slot));
+            cx.timers.clear(at_ms, Timer::ItemExpiry(slot.tag()));
         }
         Some(item)
     }
@@ -407,7 +348,7 @@ impl Queues {
             // It stands behind the others, as if it had just been enqueued.
             (item.sequence, item.enqueued_ms) = (sequence, now_ms);
             self.put_into_list(slot, Some(Position::Back), delay_ms, cx);
-            self.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.enqueued));
+            self.histories.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.enqueued));
             Settled::Again
         };
         self.update_channel(channel, limiter, cx);
@@ -481,7 +422,7 @@ impl Queues {
         let slot = self.next_item(self.channel_row(channel))?;
         self.unlink_item(slot, cx);
         let waited_ms = cx.now_ms.saturating_sub(self.due_since_ms(slot));
-        self.count(self.channel_row(channel).queue, cx, |minute| {
+        self.histories.count(self.channel_row(channel).queue, cx, |minute| {
             add(&mut minute.started);
             minute.waited_ms = minute.waited_ms.saturating_add(waited_ms);
         });
@@ -533,15 +474,6 @@ pub(in crate::queue) fn raise_priority(options: &mut Arc<ItemOptions>, to: i32) 
     if options.priority < to {
         *options = Arc::new(ItemOptions { priority: to, ..ItemOptions::clone(options) });
     }
-}
-
-/// Scrambles randomness with a salt (the finalizer of `SplitMix64`, Steele, Lea and Flood 2014).
-pub(crate) fn mix(entropy: u128, salt: u64) -> u64 {
-    let mut bits =
-        (entropy as u64) ^ ((entropy >> 64) as u64).rotate_left(32) ^ salt.wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    bits ^ (bits >> 31)
 }
 
 /// The delay after this many attempts. Uses only integers, so that all replicas get exactly the same value.

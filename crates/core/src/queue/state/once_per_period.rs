@@ -8,20 +8,14 @@
 //! The machine does not know the calendar, so the caller of the command says when the period begins and ends. The item is
 //! remembered like one with an idempotency key of a caller, but longer, and nobody can push it out of memory.
 
-use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
-use crate::queue::{Error, validate::out_of_bounds};
-use crate::{access::NAME_MARK, limits};
-
-/// A period of the calendar, in ms since the Unix epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Period {
-    /// Its beginning.
-    pub start_ms: u64,
-    /// The beginning of the next one.
-    pub end_ms: u64,
-}
+use crate::{
+    access::NAME_MARK,
+    limits,
+    queue::{Error, validate::out_of_bounds},
+    types::item::Period,
+};
 
 const NAME: &str = "once";
 

@@ -39,6 +39,11 @@ pub(in crate::queue) const fn is_before_priorities(position: i64) -> bool {
     position < i64::MIN / 2
 }
 
+/// A number that is smaller for a larger priority. Flipping the sign bit gives u32 the order of i32, and `!` reverses it.
+pub(in crate::queue) const fn inverse(priority: i32) -> u64 {
+    !(priority.cast_unsigned() ^ (1 << 31)) as u64
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

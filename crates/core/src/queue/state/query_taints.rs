@@ -13,12 +13,15 @@ use serde::{Deserialize, Serialize};
 use willow_query::{Compiled, Filter, Query};
 
 use super::rows::{Channel, QueueRow};
-use crate::queue::{QueueState, Queues, Taint, Toleration, dispatch::consumer_groups::tolerates};
 use crate::{
-    Space,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
-    read::{Answer, Answered, Lookup, Step},
-    table::{Row, Slot},
+    queue::{QueueState, Queues},
+    table::{Row, Slot, Table},
+    types::{
+        dequeue::{Toleration, TolerationOperator},
+        queue::Taint,
+    },
 };
 
 /// Taints for all channels that match a query.
@@ -62,12 +65,13 @@ pub struct GetQueryTaints {
 }
 
 impl Answer for GetQueryTaints {
+    type Input<'a> = &'a Queues;
     type Reply = Vec<QueryTaints>;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<Vec<QueryTaints>> {
-        let queue = space.queues.queue_to_read(&self.queue)?;
-        let all = space.queues.state(queue).query_taints.iter().map(|taints| &taints.by_query);
+    fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<Vec<QueryTaints>> {
+        let queue = queues.queue_to_read(&self.queue)?;
+        let all = queues.state(queue).query_taints.iter().map(|taints| &taints.by_query);
         Ok(Step::Done(all.filter(|taints| contains(&taints.filter, &self.within)).cloned().collect()))
     }
 }
@@ -82,21 +86,40 @@ fn parts_of(filter: &Filter) -> &[Filter] {
     if let Filter::And(parts) = filter { parts } else { std::slice::from_ref(filter) }
 }
 
+/// The taints for queries, of all queues of a space.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct TaintsByQueue(Table<QueueTaints>);
+
+impl TaintsByQueue {
+    pub(in crate::queue) fn of(&self, queue: Slot<QueueRow>) -> &[QueryTaints] {
+        self.0.by_key(&queue).map_or(&[], |row| &row.by_query)
+    }
+
+    fn replace(&mut self, queue: Slot<QueueRow>, by_query: Vec<QueryTaints>) {
+        if let Some(slot) = self.0.slot(&queue) {
+            self.0.remove(slot);
+        }
+        if !by_query.is_empty() {
+            self.0.insert(QueueTaints { queue, by_query });
+        }
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<QueueTaints> {
+        &mut self.0
+    }
+}
+
 impl Queues {
     /// Replaces all taints that a queue has for queries.
     pub(in crate::queue) fn set_query_taints(&mut self, queue: Slot<QueueRow>, by_query: Vec<QueryTaints>) {
-        if let Some(slot) = self.query_taints.slot(&queue) {
-            self.query_taints.remove(slot);
-        }
-        if !by_query.is_empty() {
-            self.query_taints.insert(QueueTaints { queue, by_query });
-        }
+        self.query_taints.replace(queue, by_query);
         self.compile_query_taints(queue);
     }
 
     /// Sets up what is derived from these taints.
     pub(in crate::queue) fn compile_query_taints(&mut self, queue: Slot<QueueRow>) {
-        let all = self.query_taints.by_key(&queue).map_or(&[][..], |row| &row.by_query);
+        let all = self.query_taints.of(queue);
         let index = &self.state(queue).index;
         let compile = |by_query: &QueryTaints| CompiledTaints {
             by_query: by_query.clone(),
@@ -146,4 +169,17 @@ impl QueueState {
         let filters: Vec<Filter> = others.map(|taints| taints.by_query.filter.clone()).collect();
         (!filters.is_empty()).then(|| Filter::not(Filter::or(filters)))
     }
+}
+
+/// Whether the tolerations cover every taint.
+pub(in crate::queue) fn tolerates(tolerations: &[Toleration], taints: &[Taint]) -> bool {
+    let tolerated = |taint: &Taint, toleration: &Toleration| {
+        toleration.key.as_ref().is_none_or(|key| *key == taint.key)
+            && toleration.effect.is_none_or(|effect| effect == taint.effect)
+            && match &toleration.operator {
+                TolerationOperator::Exists => true,
+                TolerationOperator::Equal(value) => *value == taint.value,
+            }
+    };
+    taints.iter().all(|taint| tolerations.iter().any(|toleration| tolerated(taint, toleration)))
 }

@@ -11,18 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use crate::limits;
-
-/// Whether an item of a source was added.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SourceStatus {
-    /// It was added at this position.
-    Added,
-    /// It was not.
-    NotAdded,
-    /// The position is older than the queue's receipts.
-    Forgotten,
-}
+use crate::{limits, types::queue_outcome::SourceStatus};
 
 /// The latest items that a queue has added from one source.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The rows that the Queue stores. Fields marked `skip` are derived, and rebuilt after a restore.
 
-pub(super) mod item_list;
+pub(in crate::queue) mod item_list;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,18 +9,20 @@ use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 use willow_query::Query;
 
 use super::{
-    after::Held,
-    positions::{FRONT_OF_QUEUE_END, is_before_priorities},
+    positions::{FRONT_OF_QUEUE_END, inverse, is_before_priorities},
     receipts::Receipts,
     rows::item_list::{ItemEntry, ItemList},
 };
-use crate::queue::{
-    Data, Death, Delivered, Dequeue, Enqueued, ItemChange, ItemOptions, LeaseToken, PauseKind, QueueConfig,
-    RescheduleTo, Taint, dispatch::pool::inverse,
-};
 use crate::{
     SpaceNumber, WaiterId,
-    table::{Row, Slot},
+    queue::{Death, PauseKind, RescheduleTo},
+    table::{Row, Slot, tag::tagged},
+    types::{
+        dequeue::Dequeue,
+        item::{Data, ItemChange, ItemOptions},
+        queue::{QueueConfig, Taint},
+        queue_outcome::{Delivered, Enqueued, LeaseToken},
+    },
 };
 
 /// A queue.
@@ -83,6 +85,8 @@ pub(in crate::queue) struct BackgroundSearch {
     /// Set if the search is only because of this open set. It ends when the set is closed again.
     pub(in crate::queue) open_set: Option<BlockedBy>,
 }
+
+tagged!(QueueRow: Queue, Channel: Channel, Item: Item, Consumer: Consumer, LostDeliveries: LostDeliveries);
 
 impl Row for BackgroundSearch {
     type Key = WaiterId;
@@ -478,4 +482,22 @@ impl Row for OpenSet {
     fn key(&self) -> (Slot<QueueRow>, BlockedBy) {
         (self.queue, self.blocked_by)
     }
+}
+
+/// Which pool of a queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(in crate::queue) struct PoolKey {
+    /// What blocks its channels; `None` if they are ready.
+    pub(in crate::queue) blocked_by: Option<BlockedBy>,
+    pub(in crate::queue) tainted: bool,
+}
+
+/// What holds an item back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::queue) struct Held {
+    /// The items that have not been done yet, in order.
+    pub(super) others: Vec<Id>,
+    pub(super) ignores_failures: bool,
+    /// The item that has failed. Then it no longer waits, and becomes a dead letter.
+    pub(super) failed: Option<Id>,
 }

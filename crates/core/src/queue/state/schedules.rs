@@ -11,23 +11,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
-pub use willow_model::words::IfMissed;
 use willow_model::{Id, KeyValues, Kind, Revision};
 use willow_query::{Index, Options, Query};
 
 use super::rows::QueueRow;
-use crate::queue::{Error, NewItem, Queues};
 use crate::{
-    Machine, Space, SpaceNumber,
-    access::IdentityNumber,
+    SpaceNumber,
+    access::identity::IdentityNumber,
+    answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
-    paging::indexed::{Indexed, Listing, PageRead, Shown, scope},
-    read::{Answer, Answered, Lookup, Step},
-    table::{Row, Slot},
+    paging::{Listing, PageRead, Shown, indexed::Indexed, scope},
+    queue::{Error, Queues},
+    table::{Row, Slot, Table},
+    types::{
+        item::NewItem,
+        queue::{LastDue, ScheduleView, Timetable},
+    },
 };
 
-/// Spaces in which one step looks for due items.
-const SPACES_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
+pub use willow_model::words::IfMissed;
 
 /// An item that is added again and again.
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,61 +55,30 @@ impl Row for Schedule {
     }
 }
 
-/// When a recurring item is due.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timetable {
-    /// Cron expressions. The item is due whenever one of them is.
-    pub cron: Vec<Box<str>>,
-    /// The IANA name of the time zone, such as `Europe/Berlin`.
-    pub time_zone: Box<str>,
-    /// What happens if the cluster was not there at a due time.
-    pub if_missed: IfMissed,
-}
-
-/// What happened at the last due time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LastDue {
-    /// The due time, in ms since the Unix epoch.
-    pub due_ms: u64,
-    /// The item, or why the queue has refused it. `None` if this time was skipped.
-    pub added: Option<Result<Id, Error>>,
-}
-
-/// A schedule, as others see it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ScheduleView {
-    /// The id of the item's channel.
-    pub channel: Id,
-    /// The item.
-    pub item: NewItem,
-    /// When it is due.
-    pub timetable: Timetable,
-    /// The revision of its last change.
-    pub revision: Revision,
-    /// The next due time, in ms since the Unix epoch.
-    pub due_ms: Option<u64>,
-    /// What happened at the last due time.
-    pub last: Option<LastDue>,
-}
-
-impl Shown for ScheduleView {
-    fn bytes(&self) -> usize {
-        self.item.key_values.as_bytes().len() + self.item.data.len()
-    }
-}
-
-/// Derived from the schedules.
+/// The schedules of all queues of a space.
 #[derive(Debug)]
-pub(in crate::queue) struct ScheduleIndex {
-    /// By the key values of the items; documents are rows.
+pub(in crate::queue) struct Schedules {
+    rows: Table<Schedule>,
+    /// Derived, like the fields below. By the key values of the items; documents are rows.
     index: Index,
     of_queue: BTreeMap<Slot<QueueRow>, RoaringBitmap>,
     by_due: BTreeSet<(u64, Slot<Schedule>)>,
 }
 
-impl Default for ScheduleIndex {
+impl Default for Schedules {
     fn default() -> Self {
-        Self { index: Index::new(Options::default()), of_queue: BTreeMap::new(), by_due: BTreeSet::new() }
+        Self {
+            rows: Table::default(),
+            index: Index::new(Options::default()),
+            of_queue: BTreeMap::new(),
+            by_due: BTreeSet::new(),
+        }
+    }
+}
+
+impl Shown for ScheduleView {
+    fn bytes(&self) -> usize {
+        self.item.key_values.as_bytes().len() + self.item.data.len()
     }
 }
 
@@ -121,13 +92,14 @@ pub struct GetSchedule {
 }
 
 impl Answer for GetSchedule {
+    type Input<'a> = &'a Queues;
     type Reply = ScheduleView;
     type Progress = ();
 
-    fn answer(&self, (): &mut (), space: &Space, _: Lookup<'_>) -> Answered<ScheduleView> {
-        let queue = space.queues.queue_to_read(&self.queue)?;
-        let slot = space.queues.schedule_of(queue, &self.key_values).ok_or(Error::NoSuchSchedule)?;
-        Ok(Step::Done(space.queues.schedule_view(slot)))
+    fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<ScheduleView> {
+        let queue = queues.queue_to_read(&self.queue)?;
+        let slot = queues.schedule_of(queue, &self.key_values).ok_or(Error::NoSuchSchedule)?;
+        Ok(Step::Done(queues.schedules.view(slot)))
     }
 }
 
@@ -141,18 +113,18 @@ pub struct QuerySchedules {
 }
 
 impl Answer for QuerySchedules {
+    type Input<'a> = &'a Queues;
     type Reply = Listing<ScheduleView>;
     type Progress = PageRead<ScheduleView>;
 
-    fn answer(&self, page: &mut PageRead<ScheduleView>, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let queues = &space.queues;
+    fn answer(&self, page: &mut PageRead<ScheduleView>, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let queue = queues.queue_to_read(&self.queue)?;
         let none = RoaringBitmap::new();
         let schedules = Indexed {
             scope: &scope(b"schedules", queues.queue_row(queue).id),
-            index: &queues.schedule_index.index,
-            within: Some(queues.schedule_index.of_queue.get(&queue).unwrap_or(&none)),
-            view: |doc| queues.schedule_view(Slot::of_doc(doc)),
+            index: &queues.schedules.index,
+            within: Some(queues.schedules.of_queue.get(&queue).unwrap_or(&none)),
+            view: |doc| queues.schedules.view(Slot::of_doc(doc)),
         };
         page.step(&self.query, &schedules, lookup)
     }
@@ -175,54 +147,32 @@ pub struct DueSchedule {
     pub timetable: Timetable,
 }
 
-impl Machine {
-    /// Some schedules that are due at this time, at most `most`. There may be thousands of spaces, so this looks only at the
-    /// next ones from `first` on. Also returns the space to continue with.
-    #[must_use]
-    pub fn due_schedules(
-        &self,
-        now_ms: u64,
-        first: SpaceNumber,
-        most: usize,
-    ) -> (Vec<DueSchedule>, Option<SpaceNumber>) {
-        let default = (first == SpaceNumber::DEFAULT).then(|| (first, self.default_space()));
-        let others = self.others.range(first..).map(|(number, other)| (*number, &other.space));
-        let mut spaces = default.into_iter().chain(others);
-        let some = spaces.by_ref().take(SPACES_AT_ONCE);
-        let due = some.flat_map(|(number, space)| space.queues.due(number, now_ms)).take(most).collect();
-        (due, spaces.next().map(|(number, _)| number))
-    }
-}
-
-impl Queues {
-    fn due(&self, space: SpaceNumber, now_ms: u64) -> impl Iterator<Item = DueSchedule> {
-        let due = self.schedule_index.by_due.iter().take_while(move |(due_ms, _)| *due_ms <= now_ms);
-        due.map(move |&(due_ms, slot)| {
-            let Schedule { queue, channel, revision, timetable, .. } = self.schedule(slot);
-            let (queue, timetable) = (self.queue_row(*queue).id, timetable.clone());
-            DueSchedule { space, queue, channel: *channel, revision: *revision, due_ms, timetable }
-        })
+impl Schedules {
+    /// The schedule of the channel with this id.
+    pub(in crate::queue) fn of_channel(&self, channel: Id) -> Option<Slot<Schedule>> {
+        self.rows.slot(&channel)
     }
 
-    pub(in crate::queue) fn schedule(&self, slot: Slot<Schedule>) -> &Schedule {
-        self.schedules.get(slot).expect("the caller's schedule is stored")
+    /// For changes of everything but its queue, its key values and its due time.
+    pub(in crate::queue) fn get_mut(&mut self, slot: Slot<Schedule>) -> Option<&mut Schedule> {
+        self.rows.get_mut(slot)
     }
 
-    /// The schedule for the channel with these key values.
-    pub(in crate::queue) fn schedule_of(
-        &self,
-        queue: Slot<QueueRow>,
-        key_values: &KeyValues,
-    ) -> Option<Slot<Schedule>> {
-        self.schedules.slot(&Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes()))
+    pub(in crate::queue) fn insert(&mut self, schedule: Schedule) {
+        let slot = self.rows.insert(schedule);
+        self.link(slot);
     }
 
-    pub(in crate::queue) fn schedules_of(&self, queue: Slot<QueueRow>) -> u64 {
-        self.schedule_index.of_queue.get(&queue).map_or(0, RoaringBitmap::len)
+    pub(in crate::queue) fn get(&self, slot: Slot<Schedule>) -> &Schedule {
+        self.rows.get(slot).expect("the caller's schedule is stored")
     }
 
-    fn schedule_view(&self, slot: Slot<Schedule>) -> ScheduleView {
-        let Schedule { channel, item, timetable, revision, due_ms, last, .. } = self.schedule(slot);
+    pub(in crate::queue) fn count_of(&self, queue: Slot<QueueRow>) -> u64 {
+        self.of_queue.get(&queue).map_or(0, RoaringBitmap::len)
+    }
+
+    fn view(&self, slot: Slot<Schedule>) -> ScheduleView {
+        let Schedule { channel, item, timetable, revision, due_ms, last, .. } = self.get(slot);
         ScheduleView {
             channel: *channel,
             item: item.clone(),
@@ -234,18 +184,17 @@ impl Queues {
     }
 
     /// Sets up what is derived from a schedule.
-    pub(in crate::queue) fn link_schedule(&mut self, slot: Slot<Schedule>) {
-        let Schedule { channel, queue, item, due_ms, .. } =
-            self.schedules.get(slot).expect("the caller's schedule is stored");
-        let ScheduleIndex { index, of_queue, by_due } = &mut self.schedule_index;
+    fn link(&mut self, slot: Slot<Schedule>) {
+        let Self { rows, index, of_queue, by_due } = self;
+        let Schedule { channel, queue, item, due_ms, .. } = rows.get(slot).expect("the caller's schedule is stored");
         index.insert(slot.doc(), *channel, &item.key_values, &[]);
         of_queue.entry(*queue).or_default().insert(slot.doc());
         by_due.extend(due_ms.map(|due_ms| (due_ms, slot)));
     }
 
-    pub(in crate::queue) fn remove_schedule(&mut self, slot: Slot<Schedule>) {
-        let Some(schedule) = self.schedules.remove(slot) else { return };
-        let ScheduleIndex { index, of_queue, by_due } = &mut self.schedule_index;
+    pub(in crate::queue) fn remove(&mut self, slot: Slot<Schedule>) {
+        let Some(schedule) = self.rows.remove(slot) else { return };
+        let Self { index, of_queue, by_due, .. } = self;
         index.remove(slot.doc());
         if let Some(others) = of_queue.get_mut(&schedule.queue) {
             others.remove(slot.doc());
@@ -259,18 +208,48 @@ impl Queues {
     }
 
     /// Any schedule of the queue.
-    pub(in crate::queue) fn any_schedule(&self, queue: Slot<QueueRow>) -> Option<Slot<Schedule>> {
-        self.schedule_index.of_queue.get(&queue)?.min().map(Slot::of_doc)
+    pub(in crate::queue) fn any_of(&self, queue: Slot<QueueRow>) -> Option<Slot<Schedule>> {
+        self.of_queue.get(&queue)?.min().map(Slot::of_doc)
     }
 
     /// The item of a schedule is due at another time from now on.
     pub(in crate::queue) fn set_due(&mut self, slot: Slot<Schedule>, due_ms: Option<u64>) {
-        let schedule = self.schedules.get_mut(slot).expect("the caller's schedule is stored");
+        let schedule = self.rows.get_mut(slot).expect("the caller's schedule is stored");
         let before = std::mem::replace(&mut schedule.due_ms, due_ms);
-        let by_due = &mut self.schedule_index.by_due;
+        let by_due = &mut self.by_due;
         if let Some(before) = before {
             by_due.remove(&(before, slot));
         }
         by_due.extend(due_ms.map(|due_ms| (due_ms, slot)));
+    }
+
+    /// For snapshots, and for the copy of a queue.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<Schedule> {
+        &mut self.rows
+    }
+
+    pub(in crate::queue) fn rebuild(&mut self) {
+        let slots: Vec<_> = self.rows.iter().map(|(slot, _)| slot).collect();
+        slots.into_iter().for_each(|slot| self.link(slot));
+    }
+}
+
+impl Queues {
+    pub(crate) fn due(&self, space: SpaceNumber, now_ms: u64) -> impl Iterator<Item = DueSchedule> {
+        let due = self.schedules.by_due.iter().take_while(move |(due_ms, _)| *due_ms <= now_ms);
+        due.map(move |&(due_ms, slot)| {
+            let Schedule { queue, channel, revision, timetable, .. } = self.schedules.get(slot);
+            let (queue, timetable) = (self.queue_row(*queue).id, timetable.clone());
+            DueSchedule { space, queue, channel: *channel, revision: *revision, due_ms, timetable }
+        })
+    }
+
+    /// The schedule for the channel with these key values.
+    pub(in crate::queue) fn schedule_of(
+        &self,
+        queue: Slot<QueueRow>,
+        key_values: &KeyValues,
+    ) -> Option<Slot<Schedule>> {
+        self.schedules.of_channel(Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes()))
     }
 }

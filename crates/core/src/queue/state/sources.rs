@@ -12,30 +12,23 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use willow_model::limits::{SOURCE_NAME_BYTES, SOURCE_POSITION_MAX};
 
 use super::{
     receipts::{self, Receipts},
     rows::QueueRow,
 };
-use crate::queue::{Enqueued, Error, NewItem, Other, Queues, SourceStatus, validate};
-use crate::{Context, Feature, limiter::Limiter, limits, table::Slot};
-
-/// The place of an item in the system from which it comes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ItemSource {
-    /// The name of the source.
-    pub name: Box<str>,
-    /// The place of the item in it. Later items have higher ones. There can be gaps.
-    pub position: u64,
-    /// Tells the item from another one with the same position: see [`ItemSource::hash_id`].
-    #[serde(rename = "+8 id")]
-    pub id: Option<u64>,
-    /// When the item was created there, in ms since the Unix epoch. Its delay and its expiry count from then.
-    #[serde(rename = "+8 created_ms")]
-    pub created_ms: Option<u64>,
-}
+use crate::{
+    Context, Feature,
+    limiter::Limiter,
+    limits,
+    queue::{Error, Queues, validate},
+    table::Slot,
+    types::{
+        item::{ItemSource, NewItem, Other},
+        queue_outcome::{Enqueued, SourceStatus},
+    },
+};
 
 impl ItemSource {
     /// A position without an id and a time.

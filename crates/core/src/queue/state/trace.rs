@@ -5,14 +5,7 @@
 use std::sync::Arc;
 
 use super::rows::Item;
-
-/// A content type, and the trace that an older version of the log has put behind it.
-pub(in crate::queue) fn split_old_trace(content_type: &str) -> (&str, Option<&str>) {
-    match content_type.split_once('\0') {
-        Some((content_type, trace)) => (content_type, Some(trace)),
-        None => (content_type, None),
-    }
-}
+use crate::types::item::split_old_trace;
 
 impl Item {
     /// The content type of its data, and its trace.

@@ -5,8 +5,8 @@ use std::{cmp::Ordering, collections::BTreeSet};
 use willow_model::{Id, Key};
 use willow_query::{Count, OrderBy, Plan, Position, Query};
 
-use super::{Collection, Part, PartEnd, PartOf, Placed};
-use crate::{Listing, SpaceNumber, limits};
+use super::{Part, PartEnd, PartOf, Placed};
+use crate::{Listing, SpaceNumber, limits, read::collections::Collection};
 
 /// A place in the order over all spaces. Resources in different spaces can have the same values and the same id. Then the
 /// number of the space decides.
@@ -111,9 +111,9 @@ impl<V> Merge<V> {
     fn room(&self) -> usize {
         let mut bytes = 0;
         let fits = |found: &&Found<V>| {
-            let has_room = bytes < limits::PAGE_BYTES;
+            let has_capacity = bytes < limits::PAGE_BYTES;
             bytes += found.bytes;
-            has_room
+            has_capacity
         };
         self.found.iter().take(self.query.page_limit()).take_while(fits).count()
     }

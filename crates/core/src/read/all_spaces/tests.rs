@@ -9,8 +9,10 @@ use willow_query::{Pick, Position, Query};
 use super::{Merge, Part, PartOf};
 use crate::{
     Batch, Command, Envelope, Machine, SpaceNumber,
-    limiter::{CounterView, Decrement, Increment, QueryCounters},
-    machine::{self, AddSpace},
+    command::machine::AddSpace,
+    limiter::{Decrement, QueryCounters},
+    machine::{self},
+    types::limit::{CounterView, Increment},
 };
 
 /// Queries, and whether a counter matches. Some find the order in an index, and others sort.

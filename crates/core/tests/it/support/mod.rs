@@ -11,7 +11,7 @@ use willow_core::{
     command::CancelRequest,
     detach::{Detached, queue::DetachQueue},
     machine,
-    read::{Answer, Step},
+    read::Step,
     snapshot::Restore,
 };
 use willow_model::{KeyValues, Origin, Revision};
@@ -138,7 +138,7 @@ impl Logged {
     }
 
     /// Answers a read in one call.
-    pub(crate) fn look<R: Answer>(&self, read: &R) -> R::Reply {
+    pub(crate) fn look<R: ReadOperation>(&self, read: &R) -> R::Reply {
         self.machine.space(self.space).expect("the space is there").read(read).expect("it is not refused")
     }
 

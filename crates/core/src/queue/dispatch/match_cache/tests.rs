@@ -7,18 +7,21 @@ use willow_model::{Id, KeyValues, Origin, Revision, visits};
 use willow_query::{Compiled, Index, Options, Query};
 
 use super::{
-    super::{
-        pick_channel::Pick,
-        pool::{ChannelOrder, PoolKey, Pools, Rank},
-        pool_search::PoolContext,
-    },
+    super::{pick_channel::Pick, pool::Pools, pool_search::PoolContext},
     END, FirstMatch, MatchCache, Wanted, common_conditions, matches_max, queries_max,
 };
-use crate::queue::{
-    Taint, TaintEffect, Toleration, TolerationOperator,
-    state::rows::{BlockedBy, Channel, PoolEntry},
+use crate::{
+    queue::{
+        TaintEffect,
+        dispatch::channel_order::{ChannelOrder, Rank},
+        state::rows::{BlockedBy, Channel, PoolEntry, PoolKey},
+    },
+    table::{Slot, Table},
+    types::{
+        dequeue::{Toleration, TolerationOperator},
+        queue::Taint,
+    },
 };
-use crate::table::{Slot, Table};
 
 const CHANNELS: u32 = 24;
 const QUERIES: [&str; 8] = [

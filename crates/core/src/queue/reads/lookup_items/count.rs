@@ -4,7 +4,7 @@ use willow_query::{Count, Filter, Query, Scan};
 
 use super::{BUDGET, ItemSearch, Selection};
 use crate::{
-    paging::indexed::PageRead,
+    paging::PageRead,
     queue::{ItemState, ItemView, Queues, state::rows::Channel},
     table::Slot,
 };

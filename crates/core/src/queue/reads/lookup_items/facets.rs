@@ -9,16 +9,15 @@ use willow_query::{Facets, Query};
 use super::{LiveItems, Selection};
 use crate::{
     Refusal,
+    answer::Lookup,
     ids::Selector,
+    paging::facets::{FacetRead, FindFacets},
     queue::{
-        Counts, ItemState, Queues,
+        ItemState, Queues,
         state::rows::{Channel, Item, QueueRow},
     },
-    read::{
-        Lookup,
-        facets::{FacetRead, FindFacets},
-    },
     table::Slot,
+    types::queue::Counts,
 };
 
 /// Items that are read in one channel. If it has more, the others are taken to be like these.

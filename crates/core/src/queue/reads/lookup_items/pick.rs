@@ -5,13 +5,13 @@ use willow_query::{Position, Query, Scan};
 
 use super::{ItemSearch, Selection, last_at};
 use crate::{
+    answer::Lookup,
     cursor::{Match, Matches, Stop},
-    paging::{draw::Draw, indexed::PageRead},
+    paging::{PageRead, draw::Draw},
     queue::{
         ItemView, Queues,
         state::rows::{Channel, Item, item_list::ItemEntry},
     },
-    read::Lookup,
     table::Slot,
 };
 

@@ -5,16 +5,16 @@ use willow_query::{Count, Position, Scan};
 
 use super::{ItemSearch, Places, Selection, Walk};
 use crate::{
+    answer::Lookup,
     paging::{
+        PageRead,
         draw::Draw,
-        first_places::{FirstPlaces, Found, place_of},
-        indexed::PageRead,
+        first_positions::{FirstPositions, Found, position_of},
     },
     queue::{
         ItemView, Queues,
         state::rows::{Channel, Item, item_list::ItemEntry},
     },
-    read::Lookup,
     table::Slot,
 };
 
@@ -32,14 +32,14 @@ pub(crate) struct ItemScan {
     /// The last item that was read in the next channel.
     within: Option<ItemEntry>,
     /// Places in the order of the query. The ids are those of items.
-    places: FirstPlaces,
+    places: FirstPositions,
 }
 
 impl Queues {
     /// Starts to look for the items of a page.
     pub(super) fn scan_for_page(&self, selection: &Selection<'_>, after: Option<Position>) -> ItemSearch {
         let query = selection.query;
-        self.scan_items(selection, FirstPlaces::in_order(&query.order_by, after, query.page_limit()))
+        self.scan_items(selection, FirstPositions::in_order(&query.order_by, after, query.page_limit()))
     }
 
     /// Replaces a walk that finds little by a scan, which is faster for each item. The scan has another order, so this can
@@ -63,15 +63,15 @@ impl Queues {
 
     /// Starts to count items.
     pub(super) fn scan_to_count(&self, selection: &Selection<'_>) -> ItemSearch {
-        self.scan_items(selection, FirstPlaces::default())
+        self.scan_items(selection, FirstPositions::default())
     }
 
     /// Starts to pick an item at random.
     pub(super) fn scan_to_draw(&self, selection: &Selection<'_>, draw: Draw) -> ItemSearch {
-        self.scan_items(selection, FirstPlaces::at_random(draw, 1))
+        self.scan_items(selection, FirstPositions::at_random(draw, 1))
     }
 
-    fn scan_items(&self, selection: &Selection<'_>, places: FirstPlaces) -> ItemSearch {
+    fn scan_items(&self, selection: &Selection<'_>, places: FirstPositions) -> ItemSearch {
         let channels = Box::new(self.state(selection.queue).index.scan(&selection.channels));
         let ids = selection.ids.as_ref().map(|ids| ids.iter().copied().collect());
         ItemSearch::Scan(ItemScan { channels, ids, ahead: Vec::new(), within: None, places })
@@ -150,7 +150,7 @@ impl Queues {
             let item = self.item_row(slot);
             let is_same = index.matches(item.channel.doc(), &compiled)
                 && selection.holds(slot)
-                && place_of(&selection.query.order_by, item.id, |key| selection.value(slot, key)) == *place;
+                && position_of(&selection.query.order_by, item.id, |key| selection.value(slot, key)) == *place;
             is_same.then(|| selection.show(slot, lookup))
         };
         if !found.show_on(page, rows, selection.rows_per_test(), same) {

@@ -8,16 +8,13 @@ use willow_query::{Filter, PageTokens, Position, Query};
 use super::{BUDGET, LiveItems, with_item_key};
 use crate::{
     Refusal,
-    paging::{
-        first_places::rows_per_test,
-        indexed::{PageRead, Source as _},
-    },
+    answer::Lookup,
+    paging::{PageRead, Source as _, first_positions::rows_per_test},
     queue::{
         ItemState, ItemView,
         reads::view::state_of,
         state::rows::{Item, QueueRow},
     },
-    read::Lookup,
     table::Slot,
 };
 

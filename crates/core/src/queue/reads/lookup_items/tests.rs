@@ -9,9 +9,10 @@ use super::BUDGET;
 use crate::{
     Batch, Command, Envelope, Listing, Machine, SpaceNumber,
     limiter::Selector,
-    queue::{
-        self, Backoff, CreateQueue, Enqueue, ItemOptions, ItemState, ItemView, NewItem, Position, QueryItems,
-        QueueConfig,
+    queue::{self, CreateQueue, Enqueue, ItemState, ItemView, Position, QueryItems},
+    types::{
+        item::{Backoff, ItemOptions, NewItem},
+        queue::QueueConfig,
     },
 };
 

@@ -8,12 +8,16 @@ use willow_query::{Pick, Position, Query};
 use super::{item, q};
 use crate::{
     Batch, Command, Envelope, Listing, Machine, Outcome, ReadOperation, Reading, SpaceNumber,
+    answer::Step,
     paging::draw::Draw,
     queue::{
-        self, Ack, ChannelView, CreateQueue, Death, Delivered, Dequeue, Enqueue, ItemState, ItemView, Nack, Order,
-        QueryChannels, QueryDeadLetters, QueryItems, QueueConfig,
+        self, Ack, CreateQueue, Death, Enqueue, ItemState, ItemView, Nack, QueryChannels, QueryDeadLetters, QueryItems,
     },
-    read::Step,
+    types::{
+        dequeue::{Dequeue, Order},
+        queue::{ChannelView, QueueConfig},
+        queue_outcome::Delivered,
+    },
 };
 
 /// A machine with a queue, and random numbers.

@@ -17,15 +17,20 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::{AppliedLimit, Target, fairness::NEWCOMER};
-use crate::limiter::{
-    BucketId, Limiter,
-    state::{
-        bucket::Bucket,
-        rows::{LimitRef, LineRow},
+use super::fairness::NEWCOMER;
+use crate::{
+    Context, WaiterId,
+    context::work::Work,
+    limiter::{
+        BucketId, Limiter,
+        state::{
+            bucket::Bucket,
+            rows::{LimitRef, LineRow},
+            target::{AppliedLimit, Target},
+        },
     },
+    limits,
 };
-use crate::{Context, WaiterId, context::work::Work, limits};
 
 /// Waiters of each share that are looked at to find out how much is needed.
 const NEEDED_BY: usize = 64;

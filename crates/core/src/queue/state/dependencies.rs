@@ -13,49 +13,26 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use willow_model::{
     Id, KeyValues, Kind,
     bugs::{self, Bug},
 };
 
-use super::rows::{Item, QueueRow, State};
-use crate::queue::{
-    Death, Error, Queues, ROW_CHANGED, WorkResult,
-    validate::{length, out_of_bounds},
+use super::rows::{Held, Item, QueueRow, State};
+use crate::{
+    Context,
+    limiter::Limiter,
+    limits,
+    queue::{
+        Death, Error, Queues, ROW_CHANGED, WorkResult,
+        validate::{length, out_of_bounds},
+    },
+    table::Slot,
+    types::item::{After, Other},
 };
-use crate::{Context, limiter::Limiter, limits, table::Slot};
 
 /// Items that are checked at most to find out whether an item would wait for itself.
 const CHECKED: usize = 1000;
-
-/// What a new item waits for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct After {
-    /// Items of the same queue. Those that are no longer there have ended.
-    pub others: Vec<Other>,
-    /// Whether it is delivered even if one of them fails. Otherwise, it becomes a dead letter then.
-    pub ignores_failures: bool,
-}
-
-/// One or more items that another one waits for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Other {
-    /// This item.
-    Item(Id),
-    /// All items that the channel with these key values has now.
-    Channel(KeyValues),
-}
-
-/// What holds an item back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::queue) struct Held {
-    /// The items that have not been done yet, in order.
-    others: Vec<Id>,
-    ignores_failures: bool,
-    /// The item that has failed. Then it no longer waits, and becomes a dead letter.
-    failed: Option<Id>,
-}
 
 impl Held {
     /// This item has ended.
@@ -77,6 +54,28 @@ impl Item {
     /// Whether it is delivered even if one of them fails.
     pub(in crate::queue) fn ignores_failures(&self) -> bool {
         self.after.as_ref().is_some_and(|held| held.ignores_failures)
+    }
+}
+
+/// The items that depend on others. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Dependents {
+    by_dependency: BTreeSet<(Id, Slot<Item>)>,
+    /// Items whose last dependency has just ended. Empty between applies.
+    released: Vec<Slot<Item>>,
+}
+
+impl Dependents {
+    pub(in crate::queue) fn insert(&mut self, slot: Slot<Item>, dependencies: &[Id]) {
+        self.by_dependency.extend(dependencies.iter().map(|other| (*other, slot)));
+    }
+
+    pub(in crate::queue) fn remove(&mut self, slot: Slot<Item>, dependency: Id) {
+        self.by_dependency.remove(&(dependency, slot));
+    }
+
+    fn of(&self, id: Id) -> impl Iterator<Item = Slot<Item>> + use<'_> {
+        self.by_dependency.range((id, Slot::MIN)..=(id, Slot::MAX)).map(|(_, slot)| *slot)
     }
 }
 
@@ -108,11 +107,11 @@ impl Queues {
         if let Some(updated) = updated {
             let id = self.item_row(updated).id;
             found.remove(&id);
-            self.check_circle(id, &found, cx)?;
+            self.check_deadlock(id, &found, cx)?;
         }
         cx.work.spend(found.len());
         for id in &found {
-            if self.that_wait_for(*id).count() >= limits::WAITING_FOR_ONE {
+            if self.dependents.of(*id).count() >= limits::WAITING_FOR_ONE {
                 let most = limits::WAITING_FOR_ONE;
                 return Err(out_of_bounds("after", format!("{most} items wait for item {id} already")));
             }
@@ -134,7 +133,7 @@ impl Queues {
     }
 
     /// Refuses that an item waits for others that wait for it.
-    fn check_circle(&self, id: Id, others: &BTreeSet<Id>, cx: &mut Context) -> Result<(), Error> {
+    fn check_deadlock(&self, id: Id, others: &BTreeSet<Id>, cx: &mut Context) -> Result<(), Error> {
         let mut found = others.clone();
         let mut unread: Vec<Id> = others.iter().copied().collect();
         while let Some(other) = unread.pop() {
@@ -150,12 +149,8 @@ impl Queues {
         Ok(())
     }
 
-    fn that_wait_for(&self, id: Id) -> impl Iterator<Item = Slot<Item>> + use<'_> {
-        self.held.range((id, Slot::MIN)..=(id, Slot::MAX)).map(|(_, slot)| *slot)
-    }
-
     /// The work on an item has ended. Those that have waited only for this one are due.
-    pub(in crate::queue) fn end_for_others(&mut self, ended: Id, result: WorkResult, cx: &mut Context) {
+    pub(in crate::queue) fn end_dependency(&mut self, ended: Id, result: WorkResult, cx: &mut Context) {
         let has_failed = match result {
             WorkResult::Done => false,
             WorkResult::Cancelled | WorkResult::Dead => true,
@@ -181,10 +176,10 @@ impl Queues {
 
     /// Changes what holds back the items that wait for this one.
     fn change_held(&mut self, id: Id, cx: &mut Context, change: impl Fn(Slot<Item>, &mut Held)) {
-        if self.held.is_empty() {
+        if self.dependents.by_dependency.is_empty() {
             return;
         }
-        for slot in self.that_wait_for(id).collect::<Vec<_>>() {
+        for slot in self.dependents.of(id).collect::<Vec<_>>() {
             cx.work.spend(1);
             self.unlink_item(slot, cx);
             let item = self.item_mut(slot);
@@ -197,7 +192,7 @@ impl Queues {
                 }
                 if !has_failed {
                     item.after = None;
-                    self.released.push(slot);
+                    self.dependents.released.push(slot);
                 }
             }
             self.link_item(slot, cx);
@@ -206,8 +201,8 @@ impl Queues {
 
     /// Items that have waited only for others are due with the command that has ended these. Otherwise, a worker that takes its next
     /// item in the same call would not get them. If the entry has no time left, their timers do this.
-    pub(in crate::queue) fn end_holds(&mut self, limiter: &mut Limiter, cx: &mut Context) {
-        for slot in std::mem::take(&mut self.released) {
+    pub(in crate::queue) fn release_dependents(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        for slot in std::mem::take(&mut self.dependents.released) {
             let Some(item) = self.items.get(slot).filter(|_| !cx.work.is_spent()) else { continue };
             let channel = item.channel;
             if item.after.is_none() && matches!(item.state, State::Delayed { due_ms } if due_ms <= cx.now_ms) {
@@ -238,7 +233,7 @@ impl Queues {
     }
 
     /// Ends an item that has waited for one that has failed. Its timer was just handled.
-    pub(in crate::queue) fn give_up_after_failure(
+    pub(in crate::queue) fn dead_letter_after_failure(
         &mut self,
         slot: Slot<Item>,
         limiter: &mut Limiter,

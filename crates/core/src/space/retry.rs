@@ -6,28 +6,14 @@ use willow_model::{
 };
 
 use crate::{
-    Command, Feature, Operation, Outcome, Refusal, Reply, Space, WaiterId,
+    Command, Feature, Outcome, Refusal, Reply, Space, WaiterId,
     command::{CallerGone, CancelRequest},
     context::callers::{self, Away},
     dedup::{self, LeftBehind, RecordedAnswer},
+    ids::id_of,
     limiter, limits, queue,
     table::Slot,
 };
-
-impl From<CancelRequest> for Command {
-    fn from(request: CancelRequest) -> Self {
-        Self::CancelRequest(request)
-    }
-}
-
-impl Operation for CancelRequest {
-    /// Whether there was something to end or undo.
-    type Reply = bool;
-
-    fn reply(outcome: Outcome) -> Option<bool> {
-        if let Outcome::Cancelled { undone } = outcome { Some(undone) } else { None }
-    }
-}
 
 impl Space {
     /// Sets aside some of the waits, because a new leader does not know which callers are still there. Returns whether
@@ -101,7 +87,7 @@ impl Space {
     }
 
     /// If no more callers can wait, ends the wait whose caller has been away longest.
-    pub(crate) fn make_room_to_wait(&mut self) {
+    pub(crate) fn make_capacity_to_wait(&mut self) {
         if self.cx.callers.is_full()
             && let Some(waiter) = self.cx.callers.longest_away()
         {
@@ -191,7 +177,7 @@ impl Space {
                 Some(queue::Outcome::Channel(channel).into())
             }
             (RecordedAnswer::Channel, Command::Queue(queue::Command::PrepareChannel(command))) => {
-                let queue = queue::id_of(&command.queue);
+                let queue = id_of(&command.queue);
                 let channel = Id::derive(Kind::Channel, Some(queue), command.key_values.as_bytes());
                 Some(queue::Outcome::Channel(queues.channel_now(&command.queue, channel, cx)).into())
             }

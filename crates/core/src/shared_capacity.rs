@@ -14,7 +14,7 @@ use crate::{Feature, LogVersion};
 /// `T` begins with the age of a thing. Its default must be the smallest value. Owners with less than `STEP` count as if they
 /// had nothing, and others in whole steps. So the order of owners rarely changes.
 #[derive(Debug, PartialEq)]
-pub(crate) struct SharedRoom<O, T, const STEP: usize = 1> {
+pub(crate) struct SharedCapacity<O, T, const STEP: usize = 1> {
     things: BTreeSet<(O, T)>,
     owners: Sizes<O, STEP>,
     size: usize,
@@ -28,7 +28,7 @@ pub(crate) struct Sizes<O, const STEP: usize = 1> {
     by_size: BTreeSet<(usize, O)>,
 }
 
-impl<O: Copy + Ord, T: Copy + Ord + Default, const STEP: usize> SharedRoom<O, T, STEP> {
+impl<O: Copy + Ord, T: Copy + Ord + Default, const STEP: usize> SharedCapacity<O, T, STEP> {
     pub(crate) fn insert(&mut self, owner: O, thing: T, size: usize) {
         self.things.insert((owner, thing));
         self.owners.add(owner, size);
@@ -102,7 +102,7 @@ impl<O: Copy + Ord, const STEP: usize> Sizes<O, STEP> {
     }
 }
 
-impl<O, T, const STEP: usize> Default for SharedRoom<O, T, STEP> {
+impl<O, T, const STEP: usize> Default for SharedCapacity<O, T, STEP> {
     fn default() -> Self {
         Self { things: BTreeSet::new(), owners: Sizes::default(), size: 0 }
     }
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_owner_with_the_most_loses_its_oldest() {
-        let mut room = SharedRoom::<char, u64>::default();
+        let mut room = SharedCapacity::<char, u64>::default();
         assert_eq!(room.next_to_go(NEW), None);
         for (owner, age) in [('a', 1), ('b', 2), ('b', 3), ('c', 4), ('b', 5)] {
             room.insert(owner, age, 1);
@@ -135,12 +135,12 @@ mod tests {
         for (owner, age, size) in [('a', 1, 1), ('b', 3, 1), ('c', 4, 1), ('b', 5, 1), ('c', 6, 7)] {
             room.remove(owner, age, size);
         }
-        assert_eq!(room, SharedRoom::default());
+        assert_eq!(room, SharedCapacity::default());
     }
 
     #[test]
     fn small_owners_count_as_if_they_had_nothing() {
-        let mut room = SharedRoom::<char, u64, 10>::default();
+        let mut room = SharedCapacity::<char, u64, 10>::default();
         room.insert('a', 1, 9);
         room.insert('b', 2, 5);
         assert_eq!(room.next_to_go(NEW), None);

@@ -5,11 +5,8 @@ use std::collections::VecDeque;
 use willow_model::{Id, ValueRef};
 use willow_query::{Filter, OrderBy, PageTokens, Pick, Position, Query};
 
-use super::{
-    draw::Draw,
-    indexed::{PageRead, Shown},
-};
-use crate::{Refusal, read::Lookup};
+use super::{PageRead, Shown, draw::Draw};
+use crate::{Refusal, answer::Lookup};
 
 /// Gets all matches, in no particular order, and keeps the first ones after the previous page, or random ones.
 ///
@@ -18,7 +15,7 @@ use crate::{Refusal, read::Lookup};
 ///
 /// If a match cannot be found by its id, `R` says where it is.
 #[derive(Debug, Default)]
-pub(crate) struct FirstPlaces<R = ()> {
+pub(crate) struct FirstPositions<R = ()> {
     order_by: Vec<OrderBy>,
     after: Option<Position>,
     want: usize,
@@ -49,19 +46,19 @@ pub(crate) fn rows_per_test(order_by: &[OrderBy], rest: &Filter) -> usize {
 }
 
 /// The place of a match. `value` returns its values of the keys in the order, fields included.
-pub(crate) fn place_of<'a>(order_by: &[OrderBy], id: Id, value: impl Fn(&str) -> Option<ValueRef<'a>>) -> Position {
+pub(crate) fn position_of<'a>(order_by: &[OrderBy], id: Id, value: impl Fn(&str) -> Option<ValueRef<'a>>) -> Position {
     let encoded = |order: &OrderBy| value(&order.key).map(|value| value.encode().into());
     Position { values: order_by.iter().map(encoded).collect(), id }
 }
 
-impl FirstPlaces {
+impl FirstPositions {
     /// Adds a match.
     pub(crate) fn add<'a>(&mut self, id: Id, value: impl Fn(&str) -> Option<ValueRef<'a>>) {
         self.add_row((), || id, value);
     }
 }
 
-impl<R: Default> FirstPlaces<R> {
+impl<R: Default> FirstPositions<R> {
     /// The first matches in this order, after this place.
     pub(crate) fn in_order(order_by: &[OrderBy], after: Option<Position>, want: usize) -> Self {
         Self { order_by: order_by.to_vec(), after, want, ..Self::default() }
@@ -98,7 +95,7 @@ impl<R: Default> FirstPlaces<R> {
         if self.want == 0 || self.is_behind_end(&value) {
             return;
         }
-        let place = place_of(&self.order_by, id(), value);
+        let place = position_of(&self.order_by, id(), value);
         if let Some(draw) = &mut self.draw {
             // Reservoir sampling.
             if self.places.len() < self.want {

@@ -1,0 +1,38 @@
+//! A counter, with the limits that apply to it.
+
+use willow_model::{Id, KeyValues};
+
+use super::{
+    bucket::Bucket,
+    rows::{Counter, LimitRef},
+};
+use crate::table::Slot;
+
+/// A counter to which an amount is to be added.
+#[derive(Debug)]
+pub(in crate::limiter) struct Target {
+    pub(in crate::limiter) id: Id,
+    pub(in crate::limiter) key_values: KeyValues,
+    /// Its slot, if it exists.
+    pub(in crate::limiter) counter: Option<Slot<Counter>>,
+    /// In the order in which they are checked.
+    pub(in crate::limiter) limits: Vec<AppliedLimit>,
+    /// The values of the buckets of a new counter, one after the other. Empty if the counter exists.
+    pub(in crate::limiter) values: Vec<u8>,
+    /// The time of this state.
+    pub(in crate::limiter) now_ms: u64,
+}
+
+/// A limit that applies to a counter.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct AppliedLimit {
+    pub(in crate::limiter) limit: LimitRef,
+    /// False while the limit is created or deleted: then it counts, but denies nothing.
+    pub(in crate::limiter) is_in_force: bool,
+    /// `None` if this bucket does not exist yet.
+    pub(in crate::limiter) bucket: Option<Slot<Bucket>>,
+    /// If the limit has a window: what has begun in it.
+    pub(in crate::limiter) begun: Option<u128>,
+    /// Where the bucket's part of [`Target::values`] ends. It begins where the one before ends.
+    pub(in crate::limiter) end: usize,
+}

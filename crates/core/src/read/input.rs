@@ -1,0 +1,56 @@
+//! The parts of a space that reads look at. A service cannot name [`Space`], because a space contains it.
+
+use crate::{
+    Space,
+    journal::Journal,
+    limiter::{BlockedItems, Limiter},
+    locker::Locker,
+    queue::{Queues, Services},
+};
+
+/// A type that [`super::Answer::Input`] can be.
+pub(super) trait Input<'a> {
+    fn of(space: &'a Space) -> Self;
+}
+
+impl<'a> Input<'a> for &'a Space {
+    fn of(space: &'a Space) -> Self {
+        space
+    }
+}
+
+impl<'a> Input<'a> for &'a Locker {
+    fn of(space: &'a Space) -> Self {
+        &space.locker
+    }
+}
+
+impl<'a> Input<'a> for &'a Limiter {
+    fn of(space: &'a Space) -> Self {
+        &space.limiter
+    }
+}
+
+impl<'a> Input<'a> for &'a Queues {
+    fn of(space: &'a Space) -> Self {
+        &space.queues
+    }
+}
+
+impl<'a> Input<'a> for (&'a Journal, &'a Queues) {
+    fn of(space: &'a Space) -> Self {
+        (&space.journal, &space.queues)
+    }
+}
+
+impl<'a> Input<'a> for (&'a Limiter, &'a dyn BlockedItems) {
+    fn of(space: &'a Space) -> Self {
+        (&space.limiter, &space.queues)
+    }
+}
+
+impl<'a> Input<'a> for Services<'a> {
+    fn of(space: &'a Space) -> Self {
+        Self { locker: &space.locker, limiter: &space.limiter, queues: &space.queues }
+    }
+}

@@ -1,0 +1,88 @@
+//! What a worker asks for. A waiting worker is stored with its request.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Key, Value};
+use willow_query::{OrderBy, Query};
+
+use crate::{ids::Selector, queue::admin::patch_metadata::TaintEffect};
+
+/// Takes items from matching channels.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Dequeue {
+    /// The queue.
+    pub queue: Selector,
+    /// The channels. Only the filter, ids, key_count and matching of the query are used.
+    pub query: Query,
+    /// The order of the channels.
+    pub order: Order,
+    /// Taints that the consumer accepts.
+    pub tolerations: Vec<Toleration>,
+    /// Most items to take, 1 to [`crate::limits::BATCH_ITEMS`].
+    pub max_items: u32,
+    /// Length of the lease in ms. `None` means that of the item.
+    pub lease_ms: Option<u64>,
+    /// How long to wait for the first item, in ms.
+    pub wait_ms: u64,
+    /// The name of the consumer, shown to people.
+    pub consumer: Option<Box<str>>,
+}
+
+/// The order of the channels.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Order {
+    /// The channel whose next item is the oldest.
+    Oldest,
+    /// The channel whose next item has the highest priority, then the oldest.
+    Priority,
+    /// The next channel by id, after the last one that was delivered with this cursor.
+    RoundRobin {
+        /// The name of the cursor in this queue.
+        cursor: Box<str>,
+    },
+    /// A random channel. All have the same chance.
+    Random,
+    /// The channel whose last delivery is longest ago. Channels without a delivery come first, oldest first.
+    LongestIdle,
+    /// Ordered by these keys or `metadata.<key>`s, then by channel id.
+    By(Vec<OrderBy>),
+    /// The values of a key take turns, whatever they have queued. In its turn, a value gives the item with the highest
+    /// priority, then the oldest. Channels without the key count as one value.
+    Fair(Box<Fair>),
+}
+
+impl Order {
+    /// The values of this key take turns. These values have so many in a row, and all others one.
+    #[must_use]
+    pub fn fair(key: Key, weights: Vec<(Value, u32)>) -> Self {
+        Self::Fair(Box::new(Fair { key, weights }))
+    }
+}
+
+/// A key whose values take turns.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Fair {
+    /// The key, or `metadata.<key>`.
+    pub key: Key,
+    /// How many turns in a row these values have. All others have one.
+    pub weights: Vec<(Value, u32)>,
+}
+
+/// A toleration for taints, as in Kubernetes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Toleration {
+    /// The key of the taint. `None` accepts every key, and needs `Exists`.
+    pub key: Option<Box<str>>,
+    /// How the value is compared.
+    pub operator: TolerationOperator,
+    /// The effect. `None` accepts every effect.
+    pub effect: Option<TaintEffect>,
+}
+
+/// How the value of a toleration is compared.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TolerationOperator {
+    /// Accepts any value.
+    Exists,
+    /// Accepts this value.
+    Equal(Box<str>),
+}

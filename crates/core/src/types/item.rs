@@ -1,0 +1,211 @@
+//! An item as its producer describes it.
+
+use std::{borrow::Cow, ops::Deref, sync::Arc};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use willow_model::{Id, KeyValues, words::Position};
+
+/// A new item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NewItem {
+    /// The key values of its channel.
+    pub key_values: KeyValues,
+    /// The item's data.
+    pub data: Data,
+    /// The content type of the data.
+    pub content_type: Box<str>,
+    /// The options. Those that are `None` come from the queue's defaults.
+    pub options: SomeItemOptions,
+    /// Earliest delivery, in ms from now.
+    pub delay_ms: u64,
+    /// If the item is not done after this time, it becomes a dead letter. In ms from now.
+    pub expires_in_ms: Option<u64>,
+    /// If the queue already has an item with the same key, the answer contains that item, and no new one is created. See also
+    /// [`Period::idempotency_key`].
+    pub idempotency_key: Option<Box<str>>,
+    /// The trace to which it belongs, as a text for the tracing system.
+    #[serde(rename = "+4 trace")]
+    pub trace: Option<Arc<str>>,
+    /// When it is due, besides its delay.
+    #[serde(rename = "+5 timing")]
+    pub timing: Option<Box<Timing>>,
+    /// The system from which it comes, and its place there. The queue adds no item of a source twice.
+    #[serde(rename = "+6 source")]
+    pub source: Option<Box<ItemSource>>,
+}
+
+/// When a new item is due, besides its delay.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timing {
+    /// Not before this time, in ms since the Unix epoch.
+    pub due_ms: Option<u64>,
+    /// If it updates a delayed item, that item is postponed until the new one would be due, but for no longer than this since it was
+    /// enqueued, in ms.
+    pub postpone_max_ms: Option<u64>,
+    /// Not before these have ended. If it updates an item, this replaces what that one waits for.
+    pub after: Option<After>,
+}
+
+/// The data of an item. It is shared, because every reply needs a copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Data(Arc<[u8]>);
+
+impl Deref for Data {
+    type Target = [u8];
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl<T: Into<Arc<[u8]>>> From<T> for Data {
+    fn from(bytes: T) -> Self {
+        Self(bytes.into())
+    }
+}
+
+/// Writes all bytes at once. By default, serde writes and reads them one by one.
+impl Serialize for Data {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Data {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes: Cow<'de, [u8]> = serde_bytes::deserialize(deserializer)?;
+        Ok(bytes.into())
+    }
+}
+
+/// A content type, and the trace that an older version of the log has put behind it.
+pub(crate) fn split_old_trace(content_type: &str) -> (&str, Option<&str>) {
+    match content_type.split_once('\0') {
+        Some((content_type, trace)) => (content_type, Some(trace)),
+        None => (content_type, None),
+    }
+}
+
+/// A change of waiting and delayed items. What is `None` stays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ItemChange {
+    /// The item is due after this time, in ms.
+    pub delay_ms: Option<u64>,
+    /// The item is due at this time, in ms since the Unix epoch.
+    pub due_ms: Option<u64>,
+    /// Its new priority.
+    pub priority: Option<i32>,
+}
+
+/// Options of an item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ItemOptions {
+    /// Whether a later enqueue to its channel updates the item while it waits.
+    pub updatable: bool,
+    /// Number of deliveries before the item becomes a dead letter. `None` means no limit.
+    pub max_attempts: Option<u32>,
+    /// The delay between attempts.
+    pub backoff: Backoff,
+    /// The place of a failed item in its channel.
+    pub retry_position: Position,
+    /// Length of a lease (visibility timeout), in ms.
+    pub lease_ms: u64,
+    /// Items with a larger priority come first in their channel, and in the order `priority`.
+    pub priority: i32,
+    /// How much a delivery counts under the limits, at least 1. For example, the GPUs of a job.
+    pub weight: u32,
+    /// Whether it is done strictly in order: nothing else of its channel is in flight beside it, and if it fails, the others
+    /// wait until it is tried again.
+    #[serde(rename = "+5 in_order")]
+    pub in_order: bool,
+}
+
+/// Exponential backoff. The delay before attempt n+1 is `min(max, initial · factor^(n-1))`. It then changes randomly by
+/// up to ± `jitter` of itself.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Backoff {
+    /// First delay in ms. With 0, the item is retried at once.
+    pub initial_ms: u64,
+    /// Growth in thousandths: 2000 doubles the delay.
+    pub factor_milli: u32,
+    /// Longest delay, ms.
+    pub max_ms: u64,
+    /// Jitter as a part of the delay, in thousandths (0–1000).
+    pub jitter_milli: u32,
+}
+
+/// Some of the [`ItemOptions`]. Those that are `None` do not change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SomeItemOptions {
+    /// See [`ItemOptions`].
+    pub updatable: Option<bool>,
+    /// See [`ItemOptions`]. The inner `None` means no limit.
+    pub max_attempts: Option<Option<u32>>,
+    /// See [`ItemOptions`].
+    pub backoff: SomeBackoff,
+    /// See [`ItemOptions`].
+    pub retry_position: Option<Position>,
+    /// See [`ItemOptions`].
+    pub lease_ms: Option<u64>,
+    /// See [`ItemOptions`].
+    pub priority: Option<i32>,
+    /// See [`ItemOptions`].
+    pub weight: Option<u32>,
+    /// See [`ItemOptions`].
+    #[serde(rename = "+5 in_order")]
+    pub in_order: Option<bool>,
+}
+
+/// Some parts of a [`Backoff`]. Those that are `None` do not change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SomeBackoff {
+    /// See [`Backoff`].
+    pub initial_ms: Option<u64>,
+    /// See [`Backoff`].
+    pub factor_milli: Option<u32>,
+    /// See [`Backoff`].
+    pub max_ms: Option<u64>,
+    /// See [`Backoff`].
+    pub jitter_milli: Option<u32>,
+}
+
+/// A period of the calendar, in ms since the Unix epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Period {
+    /// Its beginning.
+    pub start_ms: u64,
+    /// The beginning of the next one.
+    pub end_ms: u64,
+}
+
+/// What a new item waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct After {
+    /// Items of the same queue. Those that are no longer there have ended.
+    pub others: Vec<Other>,
+    /// Whether it is delivered even if one of them fails. Otherwise, it becomes a dead letter then.
+    pub ignores_failures: bool,
+}
+
+/// One or more items that another one waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Other {
+    /// This item.
+    Item(Id),
+    /// All items that the channel with these key values has now.
+    Channel(KeyValues),
+}
+
+/// The place of an item in the system from which it comes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ItemSource {
+    /// The name of the source.
+    pub name: Box<str>,
+    /// The place of the item in it. Later items have higher ones. There can be gaps.
+    pub position: u64,
+    /// Tells the item from another one with the same position: see [`ItemSource::hash_id`].
+    #[serde(rename = "+8 id")]
+    pub id: Option<u64>,
+    /// When the item was created there, in ms since the Unix epoch. Its delay and its expiry count from then.
+    #[serde(rename = "+8 created_ms")]
+    pub created_ms: Option<u64>,
+}

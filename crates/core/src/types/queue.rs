@@ -1,0 +1,134 @@
+//! The settings of queues, channels and schedules, and the views that show them.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{
+    Id, KeyValues, Revision,
+    words::{IfMissed, TaintEffect},
+};
+use willow_query::Query;
+
+use super::{
+    item::{ItemOptions, NewItem},
+    queue_error::Error,
+};
+use crate::{SpaceNumber, queue::admin::pause::PauseKind};
+
+/// Settings of a queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QueueConfig {
+    /// Most items in the queue (waiting, delayed and in flight). `None` means no limit.
+    pub max_items: Option<u64>,
+    /// Most dead letters. Beyond that, the identity that has added the most loses its oldest.
+    pub max_dead_letters: u64,
+    /// Options of items that do not set them.
+    pub defaults: ItemOptions,
+}
+
+/// A queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct QueueView {
+    /// Its id.
+    pub id: Id,
+    /// Its name.
+    pub name: Box<str>,
+    /// Its labels.
+    pub key_values: Option<KeyValues>,
+    /// Its settings.
+    pub config: QueueConfig,
+    /// Revision of its last change.
+    pub revision: Revision,
+    /// Whether the queue is being deleted.
+    pub deleting: bool,
+    /// The space that has the queue now. The numbers below and the settings are only known there.
+    pub moved_to: Option<SpaceNumber>,
+    /// The pauses.
+    pub pauses: Vec<(PauseKind, Option<Query>)>,
+    /// Number of items by state.
+    pub counts: Counts,
+    /// Number of channels.
+    pub channels: u64,
+    /// Number of dead letters.
+    pub dead_letters: u64,
+    /// Number of waiting consumers.
+    pub consumers_waiting: u64,
+}
+
+/// Numbers of items by state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// Items that are due.
+    pub waiting: u64,
+    /// Items that are not due yet.
+    pub delayed: u64,
+    /// Delivered items whose lease is running.
+    pub in_flight: u64,
+}
+
+/// A channel.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ChannelView {
+    /// Its id.
+    pub id: Id,
+    /// The key values.
+    pub key_values: KeyValues,
+    /// Its metadata, if any.
+    pub metadata: Option<KeyValues>,
+    /// Its taints.
+    pub taints: Vec<Taint>,
+    /// The revision of the last change of its metadata.
+    pub revision: Revision,
+    /// Number of items by state.
+    pub counts: Counts,
+    /// Age of the oldest waiting item, in ms.
+    pub oldest_waiting_ms: Option<u64>,
+    /// Time since the last delivery, in ms.
+    pub idle_ms: Option<u64>,
+}
+
+/// Keeps consumers away, except those that tolerate it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Taint {
+    /// Its key.
+    pub key: Box<str>,
+    /// The value, which may be empty.
+    pub value: Box<str>,
+    /// The effect.
+    pub effect: TaintEffect,
+}
+
+/// When a recurring item is due.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Timetable {
+    /// Cron expressions. The item is due whenever one of them is.
+    pub cron: Vec<Box<str>>,
+    /// The IANA name of the time zone, such as `Europe/Berlin`.
+    pub time_zone: Box<str>,
+    /// What happens if the cluster was not there at a due time.
+    pub if_missed: IfMissed,
+}
+
+/// What happened at the last due time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastDue {
+    /// The due time, in ms since the Unix epoch.
+    pub due_ms: u64,
+    /// The item, or why the queue has refused it. `None` if this time was skipped.
+    pub added: Option<Result<Id, Error>>,
+}
+
+/// A schedule, as others see it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ScheduleView {
+    /// The id of the item's channel.
+    pub channel: Id,
+    /// The item.
+    pub item: NewItem,
+    /// When it is due.
+    pub timetable: Timetable,
+    /// The revision of its last change.
+    pub revision: Revision,
+    /// The next due time, in ms since the Unix epoch.
+    pub due_ms: Option<u64>,
+    /// What happened at the last due time.
+    pub last: Option<LastDue>,
+}

@@ -1,0 +1,255 @@
+//! What the commands of the Queue reply.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, KeyValues, Revision};
+
+use super::{
+    item::Data,
+    queue::{ChannelView, QueueView},
+    queue_error::Error,
+};
+
+/// Results of Queue commands.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// A queue was created or changed.
+    Queue(QueueView),
+    /// A queue is being deleted.
+    Deleting,
+    /// A result for each item, in order.
+    Enqueued(Vec<Result<Enqueued, Error>>),
+    /// The delivered items. Empty if the wait ended without one.
+    Dequeued(Vec<Delivery>),
+    /// A result for each item, in order.
+    Acked(Vec<Result<(), Error>>),
+    /// What happened to a failed item.
+    Nacked(Nacked),
+    /// An item was returned.
+    Released,
+    /// A lease was renewed.
+    Extended {
+        /// Remaining lease, in ms.
+        expires_in_ms: u64,
+        /// Whether others need the room that it has borrowed, and the lease is renewed no more.
+        #[serde(rename = "+6 is_wanted_back")]
+        is_wanted_back: bool,
+    },
+    /// A channel's metadata was changed. `None` if the channel was removed because it had nothing else.
+    Channel(Option<ChannelView>),
+    /// A pause started or ended.
+    Paused,
+    /// Items were removed.
+    Removed(Removed),
+    /// Dead letters were moved back.
+    Redriven(Redriven),
+    /// Deliveries were settled.
+    Settled(SettleReply),
+    /// An item was cancelled.
+    ItemCancelled(ItemCancelled),
+    /// A schedule was changed, or its item was added.
+    Scheduled,
+    /// Items were brought forward.
+    Rescheduled(Rescheduled),
+    /// The taints for a query were changed.
+    ChannelsTainted,
+    /// A result for each item, in order.
+    SourcesResolved(Vec<Resolved>),
+}
+
+/// The result of enqueuing an item.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Enqueued {
+    /// The item.
+    pub item: Id,
+    /// Its channel.
+    pub channel: Id,
+    /// The revision of the item's data.
+    pub revision: Revision,
+    /// What happened.
+    pub how: How,
+}
+
+/// What an enqueue did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum How {
+    /// A new item.
+    Created,
+    /// A waiting updatable item got new data.
+    Updated,
+    /// The idempotency key was already used.
+    Duplicate,
+}
+
+/// An item that was delivered to a consumer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The item.
+    pub item: Id,
+    /// The id of its channel.
+    pub channel: Id,
+    /// The channel's key values.
+    pub key_values: KeyValues,
+    /// The item's data.
+    pub data: Data,
+    /// The content type of the data.
+    pub content_type: Box<str>,
+    /// Number of deliveries, including this one.
+    pub attempt: u32,
+    /// The revision of the data. Newer data has a larger one.
+    pub revision: Revision,
+    /// The token for ack, nack, release and extend.
+    pub token: LeaseToken,
+    /// Remaining lease, in ms.
+    pub expires_in_ms: u64,
+    /// Its priority.
+    pub priority: i32,
+    /// Time since the item was enqueued, in ms.
+    pub age_ms: u64,
+    /// The trace to which it belongs.
+    #[serde(rename = "+4 trace")]
+    pub trace: Option<Arc<str>>,
+}
+
+/// What happened to a failed item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Nacked {
+    /// The item is tried again.
+    Retry {
+        /// After this many ms.
+        delay_ms: u64,
+    },
+    /// The item has had its last attempt, and is now a dead letter.
+    DeadLetter,
+    /// A newer item waits in its place, so the failed one was dropped.
+    Superseded,
+    /// The work was cancelled meanwhile, so the item was dropped.
+    Cancelled,
+}
+
+/// The answer to a [`Settle`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SettleReply {
+    /// A result for each delivery, in order.
+    pub results: Vec<Result<Settled, Error>>,
+    /// The next items. There are none if others have waited for them, or if it would take long to find some.
+    pub next: Vec<Delivery>,
+}
+
+/// What happened to a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Settled {
+    /// The item is done.
+    Done,
+    /// The item waits once more, as the caller wanted.
+    Again,
+    /// The item has failed, and is tried again.
+    Retry {
+        /// After this many ms.
+        delay_ms: u64,
+    },
+    /// The item has had its last attempt, and is now a dead letter.
+    DeadLetter,
+    /// A newer item waits in its place, so this one was dropped.
+    Superseded,
+    /// The item was returned.
+    Released,
+    /// The lease was renewed.
+    Extended {
+        /// Remaining lease, in ms.
+        expires_in_ms: u64,
+        /// Whether a newer item waits in its place. Then the consumer may stop early.
+        is_superseded: bool,
+        /// Whether others need the room that it has borrowed. Then the lease is renewed no more.
+        #[serde(rename = "+6 is_wanted_back")]
+        is_wanted_back: bool,
+    },
+    /// The work was cancelled meanwhile. The consumer has to stop, and nothing of the item comes back.
+    Cancelled,
+}
+
+impl From<Nacked> for Settled {
+    fn from(nacked: Nacked) -> Self {
+        match nacked {
+            Nacked::Retry { delay_ms } => Self::Retry { delay_ms },
+            Nacked::DeadLetter => Self::DeadLetter,
+            Nacked::Superseded => Self::Superseded,
+            Nacked::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
+/// The token for acknowledging a delivered item. It is valid for one delivery only.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct LeaseToken {
+    /// The revision of the delivery, which is its fencing token.
+    pub revision: Revision,
+    /// A random part that makes the token hard to guess.
+    pub nonce: u32,
+}
+
+/// Identifies a delivery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delivered {
+    /// The item.
+    pub item: Id,
+    /// Its lease token.
+    pub token: LeaseToken,
+}
+
+/// The number of items that were removed at once. The rest follows in steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Removed {
+    /// Number of items so far.
+    pub items: u64,
+    /// Whether more items are removed in the background.
+    pub continuing: bool,
+}
+
+/// The result of a redrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redriven {
+    /// Number of dead letters that were moved back.
+    pub items: u64,
+    /// Whether there are more matching dead letters.
+    pub more: bool,
+}
+
+/// The number of items that were brought forward at once. The rest follows in steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rescheduled {
+    /// Number of items so far.
+    pub items: u64,
+    /// Whether more items follow in the background.
+    pub continuing: bool,
+}
+
+/// What happened to a cancelled item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ItemCancelled {
+    /// It was removed.
+    Removed,
+    /// A consumer has it, and will be told to stop.
+    Stopping,
+}
+
+/// What became of one item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Resolved {
+    /// Whether it was added.
+    pub status: SourceStatus,
+    /// The last position of its source. New items need higher ones.
+    pub last: u64,
+}
+
+/// Whether an item of a source was added.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SourceStatus {
+    /// It was added at this position.
+    Added,
+    /// It was not.
+    NotAdded,
+    /// The position is older than the queue's receipts.
+    Forgotten,
+}

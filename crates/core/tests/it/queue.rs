@@ -1,0 +1,14 @@
+//! The work queue.
+
+mod backlog;
+mod behaviour;
+mod dependencies;
+mod failures;
+mod fair;
+mod history;
+mod in_steps;
+mod lookups;
+mod random_model;
+mod search;
+mod shares;
+mod work;
