@@ -39,9 +39,10 @@ pub enum Step<T> {
     /// The read needs another step.
     Continue,
     /// A round robin has found the next matches. It continues after this command has moved the cursor. See
-    /// [`Reading::cursor_moved`].
+    /// [`Reading::cursor_moved`](crate::read::Reading::cursor_moved).
     MoveCursor(AdvanceCursor),
-    /// There is nothing to answer yet. The read continues whenever something has changed. See [`Reading::stop_waiting`].
+    /// There is nothing to answer yet. The read continues whenever something has changed.
+    /// See [`Reading::stop_waiting`](crate::read::Reading::stop_waiting).
     Wait {
         /// How long the read may wait in all, in ms.
         ms: u64,

@@ -223,7 +223,7 @@ impl Catalogue {
                 record.state = NodeState::Leaving;
                 Ok(())
             }
-            // The request was repeated.
+            // The request was retried.
             NodeState::Leaving | NodeState::Removed => Ok(()),
         })?;
         self.replace_in_groups(node);

@@ -6,8 +6,8 @@
 //!    └──────────── runs within it, as its caller has said ──────────┘
 //! ```
 //! Only the last step needs the help of callers. A holding is not given back while a call waits within it. So if these steps lead
-//! back to where they began, and nobody else can make room, the calls wait for ever. [`search`] finds this out, [`refuse`] ends
-//! a wait that would close such a circle, and [`walk`] and [`deadlocks`] answer people.
+//! back to where they started, and nothing else can free capacity, the calls wait for ever. [`search`] finds this out, [`refuse`]
+//! ends a wait that would complete such a deadlock, and [`walk`] and [`deadlocks`] answer people.
 
 mod deadlocks;
 mod refuse;

@@ -3,11 +3,11 @@
 //! ```text
 //!  apply ─► rows change ─► NewChanges of the service ─► ChangeLog: the last changes, in a fixed number of bytes
 //!                                                           │
-//!  caller: "what has changed after this place?" ────────────┴─► ids, and the next place
+//!  caller: "what has changed after this position?" ─────────┴─► ids, and the next position
 //! ```
-//! A caller has only a place in the Raft log. So a slow one costs no memory: if the changes after its place are gone, it
+//! A caller has only a position in the Raft log. So a slow one costs no memory: if the changes after its position are gone, it
 //! reads everything anew. Each node has its own copy of these changes. They are not part of the replicated state, but
-//! places mean the same on all nodes, because they are numbers of log entries.
+//! positions mean the same on all nodes, because they are numbers of log entries.
 //!
 //! Queries may only use key values. These never change, so it never changes either whether a resource matches.
 
@@ -25,13 +25,13 @@ use crate::{
     queue::Queues,
 };
 
-/// A place in the order of all changes.
+/// A position in the order of all changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangePlace {
     /// All changes up to this log entry come before it.
     pub index: u64,
     /// Identifies the log, and what is followed there. If the space moves to another group, or if there is a new queue with
-    /// the same name, old places are not valid any more.
+    /// the same name, old positions are not valid any more.
     pub source: u64,
 }
 
@@ -44,14 +44,14 @@ pub enum Followed {
     Items(Selector),
 }
 
-/// Finds the resources that were added, changed or removed after a place. If there are none, it waits for the next ones.
+/// Finds the resources that were added, changed or removed after a position. If there are none, it waits for the next ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindChanges {
     /// What to follow.
     pub followed: Followed,
     /// Only resources with these key values. The query must not use anything else.
     pub query: Query,
-    /// The place. `None` to begin now.
+    /// The position. `None` to start now.
     pub after: Option<ChangePlace>,
     /// How long to wait, in ms.
     pub wait_ms: u64,
@@ -60,8 +60,8 @@ pub struct FindChanges {
 /// The answer to [`FindChanges`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FoundChanges {
-    /// The resources, with their key values. None comes twice. `None` if the changes after the place are not known, or if
-    /// there was no place. Then the caller must read everything anew.
+    /// The resources, with their key values. None comes twice. `None` if the changes after the position are not known, or if
+    /// there was no position. Then the caller must read everything anew.
     pub changed: Option<BTreeMap<Id, KeyValues>>,
     /// Where to continue.
     pub next: ChangePlace,

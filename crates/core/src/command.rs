@@ -33,7 +33,7 @@ pub struct Batch {
 pub struct Envelope {
     /// The space that the command belongs to. Commands for the machine itself have [`SpaceNumber::DEFAULT`].
     pub space: SpaceNumber,
-    /// Identifies the request, so that a repeat can be recognized. `None` if the request is not recorded.
+    /// Identifies the request, so that a retry can be recognized. `None` if the request is not recorded.
     pub request_id: Option<Request>,
     /// 128 random bits from the server. This is the only randomness that a command may use.
     pub entropy: u128,
@@ -114,8 +114,8 @@ impl Command {
         if let Self::OnBehalf(on_behalf) = self { Some(on_behalf.right.identity) } else { None }
     }
 
-    /// Whether a node may repeat the command at a new leader, even if it has no request id. True for renewing a lease.
-    /// False for setting a value: somebody else may have changed it in between.
+    /// Whether a node may retry the command at a new leader, even if it has no request id. True for renewing a lease.
+    /// False for setting a value: another client may have changed it in between.
     #[must_use]
     pub fn is_idempotent(&self) -> bool {
         matches!(
@@ -344,7 +344,7 @@ impl Command {
         )
     }
 
-    /// Whether the command makes the state smaller, or lets others go on. A full disk has some room for such commands.
+    /// Whether the command makes the state smaller, or lets others go on. A full disk has some space for such commands.
     #[must_use]
     pub fn frees_space(&self) -> bool {
         match self.itself() {
@@ -417,7 +417,7 @@ pub struct CallerGone {
     pub request: RequestId,
     /// The call that is gone. Later attempts of the same call are not affected.
     pub call: CallId,
-    /// Whether nobody can repeat the request. Then a wait ends at once.
+    /// Whether the request cannot be retried. Then a wait ends at once.
     pub for_good: bool,
 }
 

@@ -4,7 +4,7 @@
 //!  reader ── where does the cursor stand? which are the next matches? ──► RoundRobin     (reads, in steps)
 //!     ▲                                                                       │
 //!     │ others took all of them: look again                                   ▼
-//!     └──────────────────────────── AdvanceCursor: the first that nobody has taken meanwhile   (log)
+//!     └──────────────────────────── AdvanceCursor: the first that no reader has taken meanwhile   (log)
 //! ```
 //! A search may have to read everything that is stored, so it does not go through the log. Only the move of the cursor
 //! is a command. The command contains several matches, so that many callers can use a cursor at the same time.
@@ -22,7 +22,7 @@ use crate::{
 
 pub use crate::types::outcome::Advanced;
 
-/// Moves a named cursor to the next match that nobody has taken. Comes from [`Step::MoveCursor`].
+/// Moves a named cursor to the next match that no reader has taken. Comes from [`crate::answer::Step::MoveCursor`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AdvanceCursor {
     pub(crate) name: CursorName,
@@ -38,12 +38,12 @@ pub struct AdvanceCursor {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Match {
     pub(crate) id: Id,
-    /// The new place of the cursor, if this match is picked.
+    /// The new position of the cursor, if this match is picked.
     pub(crate) stop: Stop,
 }
 
 impl AdvanceCursor {
-    /// The first match after the current place of the cursor.
+    /// The first match after the current position of the cursor.
     pub(crate) fn pick(&self, now: Option<Stop>) -> Option<Match> {
         // Matches are in the order of the search: from its start to the end, then from the beginning to its start.
         let rank = |stop: Stop| (self.from.is_some_and(|from| stop <= from), stop);
@@ -63,7 +63,7 @@ pub(crate) struct Matches {
     pub(crate) next: Option<Stop>,
 }
 
-/// The place of a cursor.
+/// The position of a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Stop {
     /// This resource. For items, this channel.
@@ -115,7 +115,7 @@ impl Row for Cursor {
 #[derive(Debug, Default)]
 pub(crate) struct Cursors {
     pub(crate) rows: Table<Cursor>,
-    /// Derived: the cursors by the time of their last use. Identities share the room.
+    /// Derived: the cursors by the time of their last use. Identities share the capacity.
     by_use: SharedCapacity<Option<IdentityNumber>, (Revision, Slot<Cursor>)>,
 }
 

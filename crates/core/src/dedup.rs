@@ -1,12 +1,12 @@
-//! A replicated record of requests. Repeated requests are answered from it, and are not executed twice.
+//! A replicated record of requests. Retried requests are answered from it, and are not executed twice.
 //!
 //! ```text
-//!  request ──► New: done ──► Waiting ──► Known ──► forgotten: old, or others need the room
+//!  request ──► New: done ──► Waiting ──► Known ──► forgotten: old, or others need the capacity
 //!     │                         │          │
-//!     └ repeat: the same ◄──────┴──────────┤ taken back: nobody has heard of it; a repeat is done afresh
-//!                                          └ cancelled: a repeat is refused
+//!     └ retry: the same ◄───────┴──────────┤ taken back: no client has seen it; a retry is executed again
+//!                                          └ cancelled: a retry is refused
 //! ```
-//! Only requests that changed something are recorded. If a request was refused, a repeat tries again.
+//! Only requests that changed something are recorded. If a request was refused, a retry executes it again.
 
 mod recorded_answer;
 
@@ -164,7 +164,7 @@ impl Dedup {
         }
     }
 
-    /// Forgets the answer to a request, because its grant was taken back. A repeat gets what is left of it.
+    /// Forgets the answer to a request, because its grant was taken back. A retry gets what is left of it.
     pub(crate) fn forget(&mut self, id: &RequestId, left: Option<&RecordedAnswer>, version: LogVersion) {
         let Some(record) = self.records.slot(id).and_then(|slot| self.remove(slot)) else { return };
         if let Some(left) = left {

@@ -1,4 +1,4 @@
-//! Selects a resource in a request.
+//! Identifiers: the selector of a resource in a request, the ids of waiters, and the numbers of spaces.
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Kind};

@@ -64,7 +64,7 @@ impl Kind {
     }
 }
 
-/// What somebody did.
+/// What an operator did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Action {
     /// They created it.
@@ -97,7 +97,7 @@ pub enum Action {
     Isolated,
 }
 
-/// A change that somebody made.
+/// A change that an operator made.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// Later entries of the space have greater numbers.
@@ -122,7 +122,7 @@ pub struct Entry {
     pub items: Option<Removed>,
     /// The reason that the caller gave.
     pub reason: Option<Box<str>>,
-    /// The identity. Identities share the room.
+    /// The identity. Identities share the capacity.
     pub(crate) identity: Option<IdentityNumber>,
     /// Whether it is the last change of something that still exists. Others are forgotten first.
     pub(crate) is_last: bool,
@@ -190,7 +190,7 @@ impl Journal {
     /// Adds an entry. Forgets others if there are too many.
     pub(crate) fn add(&mut self, mut entry: Entry) {
         entry.shorten();
-        // The newest entry is always there, because the room for it is made before. So no number comes twice.
+        // The newest entry is always there, because the space for it is made before. So no number comes twice.
         entry.number = self.by_number.last_key_value().map_or(1, |(last, _)| last + 1);
         let bytes = entry.bytes();
         while self.room.len() >= limits::JOURNAL_ENTRIES || self.room.size() + bytes > limits::JOURNAL_BYTES {

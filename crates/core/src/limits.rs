@@ -7,14 +7,14 @@ use crate::LogVersion;
 pub const REQUEST_ID_BYTES: usize = 128;
 /// How long a request id is remembered, in ms. Longer than clients retry a request.
 pub const REQUEST_ID_RETENTION_MS: u64 = 10 * 60 * 1000;
-/// How long a request without an id is remembered, in ms. During this time, its node may still repeat it at a new
+/// How long a request without an id is remembered, in ms. During this time, its node may still retry it at a new
 /// leader, or report that its caller is gone.
 pub const UNNAMED_RETENTION_MS: u64 = 15_000;
 /// Total bytes of remembered requests, for each space and for all spaces of a machine. Beyond that, the space that has the most
 /// forgets some, and there, the identity that has the most. Enough for more than a million small answers.
 pub const REQUEST_BYTES: usize = in_tests(400_000, 256 * 1024 * 1024);
-/// Identities are compared in steps of this many bytes of remembered requests. If nobody has a whole step, the oldest requests of
-/// all are forgotten. Otherwise, clients that send only a few requests would lose the newest ones.
+/// Identities are compared in steps of this many bytes of remembered requests. If no identity has a whole step, the oldest
+/// requests of all are forgotten. Otherwise, clients that send only a few requests would lose the newest ones.
 pub const REQUEST_BYTES_STEP: usize = in_tests(4_000, 256 * 1024);
 /// Bytes of remembered requests for each client name. Clients without a name share this space. If a client makes 10,000
 /// calls a second, this covers at least 15 s, which is longer than it retries a request.
@@ -26,14 +26,14 @@ pub const REQUEST_BYTES_FREED: usize = in_tests(4_000, 256 * 1024);
 pub const REQUEST_COST: usize = 220;
 /// Old requests that are forgotten in one entry. Each takes about 1 µs.
 pub const REQUESTS_FORGOTTEN: usize = 500;
-/// A space that nobody uses forgets its requests at multiples of this time, in ms.
+/// A space that no client uses forgets its requests at multiples of this time, in ms.
 pub const REQUESTS_FORGOTTEN_EVERY_MS: u64 = 60_000;
 /// Calls that are tracked for one request. A client usually has one, or two while it retries.
 pub const CALLS_PER_REQUEST: usize = 8;
 /// How long a wait is kept while its caller is away, in ms. Clients look for another server for the same time.
 pub const CALLER_AWAY_MS: u64 = 15_000;
-/// How long a caller that has gone keeps its place in line, in ms. After a restart of a server, clients try again at least every
-/// two seconds.
+/// How long a caller that has gone keeps its position in the wait queue, in ms. After a restart of a server, clients try again at
+/// least every two seconds.
 pub const CALLER_RETURNS_MS: u64 = 3_000;
 /// Queues in one machine. An empty one takes about 2 KB.
 pub const QUEUES: usize = in_tests(100, 100_000);
@@ -121,26 +121,26 @@ pub const READ_ROWS_FIRST: usize = in_tests(20, 1_000);
 pub const PAGE_BYTES: usize = in_tests(4 * 1024, 1024 * 1024);
 /// Shortest lease, in ms. With a shorter one, heartbeats would often arrive too late.
 pub const LEASE_MIN_MS: u64 = 100;
-/// Longest lease, in ms (30 days): somebody keeps a device over the holidays. A lease shows that its holder is alive, so it
+/// Longest lease, in ms (30 days): a client keeps a device over the holidays. A lease shows that its holder is alive, so it
 /// must not last forever.
 pub const LEASE_MAX_MS: u64 = 30 * DAY_MS;
 /// Default lease, in ms.
 pub const LEASE_DEFAULT_MS: u64 = 30_000;
 /// Shortest window of a rule, in ms. The time of the log passes in steps of some ms.
 pub const WINDOW_MIN_MS: u64 = 100;
-/// Longest window of a rule, in ms (366 days). For so long, Willow remembers what has begun.
+/// Longest window of a rule, in ms (366 days). For so long, Willow remembers what has started.
 pub const WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 /// Starts that are remembered for one bucket, each with its time. So this takes 4 KB at most. If there are more within the
 /// window, those of the same [`WINDOW_PARTS`]th part of it count together, until the last of them leaves the window.
 pub const STARTS: usize = 256;
 /// See [`STARTS`]. A start counts for at most this part of the window too long, so at least 99 % of a limit can be used.
 pub const WINDOW_PARTS: u64 = 200;
-/// What nobody waits for leaves the memory at multiples of this time, in ms. Otherwise, each start would cause an entry in the
+/// What no request waits for leaves the memory at multiples of this time, in ms. Otherwise, each start would cause an entry in the
 /// log of an idle space.
 pub const STARTS_FORGOTTEN_EVERY_MS: u64 = 1000;
-/// The cost of forgetting what has begun in a bucket, in rows.
+/// The cost of forgetting what has started in a bucket, in rows.
 pub const STARTS_COST: usize = 8;
-/// Longest wait of one request, in ms (30 days). Its caller may repeat the request as often as proxies need it.
+/// Longest wait of one request, in ms (30 days). Its caller may retry the request as often as proxies need it.
 pub const WAIT_MAX_MS: u64 = 30 * DAY_MS;
 /// Waiting commands in one machine.
 pub const WAITERS: usize = in_tests(500, 100_000);
@@ -152,16 +152,16 @@ pub const LOCKS_PER_SESSION: usize = 10_000;
 pub const SESSIONS: usize = in_tests(1000, 2_000_000);
 /// Locks in use in one machine. This limits its memory.
 pub const LOCKS: usize = in_tests(300, 10_000_000);
-/// Holders of one shared lock or semaphore. Further requests wait in line. A force-release removes all holders in one
+/// Holders of one shared lock or semaphore. Further requests wait in the wait queue. A force-release removes all holders in one
 /// entry.
 pub const HOLDERS_PER_LOCK: usize = 10_000;
 /// Ended grants that a lock remembers. A snapshot copies them all when one is added.
 pub const PAST_HOLDERS: usize = in_tests(4, 100);
 /// Memory of a space for the ended grants of all its locks: some ten thousand.
 pub const LOCK_HISTORY_BYTES: usize = in_tests(5_000, 4 * 1024 * 1024);
-/// Rows that a search for a circle of waits may read. This is enough for some hundred calls that all wait for each other.
+/// Rows that a search for a cycle of waits may read. This is enough for some hundred calls that all wait for each other.
 pub const DEADLOCK_ROWS: usize = 12_000;
-/// The same if earlier commands have used up the budget of the entry. This is enough for a circle of five.
+/// The same if earlier commands have used up the budget of the entry. This is enough for a cycle of five.
 pub const DEADLOCK_ROWS_MIN: usize = 256;
 /// Permits of a semaphore.
 pub const PERMITS_MAX: u32 = 1_000_000;
@@ -209,7 +209,7 @@ pub const QUERY_TAINTS_PER_QUEUE: usize = 64;
 /// The cost of comparing a channel with all of these queries at once, in rows. This allows about 128 comparisons, as many as in
 /// the query of a consumer.
 pub const QUERY_TAINT_ROWS_PER_QUEUE: usize = 32;
-/// Bytes of all these queries together. This leaves half of the room that match caches have for the query of a consumer.
+/// Bytes of all these queries together. This leaves half of the space that match caches have for the query of a consumer.
 pub const QUERY_TAINT_BYTES_PER_QUEUE: usize = 2048;
 /// Metadata pairs on one channel.
 pub const METADATA_PAIRS: usize = 32;
@@ -219,15 +219,15 @@ pub const RULES: usize = in_tests(200, 1_000_000);
 pub const OVERRIDES: usize = in_tests(100, 1_000_000);
 /// Overrides of one rule. All of them are visited when the rule changes or is deleted.
 pub const OVERRIDES_PER_RULE: u64 = in_tests(40, 20_000) as u64;
-/// Shares of one rule. All of them are looked at to find out who is first in a line.
+/// Shares of one rule. All of them are looked at to find out who is first in a wait queue.
 pub const SHARES_PER_RULE: usize = in_tests(8, 64);
-/// How long work can still use borrowed room after its owner needs it, in ms. It is enough to save what the work has done.
+/// How long work can still use borrowed capacity after its owner needs it, in ms. It is enough to save what the work has done.
 pub const GIVE_BACK_MS: u64 = 30_000;
 /// Different sets of keys that rules may have, and the same number for overrides. Each key counts with its value or
 /// with `any`. A counter matches at most one rule of each set, so this limits the work of an increment: about 0.2 µs
 /// per set.
 pub const SHAPES: usize = in_tests(30, 256);
-/// Younger requests that may overtake a waiter in a line while another limit blocks it. After that, room is kept free
+/// Younger requests that may overtake a waiter in a wait queue while another limit blocks it. After that, capacity is kept free
 /// for the waiter.
 pub const OVERTAKING_MAX: usize = in_tests(5, 100);
 /// Unsaved rules in one explanation.

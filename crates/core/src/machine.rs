@@ -52,7 +52,7 @@ pub struct Applied {
 pub struct Machine {
     /// What all spaces share.
     pub(crate) shared: Shared,
-    /// The space `default`. Nearly everybody uses only this one, so it needs no lookup.
+    /// The space `default`. Nearly all clients use only this one, so it needs no lookup.
     pub(crate) default: Space,
     pub(crate) others: BTreeMap<SpaceNumber, Box<OtherSpace>>,
     /// The next deadline of each other space. Derived.
@@ -65,9 +65,9 @@ pub struct Machine {
     pub(crate) snapshots: snapshot::Progress,
     /// What has changed lately.
     pub(crate) changes: Changes,
-    /// Removed spaces that somebody has to drop.
+    /// Removed spaces that the node has to drop.
     pub(crate) removed: Vec<Box<OtherSpace>>,
-    /// Spaces whose groups have to begin.
+    /// Spaces whose groups have to start.
     pub(crate) detached: Vec<Detached>,
     /// The last entry had a [`Command::Digest`].
     pub(crate) is_digest_due: bool,
@@ -279,7 +279,7 @@ impl Machine {
         }
         let mut space =
             Space { name: name.clone(), cluster: self.default.cluster.of_space(*number), ..Space::default() };
-        // A late repeat of this command may come after the space was removed. Its old tokens must not return either.
+        // A late retry of this command may come after the space was removed. Its old tokens must not return either.
         let after = if bugs::is_on(Bug::DeletedRevisionIgnored) { Revision(0) } else { *after };
         space.cx.revision = after.max(self.removed_revision).0;
         self.snapshots.leave_out(&mut space);
@@ -290,7 +290,7 @@ impl Machine {
     fn remove_space(&mut self, number: SpaceNumber) {
         let Some(other) = self.take_out(number) else { return };
         self.removed_revision = self.removed_revision.max(other.space.revision());
-        // Dropping a large space takes long, so somebody else does this. A snapshot may still need it, too.
+        // Dropping a large space takes long, so the node does this. A snapshot may still need it, too.
         self.removed.extend(self.snapshots.keep(number, other));
     }
 
@@ -316,7 +316,7 @@ impl Machine {
         !self.removed.is_empty()
     }
 
-    /// Returns removed spaces. The node must drop them where nobody waits for it, after it has sent their waiting callers
+    /// Returns removed spaces. The node must drop them where this delays no request, after it has sent their waiting callers
     /// away: see [`Space::waiters`].
     pub fn take_removed(&mut self) -> Vec<Box<OtherSpace>> {
         std::mem::take(&mut self.removed)

@@ -136,6 +136,6 @@ pub(crate) trait Source<V> {
     /// Continues with a page. Must not be called for queries that pick by round robin.
     fn read(&self, query: &Query, page: &mut PageRead<V>, lookup: Lookup<'_>) -> Answered<Listing<V>>;
 
-    /// The matches after a place, ordered by id, up to the query's limit. Reads about `rows` rows.
+    /// The matches after a position, ordered by id, up to the query's limit. Reads about `rows` rows.
     fn matches_after(&self, query: &Query, after: Option<Stop>, rows: usize) -> Matches;
 }

@@ -1,4 +1,4 @@
-//! Room that several owners share. If it is full, the owner who has the most loses the oldest. So nobody can push out what
+//! Capacity that several owners share. If it is full, the owner who has the most loses the oldest. So no owner can evict what
 //! others have by adding very much.
 //!
 //! ```text
@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{Feature, LogVersion};
 
-/// What is in the room. This is derived from rows, and rebuilt with them.
+/// What is in the capacity. This is derived from rows, and rebuilt with them.
 ///
-/// `T` begins with the age of a thing. Its default must be the smallest value. Owners with less than `STEP` count as if they
+/// `T` starts with the age of a thing. Its default must be the smallest value. Owners with less than `STEP` count as if they
 /// had nothing, and others in whole steps. So the order of owners rarely changes.
 #[derive(Debug, PartialEq)]
 pub(crate) struct SharedCapacity<O, T, const STEP: usize = 1> {
@@ -52,7 +52,7 @@ impl<O: Copy + Ord, T: Copy + Ord + Default, const STEP: usize> SharedCapacity<O
         self.size
     }
 
-    /// The oldest thing of the owner who has the most. `None` if nobody has a whole step.
+    /// The oldest thing of the owner who has the most. `None` if no owner has a whole step.
     pub(crate) fn next_to_go(&self, version: LogVersion) -> Option<T> {
         if !version.has(Feature::FairEviction) {
             // This version has no identities. So there is only one owner, and this takes no time.
@@ -91,12 +91,12 @@ impl<O: Copy + Ord, const STEP: usize> Sizes<O, STEP> {
         }
     }
 
-    /// The owner who has the most. `None` if nobody has a whole step.
+    /// The owner who has the most. `None` if no owner has a whole step.
     pub(crate) fn largest(&self) -> Option<O> {
         self.by_size.last().map(|(_, owner)| *owner)
     }
 
-    /// The owner who has the most. If nobody has a whole step, any owner who has something.
+    /// The owner who has the most. If no owner has a whole step, any owner who has something.
     pub(crate) fn largest_or_any(&self) -> Option<O> {
         self.largest().or_else(|| self.sizes.keys().next().copied())
     }

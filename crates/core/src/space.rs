@@ -91,7 +91,7 @@ impl Space {
         self.cx.timers.next_ms().into_iter().chain(job_ms).min()
     }
 
-    /// When the space needs an entry of the log, if nobody uses it any more. Besides its deadlines, this is the time when
+    /// When the space needs an entry of the log, if no client uses it any more. Besides its deadlines, this is the time when
     /// all of its recorded requests are old. Otherwise, an idle space would keep them for ever.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         self.next_deadline_ms().into_iter().chain(self.dedup.all_expired_ms()).min()
@@ -311,7 +311,7 @@ impl Space {
 }
 
 impl Space {
-    /// The next place of a cursor, without moving it.
+    /// The next position of a cursor, without moving it.
     pub(crate) fn next_of_cursor(&self, command: &AdvanceCursor) -> Advanced {
         Advanced { id: command.pick(self.cursors.last(&command.name)).map(|next| next.id) }
     }
@@ -340,11 +340,11 @@ impl Row for MovedSpace {
 }
 
 /// Which snapshot a space takes part in. A space does not notice a new snapshot before it changes or is read. So a
-/// snapshot begins at once, however many spaces there are.
+/// snapshot starts at once, however many spaces there are.
 #[derive(Debug, Default)]
 pub(crate) struct SpaceSnapshot {
     pub(crate) number: u64,
-    /// The header at the beginning of the snapshot, until it is read. If there is none, the snapshot has read this space,
+    /// The header at the start of the snapshot, until it is read. If there is none, the snapshot has read this space,
     /// or is older than it.
     pub(crate) header: Option<SpaceHeader>,
 }

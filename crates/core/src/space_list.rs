@@ -115,7 +115,7 @@ pub struct SpaceRecord {
     pub moving_to: Option<u32>,
     /// What happens with it.
     pub state: SpaceState,
-    /// Its revisions begin after this one.
+    /// Its revisions start after this one.
     pub after: Revision,
     /// The queue for which the space was made, and the space from which the queue came.
     pub made_for: Option<Box<QueueOfSpace>>,

@@ -15,7 +15,7 @@ use willow_encoding::Layout;
 pub struct LogVersion(pub u32);
 
 impl LogVersion {
-    /// The first version. A log begins with it, and the first entry of a new cluster raises it.
+    /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
     pub const NEWEST: Self = Self(8);
@@ -103,7 +103,7 @@ features! {
     GrowingStructs = 4,
     /// An item has a field for its trace.
     ItemTraces = 4,
-    /// A caller that has disconnected keeps its position in line for a moment.
+    /// A caller that has disconnected keeps its position in the wait queue for a moment.
     AbsentCallersKeepPosition = 4,
     /// Producers can wait for the result of an item, also if it expires.
     ItemResults = 5,

@@ -29,7 +29,7 @@ pub struct Grant {
     pub queues: Box<[Box<str>]>,
     /// Only resources with these key values: one test for each key. [`Filter::all`] for all resources.
     pub condition: Filter,
-    /// Only reserved keys that begin with one of these texts. Empty for all. This limits only
+    /// Only reserved keys that start with one of these texts. Empty for all. This limits only
     /// [`Permission::ReservedKeysSet`].
     pub reserved_keys: Box<[Box<str>]>,
 }
@@ -61,7 +61,7 @@ pub enum NotAllowed {
     /// The reserved keys are limited, but the grant does not allow to set any.
     #[error("a grant with reserved keys needs the permission reserved_keys.set")]
     NoReservedKeys,
-    /// No key that somebody can set begins like this.
+    /// No key that a client can set starts with this prefix.
     #[error(
         "a grant can name up to {RESERVED_KEYS} prefixes of reserved keys, such as `_ci_`, each with up to {} bytes; \
          of those that start with `_willow_`, only {} can be set",
@@ -191,7 +191,7 @@ impl Grant {
         self.reserved_keys.is_empty() || self.reserved_keys.iter().any(|start| key.starts_with(&**start))
     }
 
-    /// The first permission in `other` that none of `grants` covers. Nobody can give more than they have.
+    /// The first permission in `other` that none of `grants` covers. A caller cannot grant more than it has.
     #[must_use]
     pub fn exceeds(other: &Self, grants: &[Self]) -> Option<Permission> {
         let is_covered = |permission: &Permission| grants.iter().any(|grant| grant.covers(*permission, other));
@@ -216,7 +216,7 @@ fn is_free(key: &str) -> bool {
     !key.starts_with(reserved::WILLOW_PREFIX) && !key.starts_with("metadata.")
 }
 
-/// Whether there can be a reserved key that somebody sets, and that begins like this.
+/// Whether there can be a reserved key that a client sets, and that starts with this prefix.
 fn can_begin_key(start: &str) -> bool {
     let is_of_willow = || start.starts_with(reserved::WILLOW_PREFIX);
     let can_be_set = || reserved::RESERVED_KEYS.iter().any(|one| one.is_for_counters && one.key.starts_with(start));

@@ -43,12 +43,12 @@ pub enum Command {
     },
     /// Adds an issuer, or replaces the one with the same name.
     PutIssuer(Issuer),
-    /// Deletes an issuer. Nobody can prove an identity by its claims then.
+    /// Deletes an issuer. Its claims then no longer prove an identity.
     DeleteIssuer {
         /// Its name.
         name: Box<str>,
     },
-    /// Remembers when tokens were used. This changes nobody's rights.
+    /// Remembers when tokens were used. This changes no permissions.
     NoteUses(Vec<TokenUse>),
     /// Gives a person a token. If none of their groups has a grant, all of their logins end instead.
     LogIn(LogIn),
@@ -88,7 +88,7 @@ pub struct CreateIdentity {
     pub quotas: Quotas,
     /// The name of the identity that does this.
     pub by: Box<str>,
-    /// Whether it must be the first identity, because whoever creates it has not proved anything.
+    /// Whether it must be the first identity, because its creator has not proved anything.
     pub is_first: bool,
 }
 
@@ -293,7 +293,7 @@ impl AccessControl {
         if grants.is_some() || other_proofs.is_some() || quotas.is_some() {
             self.refuse_person(&name)?;
         }
-        // Nobody remembers by which claims a member has come in. So if some do not count any more, all have to log in again.
+        // The claims with which a member logged in are not stored. So if some do not count any more, all have to log in again.
         let is_gone = |proof: &Proof| other_proofs.as_ref().is_some_and(|new| !new.contains(proof));
         let mut proofs = self.identity(&name).into_iter().flat_map(|identity| &identity.proofs);
         let loses_members = proofs.any(|proof| matches!(proof, Proof::Claims { .. }) && is_gone(proof));
@@ -361,7 +361,7 @@ impl AccessControl {
         Ok(identity)
     }
 
-    /// Refuses a change after which nobody could change access control.
+    /// Refuses a change after which no identity could change access control.
     fn check_administrators(&self, slot: u32, changed: Option<&Identity>) -> Result<(), Error> {
         let others = self.identities.iter().filter(|(other, _)| other.doc() != slot).map(|(_, identity)| identity);
         if others.chain(changed).any(Identity::can_administrate) { Ok(()) } else { Err(Error::NoAdministrator) }

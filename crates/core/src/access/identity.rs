@@ -136,13 +136,13 @@ pub enum Error {
         /// The name.
         name: Box<str>,
     },
-    /// Without an administrator, nobody could change access control any more.
+    /// Without an administrator, no identity could change access control any more.
     #[error(
         "this would leave the cluster without an administrator; create one first, with the role admin everywhere and \
          a token that does not expire, or a certificate"
     )]
     NoAdministrator,
-    /// Somebody else was faster.
+    /// Another request came first.
     #[error("access control is on now; authenticate the request")]
     NotFirst,
     /// The name cannot be a part of a URL.
@@ -162,7 +162,7 @@ pub enum Error {
         /// The name.
         name: Box<str>,
     },
-    /// A person logs in, and their name belongs to somebody else.
+    /// A person logs in, and their name belongs to another identity.
     #[error("another identity has the name {name}; you can log in when an administrator has deleted it")]
     NameOfAnother {
         /// The name.
@@ -185,7 +185,7 @@ pub(super) fn is_name(name: &str) -> bool {
 pub struct Person {
     /// The name of the issuer at which they log in.
     pub provider: Box<str>,
-    /// The claim `sub`. Unlike a name, nobody else ever gets it.
+    /// The claim `sub`. Unlike a name, it is never reassigned.
     pub subject: Box<str>,
     /// The names of the identities whose grants they have, in order.
     pub groups: Vec<Box<str>>,

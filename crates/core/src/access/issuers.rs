@@ -17,7 +17,7 @@ const KEYS_BYTES: usize = 64 * 1024;
 /// How long a login can last, in ms: from a minute to 30 days.
 pub const LOGIN_MS: RangeInclusive<u64> = 60_000..=30 * 24 * 3600 * 1000;
 
-/// Somebody who signs tokens (JWT) with claims, such as a CI system.
+/// A service that signs tokens (JWT) with claims, such as a CI system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issuer {
     /// Unique in the cluster.

@@ -5,7 +5,7 @@
 
 use super::identity::IdentityNumber;
 
-/// Begins a name that belongs to an identity, or to Willow. The server refuses it at the beginning of a name that a caller sends.
+/// Starts a name that belongs to an identity, or to Willow. The server refuses it at the start of a name that a caller sends.
 pub(crate) const MARK: char = '\0';
 
 impl IdentityNumber {
@@ -15,7 +15,7 @@ impl IdentityNumber {
         format!("{MARK}{} {name}", self.0)
     }
 
-    /// The identity to which a name belongs. `None` if it belongs to everybody.
+    /// The identity to which a name belongs. `None` if it belongs to all identities.
     pub(crate) fn of_name(name: &str) -> Option<Self> {
         split(name).map(|(identity, _)| identity)
     }

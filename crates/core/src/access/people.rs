@@ -24,14 +24,14 @@ use super::{
 };
 use crate::{Feature, LogVersion, table::Slot};
 
-/// Most people that a cluster remembers. They count as identities, and must leave room for others.
+/// Most people that a cluster remembers. They count as identities, and must leave capacity for others.
 const PEOPLE: usize = 5_000;
 /// Most groups of a person that have grants.
 const GROUPS: usize = 100;
 /// Most logins of a person at the same time. One more ends the oldest.
 const LOGINS: usize = 20;
 
-/// What a provider says about somebody: the values of each claim. Most claims have one.
+/// What a provider says about a person: the values of each claim. Most claims have one.
 pub type Claims = BTreeMap<Box<str>, Vec<Box<str>>>;
 
 /// Gives a person a token. A node has checked that the provider vouches for them.
@@ -223,7 +223,7 @@ impl AccessControl {
         Ok(self.identity(name).filter(|one| one.is_person(provider, subject)).cloned())
     }
 
-    /// An identity without rights. If there is no room, whoever has logged in longest ago is forgotten.
+    /// An identity without rights. If there is no capacity, the person with the oldest login is forgotten.
     fn new_person(&mut self, name: Box<str>, now_ms: u64) -> Result<Identity, Error> {
         let people = || self.identities().filter(|identity| identity.person.is_some());
         if people().count() >= PEOPLE {
@@ -259,7 +259,7 @@ impl AccessControl {
         }
     }
 
-    /// Gives the members of a group what it has now. With `ends`, they are no members any more.
+    /// Gives the members of a group what it has now. With `ends`, they are no longer members.
     pub(super) fn update_members(&mut self, group: &str, ends: bool) {
         let is_member = |one: &Identity| one.person.iter().flat_map(|one| &one.groups).any(|name| **name == *group);
         let slots = self.slots_where(is_member);
@@ -268,7 +268,7 @@ impl AccessControl {
         for slot in slots {
             let Some(person) = self.identities.get(slot).and_then(|one| one.person.as_ref()) else { continue };
             let groups: Vec<_> = person.groups.iter().filter(|name| !ends || ***name != *group).cloned().collect();
-            // Whoever would have too many grants is logged out. Their next login tells them why.
+            // A person who would have too many grants is logged out. Their next login tells them why.
             let rights = known.entry(groups.clone()).or_insert_with(|| self.rights_of(&groups).unwrap_or_default());
             let Some(identity) = self.identities.get_mut(slot) else { continue };
             identity.take(rights.clone());

@@ -31,7 +31,7 @@ pub struct Token {
     pub made_ms: u64,
     /// When it ends. `None` for never.
     pub ends_ms: Option<u64>,
-    /// When it was used, in ms since the Unix epoch. See [`TokenUse`]. `None` for never.
+    /// When it was used, in ms since the Unix epoch. See [`TokenUse`](super::token_uses::TokenUse). `None` for never.
     pub used_ms: Option<u64>,
 }
 
@@ -60,9 +60,9 @@ pub enum Proof {
     Certificate(Box<str>),
     /// A signed token (JWT) of an issuer, with these claims.
     Claims {
-        /// The name of the [`Issuer`].
+        /// The name of the [`Issuer`](super::issuers::Issuer).
         issuer: Box<str>,
-        /// Each claim must have this value. A value that ends with `*` is the beginning of it.
+        /// Each claim must have this value. A value that ends with `*` is a prefix of it.
         claims: BTreeMap<Box<str>, Box<str>>,
     },
 }

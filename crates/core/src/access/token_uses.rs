@@ -30,7 +30,7 @@ pub(super) fn is_news(at_ms: u64, known_ms: u64) -> bool {
 }
 
 impl AccessControl {
-    /// Removes the uses that nobody has to be told. The tokens may have ended since.
+    /// Removes the uses that need not be reported. The tokens may have ended since.
     pub fn retain_news(&self, uses: &mut Vec<TokenUse>) {
         uses.retain(|one| {
             let tokens = self.identity(&one.identity).into_iter().flat_map(|identity| identity.tokens());

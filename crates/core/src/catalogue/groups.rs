@@ -5,7 +5,7 @@
 //!                                                           ▲ place (other nodes)        out twice
 //! ```
 //! The newest removed groups stay in the list as tombstones. An older number that is missing is that of a removed group.
-//! Groups 0 and 1 are not in this list. They exist from the beginning, and have all active nodes as members.
+//! Groups 0 and 1 are not in this list. They exist from the start, and have all active nodes as members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,9 +71,9 @@ pub struct CreateGroup {
 /// How a group gets its first data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GroupOrigin {
-    /// It begins without data. Its nodes are its first members.
+    /// It starts without data. Its nodes are its first members.
     Empty,
-    /// It begins with a space that is detached from group 1. Its first members are the voters of group 1.
+    /// It starts with a space that is detached from group 1. Its first members are the voters of group 1.
     Space(SpaceNumber),
 }
 
@@ -108,7 +108,7 @@ pub struct GroupRecord {
     pub origin: GroupOrigin,
     /// The nodes that should have it.
     pub nodes: Vec<u64>,
-    /// Whether somebody has chosen these nodes. Then it does not move to others that have less load.
+    /// Whether an operator has chosen these nodes. Then it does not move to others that have less load.
     pub is_pinned: bool,
     /// The members that it has.
     pub members: GroupMembers,
@@ -329,7 +329,7 @@ mod tests {
         }
     }
 
-    /// Somebody isolates and deletes spaces for ever.
+    /// An operator isolates and deletes spaces for ever.
     #[test]
     fn removed_groups_need_no_capacity_and_their_numbers_do_not_return() {
         let mut catalogue = catalogue(1);

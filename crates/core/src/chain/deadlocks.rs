@@ -1,4 +1,4 @@
-//! Finds the circles that no call has closed. They come about if a limit is lowered, for example.
+//! Finds the deadlocks that no call has completed. They come about if a limit is lowered, for example.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::{
     types::chain::{Awaited, Chain, End},
 };
 
-/// Circles in one answer.
+/// Deadlocks in one answer.
 const DEADLOCKS: usize = 20;
 /// Steps of one answer. Together, they take about a second.
 const STEPS: usize = 1000;
@@ -25,7 +25,7 @@ pub struct FindDeadlocks;
 /// The answer to [`FindDeadlocks`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Deadlocks {
-    /// The circle with the oldest wait comes first. Of those through the same locks and limits, there is only one.
+    /// The deadlock with the oldest wait comes first. Of those through the same locks and limits, there is only one.
     pub circles: Vec<Chain>,
     /// Whether there may be more.
     pub is_cut_short: bool,
@@ -46,7 +46,7 @@ impl Answer for FindDeadlocks {
 
     fn answer(&self, progress: &mut DeadlockSearch, space: &Space, lookup: Lookup<'_>) -> Answered<Deadlocks> {
         let DeadlockSearch { next, steps, found } = progress;
-        // Each wait gets as many rows as a call that begins to wait.
+        // Each wait gets as many rows as a call that starts to wait.
         let mut search = Search::new(space, lookup.now_ms, limits::DEADLOCK_ROWS + lookup.rows);
         while let Some(waiter) = space.cx.links.first_from(*next) {
             if *steps == STEPS || found.circles.len() == DEADLOCKS {

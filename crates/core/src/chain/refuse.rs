@@ -1,4 +1,4 @@
-//! Ends a wait that would close a circle.
+//! Ends a wait that would cause a deadlock.
 
 use willow_model::bugs::{self, Bug};
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Space {
-    /// Refuses a wait that has just begun, or whose caller has just come back, if it closes a circle.
+    /// Refuses a wait that has just started, or whose caller has just come back, if it causes a deadlock.
     pub(crate) fn refuse_deadlock(&mut self, waiter: WaiterId) {
         if !self.cx.links.around(waiter).iter().any(|holding| self.is_awaited(*holding)) {
             return;
@@ -27,7 +27,7 @@ impl Space {
         self.limiter.refuse_wait(waiter, |error| refusal(Denial::Limit(error)), &mut self.cx);
     }
 
-    /// Whether somebody waits for a part of what a holding uses. If nobody does, no circle goes through it.
+    /// Whether a call waits for a part of what a holding uses. If none does, no cycle goes through it.
     fn is_awaited(&self, holding: Holding) -> bool {
         match holding {
             Holding::Lock { lock, .. } => self.locker.has_line(lock),

@@ -1,11 +1,11 @@
 //! Finds the waits that can never be granted, because they wait for each other.
 //!
-//! A holding is *stuck* if a stuck call waits within it. A call is stuck if stuck holdings alone leave it no room, or if the first
-//! in the line of its lock is stuck. The search begins by calling every wait stuck that it reaches, and then clears those for which this is
-//! not true, until nothing changes. (This is the reduction of a wait-for graph: Holt, "Some Deadlock Properties of Computer
-//! Systems", 1972.)
+//! A holding is *stuck* if a stuck call waits within it. A call is stuck if stuck holdings alone leave it no capacity, or if the
+//! first in the wait queue of its lock is stuck. The search first marks every wait that it reaches as stuck, and then clears
+//! those for which this is not true, until nothing changes. (This is the reduction of a wait-for graph: Holt, "Some Deadlock
+//! Properties of Computer Systems", 1972.)
 //!
-//! What the search does not know counts as not stuck. So it can miss a circle, but never makes one up.
+//! What the search does not know counts as not stuck. So it can miss a deadlock, but never makes one up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
@@ -21,7 +21,7 @@ use crate::{
 const COST_OF_WAIT: usize = 16;
 /// What each limit that applies to a wait adds to this, in rows.
 const COST_OF_LIMIT: usize = 2;
-/// What it costs to describe a step of a circle, in rows.
+/// What it costs to describe a step of a deadlock, in rows.
 const COST_OF_LINK: usize = 8;
 /// What it costs to find out what a holding uses, in rows.
 const COST_OF_HOLDING: usize = 4;
@@ -35,14 +35,14 @@ pub(crate) enum Resource {
     Limit(LimitNeed),
 }
 
-/// A holding within which somebody waits, and how much it uses of a lock or limit.
+/// A holding within which a call waits, and how much it uses of a lock or limit.
 #[derive(Clone, Copy, Debug)]
 struct User {
     holding: Holding,
     amount: u64,
 }
 
-/// Those who use a lock or limit, as far as somebody waits within them. All waits for the same bucket share one list.
+/// The holdings that use a lock or limit, as far as a call waits within them. All waits for the same bucket share one list.
 #[derive(Debug, Default)]
 struct Users {
     all: Vec<User>,
@@ -58,9 +58,9 @@ struct Users {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Edge {
     from: WaiterId,
-    /// The place in the needs of `from`.
+    /// The index in the needs of `from`.
     need: usize,
-    /// What `to` waits within. `None` if it is first in line.
+    /// What `to` waits within. `None` if it is first in the wait queue.
     holding: Option<Holding>,
     pub(super) to: WaiterId,
 }
@@ -72,11 +72,11 @@ pub(super) struct Search<'a> {
     pub(super) now_ms: u64,
     /// Rows that it may still read.
     pub(super) rows: usize,
-    /// Each need with its place in `users`.
+    /// Each need with its index in `users`.
     waits: BTreeMap<WaiterId, Vec<(Need, usize)>>,
-    /// The first list is empty, for whatever nobody uses.
+    /// The first list is empty, for unused resources.
     users: Vec<Users>,
-    /// Places in `users`. `None` until a wait needs a limit.
+    /// Indexes in `users`. `None` until a wait needs a limit.
     users_of_buckets: Option<BTreeMap<BucketNumber, usize>>,
     stuck: BTreeSet<WaiterId>,
     /// The stuck waits by what they wait within, the oldest first.
@@ -103,7 +103,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The same for somebody with these needs.
+    /// The same for a call with these needs.
     pub(super) fn look_at_needs(&mut self, waiter: WaiterId, needs: Vec<Need>) {
         let mut open = Vec::new();
         self.add(waiter, needs, &mut open);
@@ -149,7 +149,7 @@ impl<'a> Search<'a> {
         self.waits.insert(waiter, with_users);
     }
 
-    /// The place in `users` of those who use a resource.
+    /// The index in `users` of those who use a resource.
     fn users_of(&mut self, resource: &Resource) -> usize {
         let space = self.space;
         match resource {
@@ -220,7 +220,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Whether stuck holdings alone leave no room.
+    /// Whether stuck holdings alone leave no capacity.
     fn is_full(&self, need: &Need, users: usize) -> bool {
         need.others_may_keep.is_some_and(|most| self.users[users].stuck_amount > most)
     }
@@ -260,7 +260,7 @@ impl<'a> Search<'a> {
         edges
     }
 
-    /// The shortest circle that begins with this wait, and comes back to it.
+    /// The shortest cycle that starts with this wait, and comes back to it.
     pub(super) fn circle_of(&mut self, start: WaiterId) -> Option<Vec<Link>> {
         let (mut reached, mut seen) = (BTreeMap::new(), BTreeSet::new());
         let mut open: VecDeque<_> = self.is_stuck(start).then_some(start).into_iter().collect();

@@ -17,14 +17,14 @@ use crate::{
     types::chain::{Chain, End, Link, Party, PartyKind},
 };
 
-/// Stands for the item or the lock that a chain begins with. No wait has this id.
+/// Stands for the item or the lock that a chain starts with. No wait has this id.
 const ASKED: WaiterId = WaiterId(u64::MAX);
-/// The most links before a circle.
+/// The most links before a cycle.
 const LINKS: usize = 20;
 /// Those who use a lock or limit, of which a chain chooses one.
 const USERS: usize = 32;
 
-/// Asks what an item waits for: before it begins, or in a call of its worker.
+/// Asks what an item waits for: before it starts, or in a call of its worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetItemChain {
     /// The queue.
@@ -93,14 +93,14 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Adds what a wait waits for. Returns the wait of whoever is in its way.
+    /// Adds what a wait waits for. Returns the wait of the party that blocks it.
     fn step(&mut self, waiter: WaiterId) -> Result<WaiterId, End> {
         self.search.look_at(waiter);
         if self.search.rows == 0 || self.links.len() == LINKS || !self.visited.insert(waiter) {
             return Err(End::TooLong);
         }
         if let Some(mut circle) = self.search.circle_of(waiter) {
-            // The way into the circle may be a part of it already.
+            // The way into the cycle may be a part of it already.
             let is_in_it = self.links.last() == circle.last();
             let back_to = self.links.len() - usize::from(is_in_it);
             circle.truncate(circle.len() - usize::from(is_in_it));
@@ -125,7 +125,8 @@ impl<'a> Walk<'a> {
         next
     }
 
-    /// The user that is most likely to make room: one that works, or else one that is not stuck. Without any, there may be a counter.
+    /// The user that is most likely to make capacity available: one that works, or else one that is not stuck. Without any, there
+    /// may be a counter.
     fn user_in_the_way(&self, need: &Need) -> Result<Holding, Option<Party>> {
         let space = self.search.space;
         let (holdings, counter) = match &need.resource {

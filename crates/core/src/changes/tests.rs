@@ -1,4 +1,4 @@
-//! Whoever applies the changes to the first list gets the present list.
+//! A client that applies the changes to the first list gets the present list.
 
 use std::fmt::Debug;
 

@@ -5,7 +5,7 @@ use willow_model::{Id, Revision};
 
 use crate::{LogVersion, SpaceNumber, access::identity::Right};
 
-/// A command for the machine itself. It can be repeated without harm.
+/// A command for the machine itself. It can be retried without harm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// From now on, the log has at least this version. Refused if a node in the catalogue cannot follow it.
@@ -54,7 +54,7 @@ pub struct AddSpace {
     pub space: SpaceNumber,
     /// The name of the space.
     pub name: Box<str>,
-    /// Its revisions begin after this one. So its fencing tokens are greater than those of all spaces that were deleted
+    /// Its revisions start after this one. So its fencing tokens are greater than those of all spaces that were deleted
     /// before.
     pub after: Revision,
 }

@@ -1,4 +1,4 @@
-//! Identifies requests, so that repeats are recognized and clients do not affect each other.
+//! Identifies requests, so that retries are recognized and clients do not affect each other.
 
 use serde::{Deserialize, Serialize};
 use willow_encoding::Layout;
@@ -23,7 +23,7 @@ impl Request {
         Self { id, command: Fingerprint::of(command.itself()), call }
     }
 
-    /// A request to which the caller gave no id. So the caller cannot repeat it, but its node can, and the node can
+    /// A request to which the caller gave no id. So the caller cannot retry it, but its node can, and the node can
     /// report that the caller is gone.
     #[must_use]
     pub fn unnamed(entropy: u128, call: CallId, identity: Option<IdentityNumber>) -> Self {
@@ -37,7 +37,7 @@ impl Request {
 /// The id of a client's request. It consists of hashes, which are short and cannot be guessed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
-    /// A hash of the client's name. If access control is on, it begins with the number of the identity.
+    /// A hash of the client's name. If access control is on, it starts with the number of the identity.
     pub(crate) client: [u8; 8],
     /// A hash of the client's name and the id.
     request: [u8; 16],
@@ -72,7 +72,7 @@ impl RequestId {
         Some(Self { client: name, request: first(&hasher) })
     }
 
-    /// The same id, but of an identity. Nobody else has it.
+    /// The same id, but of an identity. No other identity has it.
     #[must_use]
     pub fn of_identity(self, identity: IdentityNumber) -> Self {
         let mut hasher = blake3::Hasher::new();
@@ -99,7 +99,7 @@ impl RequestId {
         Self { request: first(&hasher), ..self }
     }
 
-    /// Whether the client gave the request no id. Then only a node can repeat it.
+    /// Whether the client gave the request no id. Then only a node can retry it.
     #[must_use]
     pub fn is_unnamed(&self) -> bool {
         self.client[..4] == UNNAMED[..4]
@@ -120,7 +120,7 @@ impl Fingerprint {
     /// The fingerprint of this command.
     #[must_use]
     pub fn of(command: &Command) -> Self {
-        // Times, traces and what a call waits within may differ when a client repeats a request.
+        // Times, traces and what a call waits within may differ when a client retries a request.
         let lasting = match command {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {
                 Some(Command::from(enqueue.clone().without_times()).without_extras(LogVersion::FIRST))
@@ -142,7 +142,7 @@ impl Fingerprint {
     }
 }
 
-/// A call of a request. If a client repeats a request, this is another call.
+/// A call of a request. If a client retries a request, this is another call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallId {
     /// A random number from the node to which the caller is connected.

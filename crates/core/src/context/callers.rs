@@ -1,14 +1,14 @@
 //! Which of the waiting callers are still there.
 //!
 //! ```text
-//!  waits ──► here ── its caller has gone, ──► away, but in line ── CALLER_RETURNS_MS ──► away ── CALLER_AWAY_MS ──► ended
-//!             ▲      or a new leader begins           │                                   │
+//!  waits ──► here ── its caller has gone, ──► away, still queued ─ CALLER_RETURNS_MS ──► away ── CALLER_AWAY_MS ──► ended
+//!             ▲      or a new leader starts           │                                   │
 //!             └───────────────────── the same request again ◄─────────────────────────────┘
 //! ```
 //! Nothing is granted to a caller that is not there. But most callers come back within a moment: a proxy has ended their connection,
-//! or a server was restarted. Until then, they keep their places in the lines for locks and limits, and whoever stands behind them
-//! has to wait. After that, the wait leaves its lines. It keeps its row, its age and its deadline, and so its old place if its
-//! caller still comes.
+//! or a server was restarted. Until then, they keep their positions in the wait queues for locks and limits, and any request
+//! behind them has to wait. After that, the wait leaves its wait queues. It keeps its row, its age and its deadline, and so its
+//! old position if its caller still comes.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ pub(crate) struct Away {
     pub(crate) waiter: WaiterId,
     /// When this state ends, or [`NOT_DATED_MS`].
     pub(crate) until_ms: u64,
-    /// Whether it still stands in its lines.
+    /// Whether it still stands in its wait queues.
     #[serde(rename = "+4 is_in_line")]
     pub(crate) is_in_line: bool,
 }
@@ -69,7 +69,7 @@ impl Callers {
         !self.away.is_empty() && self.away.slot(&waiter).is_some()
     }
 
-    /// Whether the wait stands in the lines for locks and limits.
+    /// Whether the wait stands in the wait queues for locks and limits.
     #[must_use]
     pub(crate) fn is_in_line(&self, waiter: WaiterId) -> bool {
         self.away.is_empty() || self.away.by_key(&waiter).is_none_or(|away| away.is_in_line)
@@ -110,7 +110,7 @@ impl Callers {
         self.by_end.first().map(|(_, waiter)| *waiter)
     }
 
-    /// A wait whose time to come back began under an earlier leader.
+    /// A wait whose time to come back started under an earlier leader.
     pub(crate) fn dated(&self) -> Option<WaiterId> {
         self.by_end.last().filter(|(until_ms, _)| *until_ms != NOT_DATED_MS).map(|(_, waiter)| *waiter)
     }
@@ -138,7 +138,7 @@ impl Callers {
         true
     }
 
-    /// Changes when the state of an absent caller ends, and whether its wait still stands in its lines.
+    /// Changes when the state of an absent caller ends, and whether its wait still stands in its wait queues.
     pub(crate) fn stays_away(&mut self, waiter: WaiterId, until_ms: u64, is_in_line: bool, timers: &mut Timers) {
         let Some(slot) = self.away.slot(&waiter) else { return };
         let Some(away) = self.away.get_mut(slot) else { return };

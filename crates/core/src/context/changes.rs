@@ -53,7 +53,7 @@ pub(crate) struct ChangeLog {
     pub(crate) removed: u64,
     /// All changes by later entries are here.
     pub(crate) complete_after: u64,
-    /// The entry after which it began. A node can replace its machine while somebody waits.
+    /// The entry after which it started. A node can replace its machine while a client waits.
     pub(crate) began_after: u64,
 }
 
@@ -88,7 +88,7 @@ impl ChangeLog {
     }
 }
 
-/// A place in a [`ChangeLog`].
+/// A position in a [`ChangeLog`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NextChange {
     /// How many changes were before it.

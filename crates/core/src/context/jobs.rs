@@ -17,7 +17,7 @@ use crate::table::{Slot, tag};
 pub(crate) enum Job {
     /// A queue is purged, searched or deleted.
     Queue(Slot<tag::Queue>),
-    /// There may be room for more waiters in a line of the Limiter.
+    /// There may be capacity for more waiters in a wait queue of the Limiter.
     LimitLine(Slot<tag::LimitLine>),
     /// A rule is created, changed or deleted.
     Rule(Slot<tag::Rule>),
@@ -27,7 +27,7 @@ pub(crate) enum Job {
     GoneBucket(Slot<tag::WatchedBucket>),
     /// Items whose delivery did not reach the consumer go back to their channels.
     LostDeliveries(Slot<tag::LostDeliveries>),
-    /// A lock may be free for more waiters in its line.
+    /// A lock may be free for more waiters in its wait queue.
     LockLine(Slot<tag::Lock>),
     /// A session has ended but still holds locks, or it waits for a lock that it holds by now.
     Session(Slot<tag::Session>),

@@ -50,13 +50,13 @@ impl Links {
         self.by_waiter.range(waiter..).next().map(|(waiter, _)| *waiter)
     }
 
-    /// The grants of a lock within which somebody waits.
+    /// The grants of a lock within which a call waits.
     pub(crate) fn of_lock(&self, lock: Id) -> impl Iterator<Item = Holding> {
         let [first, last] = [0, u64::MAX].map(|end| Holding::of_grant(lock, Revision(end), end.into()));
         self.by_holding.range(first..=last).map(|(holding, _)| *holding)
     }
 
-    /// The items and holds within which somebody waits.
+    /// The items and holds within which a call waits.
     pub(crate) fn under_limits(&self) -> impl Iterator<Item = Holding> {
         self.by_holding.keys().copied().take_while(|holding| !matches!(holding, Holding::Lock { .. }))
     }

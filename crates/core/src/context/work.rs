@@ -1,6 +1,6 @@
 //! Limits the work in one log entry.
 //!
-//! Work is counted in rows that are read, never in time, because every replica must stop at the same place. So the
+//! Work is counted in rows that are read, never in time, because every replica must stop at the same point. So the
 //! number of rows must not depend on anything that may differ between replicas, such as estimates or caches that are
 //! not replicated.
 

@@ -1,4 +1,4 @@
-//! The recorded form of an answer. It contains only what a repeat needs. The rest comes from the repeated command and
+//! The recorded form of an answer. It contains only what a retry needs. The rest comes from the retried command and
 //! from the current rows.
 
 use serde::{Deserialize, Serialize};
@@ -25,17 +25,17 @@ pub(crate) enum RecordedAnswer {
     Incremented { counter: RecordedCounter, added: u64, hold: Option<Id> },
     /// A decrement or a set counter.
     Counter(RecordedCounter),
-    /// A rule. A repeat shows its current state.
+    /// A rule. A retry shows its current state.
     Rule(Id),
-    /// An override. A repeat shows its current state.
+    /// An override. A retry shows its current state.
     Override(Id),
-    /// A queue. A repeat shows its current state.
+    /// A queue. A retry shows its current state.
     Queue(Id),
-    /// The channel in the command. A repeat shows its current state.
+    /// The channel in the command. A retry shows its current state.
     Channel,
     /// A result for each item of the command.
     Enqueued(Vec<RecordedItem>),
-    /// The deliveries. A repeat shows those that are still running.
+    /// The deliveries. A retry shows those that are still running.
     Dequeued(Vec<Delivered>),
     /// A result for each item of the command.
     Acked(RecordedAcks),
@@ -120,7 +120,7 @@ impl RecordedAnswer {
         }
     }
 
-    /// What stays of the answer if the grant in it is taken back. `None` if nothing does, so that a repeat is done afresh.
+    /// What stays of the answer if the grant in it is taken back. `None` if nothing does, so that a retry is done afresh.
     pub(crate) fn without_grant(&self) -> Option<Self> {
         if let Self::Settled(results, _) = self { Some(Self::Settled(results.clone(), vec![])) } else { None }
     }

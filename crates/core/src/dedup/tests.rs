@@ -94,7 +94,7 @@ fn bytes_are_bounded_for_each_client_and_in_all() {
     }
     assert!(dedup.all_bytes <= limits::REQUEST_BYTES);
     assert_eq!(dedup.status(&quiet, NEWEST), done());
-    // If nobody has much, the oldest of all leave first.
+    // If no identity has much, the oldest of all leave first.
     for number in 0..2 * count {
         dedup.record(&of(&format!("one of many {number}"), 0), &Outcome::Done, 3, NEWEST);
     }
@@ -238,7 +238,7 @@ fn space_with_requests(machine: &mut Machine, number: u64, bytes: usize) {
     }
 }
 
-/// Nobody uses the space any more, so nothing but its own deadlines makes it forget.
+/// No client uses the space any more, so nothing but its own deadlines makes it forget.
 #[test]
 fn an_idle_space_forgets_its_requests() {
     let mut machine = Machine::default();
@@ -267,7 +267,7 @@ fn bytes_are_bounded_for_all_spaces_together_and_the_largest_one_pays() {
     assert_eq!(machine.shared.request_bytes, of(&machine, 1) + of(&machine, 3));
 }
 
-/// Whoever waits for long comes back again and again. If only the first calls counted, the caller would soon be taken for gone.
+/// A caller that waits long comes back again and again. If only the first calls counted, the caller would soon be taken for gone.
 #[test]
 fn the_newest_calls_of_a_request_are_known() {
     let mut dedup = Dedup::default();

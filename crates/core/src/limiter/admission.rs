@@ -102,7 +102,7 @@ impl Limiter {
         applied.begun.unwrap_or_else(|| applied.bucket.map_or(0, |bucket| self.buckets.get(bucket).used))
     }
 
-    /// The waiters that go before a request which comes now, and the room that is kept for them.
+    /// The waiters that go before a request which comes now, and the capacity that is kept for them.
     pub(super) fn waiters_ahead(&self, target: &Target, applied: AppliedLimit, amount: u64) -> Reserved {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         line.map_or_else(Reserved::default, |line| {
@@ -114,7 +114,7 @@ impl Limiter {
         })
     }
 
-    /// How many go before a waiter of this age, for an answer that explains this. Of a long line, only the beginning counts.
+    /// How many go before a waiter of this age, for an answer that explains this. Of a long wait queue, only the head counts.
     pub(super) fn count_older_waiters(&self, applied: AppliedLimit, age: WaiterId) -> u32 {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let older = line.map_or(0, |line| line.blocked_here.range(..age).take(limits::READ_ROWS).count());

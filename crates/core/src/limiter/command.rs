@@ -1,4 +1,4 @@
-//! The Limiter's part of the log: its commands and their results.
+//! The Limiter's part of the log: its commands. Their results are in [`crate::types`].
 
 use serde::{Deserialize, Serialize};
 

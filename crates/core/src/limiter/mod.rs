@@ -6,19 +6,19 @@
 //!                           ▼
 //!                       Buckets: what is used under each limit, for each combination of values
 //!                           │
-//!       all have room ◄─────┴─────► one blocks it
+//!       all permit it ◄─────┴─────► one blocks it
 //!              │                        │
-//!     Counters: free + held        deny │ wait in line │ the queue watches the bucket
+//!     Counters: free + held        deny │     wait     │ the queue watches the bucket
 //!              │                              ▲              ▲
-//!  decrement, release, expiry ──► room ──► serve the lines ──► notify the queue
+//!  decrement, release, expiry ──► capacity ──► serve waiters ─► notify the queue
 //! ```
-//! Stored are rules, overrides, counters, holds, waiters, who overtook others in a line, the buckets that the queue watches,
-//! what has begun under rules with a window ([`window`]), and how far new rules on waiting items are ([`waiting_items`]).
-//! Tries, indexes, buckets and lines are derived, and rebuilt after a restore.
+//! Stored are rules, overrides, counters, holds, waiters, who overtook others in a wait queue, the buckets that the queue watches,
+//! what has started under rules with a window ([`state::window`]), and how far new rules on waiting items are
+//! ([`admission::waiting_items`]). Tries, indexes, buckets and wait queues are derived, and rebuilt after a restore.
 //!
 //! **Invariants.** A bucket counts the sum of its counters, whatever rules were created or deleted. No request takes a
-//! bucket past its limit. A waiter is in the lines of all its limits, and blocked in one of them. The first in a line
-//! has no room there, or a job will serve it. If a watched bucket gets room, the queue is told.
+//! bucket past its limit. A waiter is in the wait queues of all its limits, and blocked in one of them. The first in a wait queue
+//! has no capacity there, or a job will serve it. If a watched bucket gets capacity, the queue is told.
 
 mod admission;
 mod command;
@@ -82,7 +82,7 @@ use state::bucket::Bucket;
 /// A bucket gets a new id when channels that it blocks may fall under other limits.
 pub type BucketId = Id;
 
-/// All rules, overrides, counters, buckets and lines of one machine.
+/// All rules, overrides, counters, buckets and wait queues of one machine.
 #[derive(Debug, Default)]
 pub struct Limiter {
     rule_set: rules::rule_set::RuleSet,
@@ -101,14 +101,14 @@ pub struct Limiter {
     change_callers: BTreeMap<WaiterId, state::rows::LimitRef>,
 
     // Empty between commands.
-    /// A new rule on items that wait, which nobody has counted yet.
+    /// A new rule on items that wait, which have not been counted yet.
     pub(crate) new_item_scan: Option<Slot<state::rows::Rule>>,
     /// Ids that were given out by this command. They are forgotten unless the queue watches the buckets.
     new_bucket_ids: Vec<BucketId>,
     watch_events: Vec<admission::watch::WatchEvent>,
     /// Watched buckets whose jobs may have to be added or removed.
     watch_jobs: Vec<Slot<state::rows::WatchedBucket>>,
-    /// Buckets whose lines are about to be served.
+    /// Buckets whose wait queues are about to be served.
     due_buckets: VecDeque<Slot<Bucket>>,
     /// Waiting claims that nothing blocks any more, and of which the queue has not heard yet.
     ready_claims: Vec<WaiterId>,
@@ -142,7 +142,7 @@ impl Limiter {
             Command::HeartbeatHold(command) => self.heartbeat_hold(&command, cx),
             Command::ReleaseHold(command) => self.release_hold(&command, cx),
         };
-        // While a rule changes, a counter that changes may leave buckets, and make room there.
+        // While a rule changes, a counter that changes may leave buckets, and make capacity available there.
         self.serve_due(Vec::new(), cx);
         reply
     }

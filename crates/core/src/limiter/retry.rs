@@ -1,4 +1,4 @@
-//! Answers a repeated request from the record. Shows the time that a hold's lease has left now.
+//! Answers a retried request from the record. Shows the time that a hold's lease has left now.
 
 use willow_model::Id;
 

@@ -1,5 +1,5 @@
 //! Fills everything that has a limit. One more is refused and changes nothing, or replaces the oldest. When something
-//! is removed, there is room again.
+//! is removed, there is capacity again.
 
 mod due_schedules;
 mod histories;
@@ -215,7 +215,7 @@ fn the_number_of_waiters_is_limited_across_services() {
     assert_eq!(world.machine.waiting(), WAITERS - 1);
 }
 
-/// Callers that have left must not prevent others from waiting: the one that has been away longest makes room.
+/// Callers that have left must not prevent others from waiting: the one that has been away longest makes capacity available.
 #[test]
 fn callers_that_are_away_make_capacity_for_others() {
     let mut world = World::default();
@@ -439,7 +439,7 @@ fn the_number_of_dequeue_cursors_is_limited() {
     assert_eq!(next_in_turn(&mut world, "recorded"), ids[0], "once round");
 }
 
-/// The oldest request ids are forgotten first. A repeat with such an id is executed again.
+/// The oldest request ids are forgotten first. A retry with such an id is executed again.
 #[test]
 fn the_number_of_request_ids_is_limited() {
     let mut world = World::default();

@@ -17,7 +17,7 @@ use crate::{Context, Feature, LogVersion, Refusal, Reply, limits, table::Slot, t
 
 /// Acquires all `locks` or none.
 ///
-/// If the session already holds a lock, it is counted once more under the same token, without waiting in line. A shared
+/// If the session already holds a lock, it is counted once more under the same token, without waiting in the wait queue. A shared
 /// lock becomes exclusive with a new token, if no other session shares it. Semaphores are different: each acquire takes
 /// more permits, under a token of its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ pub struct Acquire {
     pub session: Option<SessionId>,
     /// The lease of the new session, or a new lease for the given one, in ms.
     pub ttl_ms: Option<u64>,
-    /// How long to wait in line, in ms. With 0, it tries only once.
+    /// How long to wait in the wait queue, in ms. With 0, it tries only once.
     pub wait_ms: u64,
     /// The name of the holder, shown to people. Only for a new session.
     pub owner: Option<Box<str>>,
@@ -109,7 +109,7 @@ impl Locker {
             (request.mode == Mode::Exclusive && shared).then_some(*id)
         };
         let upgrade = ids.iter().zip(&command.locks).find_map(upgrades);
-        // With a place at the front of one line and further back in another, it could wait for somebody who waits for
+        // With a position at the front of one wait queue and further back in another, it could wait for a session that waits for
         // it.
         if let Some(lock) = upgrade.filter(|_| ids.len() > 1) {
             return Err(Error::UpgradeDeadlock { lock }.into());
@@ -187,7 +187,7 @@ impl Locker {
         self.insert_session(ttl_ms, Some(cx.after(ttl_ms)), command.owner.clone(), true, cx)
     }
 
-    /// Starts a session for an acquire that waits. Its lease starts with the grant, because nobody knows the session
+    /// Starts a session for an acquire that waits. Its lease starts with the grant, because no client knows the session
     /// before.
     pub(super) fn start_waiting_session(&mut self, command: &Acquire, cx: &mut Context) -> Slot<SessionRow> {
         let ttl_ms = command.ttl_ms.unwrap_or(limits::LEASE_DEFAULT_MS);

@@ -12,7 +12,7 @@ use crate::{
     table::Slot,
 };
 
-/// Asks whether all locks that a session holds match a condition. So somebody who has lost the right to some locks cannot renew
+/// Asks whether all locks that a session holds match a condition. So a client that has lost the right to some locks cannot renew
 /// them. True if there is no such session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckSession {

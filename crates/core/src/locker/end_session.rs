@@ -1,4 +1,4 @@
-//! Ends a session: its waits end, and its locks go to the next in line.
+//! Ends a session: its waits end, and its locks go to the next in the wait queue.
 
 use serde::{Deserialize, Serialize};
 

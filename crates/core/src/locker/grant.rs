@@ -31,7 +31,7 @@ pub(super) enum Verdict {
 }
 
 impl Locker {
-    /// For a new caller, who must wait behind the line.
+    /// For a new caller, who must wait behind the wait queue.
     pub(super) fn verdict(
         &self,
         lock: Id,
@@ -53,8 +53,8 @@ impl Locker {
         Ok(if line_first { Verdict::Blocked } else { verdict })
     }
 
-    /// Whether another session waits to upgrade. All waiting upgrades in a line belong to one session, so the first one
-    /// is enough. A repeat of the session's own upgrade is no deadlock.
+    /// Whether another session waits to upgrade. All waiting upgrades in a wait queue belong to one session, so the first one
+    /// is enough. A retry of the session's own upgrade is not a deadlock.
     fn other_upgrades(&self, lock: &Lock, session: Option<SessionId>) -> bool {
         let first = lock.line.first().filter(|place| !place.not_upgrade);
         first.is_some_and(|place| Some(self.waiter(place.slot).session) != session)
@@ -123,7 +123,7 @@ impl Locker {
 
     /// Whether everything that the waiter wants is available, its caller is there, and its session is alive. If the
     /// session's lease ends at this very moment, it does not count as alive: its deadline will be handled next, and
-    /// then the line continues.
+    /// then the wait queue continues.
     pub(super) fn is_grantable(&self, waiter: Slot<Waiter>, cx: &Context) -> bool {
         let row = self.waiter(waiter);
         let alive = self.sessions.by_key(&row.session).is_some_and(|session| !session.is_over(cx.now_ms));
@@ -131,8 +131,8 @@ impl Locker {
         alive && cx.callers.is_here(row.id) && row.wants.iter().all(|want| self.is_available(waiter, want))
     }
 
-    /// Whether the waiter is first in this line and the lock is free for it. If the session already holds the lock, it
-    /// need not be first, because the line waits for this session.
+    /// Whether the waiter is first in this wait queue and the lock is free for it. If the session already holds the lock, it
+    /// need not be first, because the wait queue waits for this session.
     pub(super) fn is_available(&self, waiter: Slot<Waiter>, want: &Want) -> bool {
         let lock = self.lock(want.lock);
         let is_first = || lock.line.first().is_some_and(|place| place.slot == waiter);
@@ -207,7 +207,7 @@ impl Locker {
     }
 }
 
-/// Whether the current holders allow this mode. Ignores the line.
+/// Whether the current holders allow this mode. Ignores the wait queue.
 pub(super) fn compatible(lock: &Lock, mode: Mode, session: Option<SessionId>) -> Verdict {
     let holders = &lock.holders;
     let is_full = holders.len() >= limits::HOLDERS_PER_LOCK;

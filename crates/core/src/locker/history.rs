@@ -110,7 +110,7 @@ impl Histories {
             self.bytes -= row.grants.pop_front().map_or(0, |oldest| oldest.bytes());
         }
         self.bytes += grant.bytes();
-        // Most locks have a single grant, and would get room for four.
+        // Most locks have a single grant, and would get space for four.
         row.grants.reserve_exact(usize::from(row.grants.is_empty()));
         row.grants.push_back(grant);
         while self.bytes > limits::LOCK_HISTORY_BYTES
@@ -141,7 +141,7 @@ pub struct QueryLockHistory {
     pub query: Query,
 }
 
-/// Somebody who has had a lock.
+/// A past holder of a lock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastHolder {
     /// The id of the lock.

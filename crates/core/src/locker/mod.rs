@@ -2,15 +2,15 @@
 //!
 //! ```text
 //!  Session ── lease ── held locks, waits          Lock ── holders (token, mode, depth)
-//!     │ ends: waits end, locks go                   └──── line: waiters, next first
+//!     │ ends: waits end, locks go                   └──── wait queue: waiters, next first
 //!     ▼                                                       │
-//!  every lock that changed ──► serve: is the next in line ◄───┘
-//!                              first in *all* its lines, and compatible there?
-//!                              then it is granted, and its other lines are served too
+//!  every lock that changed ──► serve: is the next waiter ◄────┘
+//!                              first in *all* its wait queues, and compatible there?
+//!                              then it is granted, and its other wait queues are served too
 //! ```
-//! Requests are served in the order of the line. An acquire of several locks is in all their lines at once, always with
-//! the same age, and holds nothing while it waits. So waiters never block each other in a circle. If a session already
-//! holds a lock, it can acquire it again without waiting, because the line waits for this session.
+//! Requests are served in the order of the wait queue. An acquire of several locks is in all their wait queues at once, always with
+//! the same age, and holds nothing while it waits. So waiters never block each other in a cycle. If a session already
+//! holds a lock, it can acquire it again without waiting, because the wait queue waits for this session.
 
 mod acquire;
 mod check_session;
@@ -68,7 +68,7 @@ use crate::{
 };
 use rows::{Lock, SessionRow, Waiter};
 
-/// All locks, sessions and lines of one machine.
+/// All locks, sessions and wait queues of one machine.
 #[derive(Debug, Default)]
 pub struct Locker {
     sessions: Table<SessionRow>,
@@ -77,7 +77,7 @@ pub struct Locker {
     histories: history::Histories,
     /// Derived: locks by their key values.
     index: LockIndex,
-    /// Derived: the locks that somebody waits for.
+    /// Derived: the locks that a session waits for.
     awaited: BTreeSet<Slot<Lock>>,
     /// Empty between applies.
     changes: NewChanges,
@@ -118,7 +118,7 @@ impl Locker {
         self.locks.is_empty()
     }
 
-    /// The key values of a lock that somebody holds or waits for.
+    /// The key values of a lock that a session holds or waits for.
     pub(crate) fn key_values_of(&self, lock: Id) -> Option<&willow_model::KeyValues> {
         self.locks.by_key(&lock).map(|lock| &lock.key_values)
     }
@@ -140,7 +140,7 @@ impl Locker {
         vec![(10, &mut self.sessions), (11, &mut self.locks), (12, &mut self.waiters), (13, &mut self.histories.rows)]
     }
 
-    /// Rebuilds the lines, the locks of sessions, the deadlines and the index.
+    /// Rebuilds the wait queues, the locks of sessions, the deadlines and the index.
     pub(crate) fn rebuild(&mut self, cx: &mut Context) {
         let rows: Vec<_> = self.sessions.iter().map(|(slot, _)| slot).collect();
         for slot in rows {

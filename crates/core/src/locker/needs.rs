@@ -14,7 +14,7 @@ use crate::{
     types::chain::{Awaited, Need, Party, PartyKind},
 };
 
-/// A lock, as somebody wants it.
+/// A lock, as a request wants it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LockNeed {
     pub(crate) lock: Id,
@@ -42,7 +42,7 @@ impl Locker {
         Some(missing.map(|want| need(self.lock(want.lock), want.mode, Some(row.session), Some(waiter))).collect())
     }
 
-    /// What somebody would need who came now: one permit of a semaphore, or else the whole lock.
+    /// What a new request would need: one permit of a semaphore, or else the whole lock.
     pub(crate) fn need_of_newcomer(&self, lock: Id) -> Result<Need<LockNeed>, Error> {
         let row = self.locks.by_key(&lock).ok_or(Error::NoSuchLock { lock })?;
         let mode = match row.holders.first().map(|holder| holder.mode) {
@@ -50,11 +50,11 @@ impl Locker {
             _ => Mode::Exclusive,
         };
         let need = need(row, mode, None, None);
-        // Whoever asks about a lock wants to hear of its holders, even if there are permits left.
+        // A client that asks about a lock wants to hear of its holders, even if there are permits left.
         Ok(Need { has_capacity: row.holders.is_empty(), ..need })
     }
 
-    /// How much a grant takes of what somebody needs.
+    /// How much a grant takes of what a request needs.
     pub(crate) fn in_the_way_of(&self, need: &LockNeed, holding: Holding) -> u64 {
         self.holder_with(holding).map_or(0, |holder| need.taken_by(holder))
     }
@@ -66,7 +66,7 @@ impl Locker {
         (holding == Holding::of_grant(lock, token, holder.session.0)).then_some(holder)
     }
 
-    /// The grants that take a part of what somebody needs, the oldest first.
+    /// The grants that take a part of what a request needs, the oldest first.
     pub(crate) fn holders_in_the_way(&self, need: &LockNeed) -> impl Iterator<Item = Holding> {
         let holders = self.locks.by_key(&need.lock).into_iter().flat_map(|lock| lock.holders.iter());
         let holders = holders.filter(|holder| need.taken_by(holder) > 0);

@@ -1,4 +1,4 @@
-//! Finds sessions. Whoever knows the id of a session can use its locks, so readers get another id.
+//! Finds sessions. Any client that knows the id of a session can use its locks, so readers get another id.
 
 use std::borrow::Cow;
 
@@ -35,7 +35,7 @@ pub struct ListedSession {
     pub locks: u64,
     /// How many locks it waits for.
     pub waiting: u64,
-    /// Remaining lease, in ms. The full lease if it has not begun, because an acquire still waits.
+    /// Remaining lease, in ms. The full lease if it has not started, because an acquire still waits.
     pub expires_in_ms: u64,
 }
 

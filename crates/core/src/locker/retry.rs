@@ -1,4 +1,4 @@
-//! Answers a repeated request from the record. Shows the time that a lease has left now.
+//! Answers a retried request from the record. Shows the time that a lease has left now.
 
 use super::{Acquired, Command, Error, Locker, Outcome, Session, SessionId};
 use crate::Context;

@@ -19,7 +19,7 @@ use crate::{
 pub(crate) struct SessionRow {
     pub(super) id: SessionId,
     pub(super) ttl_ms: u64,
-    /// `None` while the acquire that starts the session waits. Nobody knows the session yet, so nobody could renew it.
+    /// `None` while the acquire that starts the session waits. No client knows the session yet, so none could renew it.
     pub(super) deadline_ms: Option<u64>,
     pub(super) owner: Option<Box<str>>,
     /// Whether an acquire started the session. It then ends with its last lock.
@@ -65,7 +65,7 @@ impl Row for SessionRow {
     }
 }
 
-/// A lock that somebody holds or waits for.
+/// A lock that a session holds or waits for.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Lock {
     pub(super) id: Id,
@@ -74,7 +74,7 @@ pub(crate) struct Lock {
     /// The token of the newest grant.
     pub(super) newest: Option<Revision>,
     pub(super) holders: Holders,
-    /// Something has changed, and a job must check who in line can have the lock now.
+    /// Something has changed, and a job must check who in the wait queue can have the lock now.
     pub(super) unserved: bool,
     /// The waiters, next first. Excludes those whose callers are away.
     #[serde(skip)]
@@ -91,7 +91,7 @@ impl Row for Lock {
     }
 }
 
-/// A place in line. Upgrades come first, because all others wait for their shared locks to be released.
+/// A position in the wait queue. Upgrades come first, because all others wait for their shared locks to be released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub(super) not_upgrade: bool,
@@ -101,7 +101,7 @@ pub(super) struct Place {
     pub(super) slot: Slot<Waiter>,
 }
 
-/// An acquire that waits in the lines of all its locks.
+/// An acquire that waits in the wait queues of all its locks.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Waiter {
     pub(super) id: WaiterId,
@@ -126,7 +126,7 @@ impl Row for Waiter {
 /// A lock that a waiter wants.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Want {
-    /// The lock's row. It exists as long as somebody wants the lock.
+    /// The lock's row. It exists as long as a session wants the lock.
     pub(super) lock: Slot<Lock>,
     pub(super) mode: Mode,
     pub(super) upgrade: bool,
@@ -139,7 +139,7 @@ impl Waiter {
 }
 
 impl Lock {
-    /// The place in line, where 1 is next. Counts only up to `most`.
+    /// The position in the wait queue, where 1 is next. Counts only up to `most`.
     pub(super) fn position(&self, waiter: WaiterId, most: usize) -> usize {
         self.line.iter().take(most).take_while(|place| place.waiter != waiter).count() + 1
     }

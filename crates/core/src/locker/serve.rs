@@ -1,8 +1,8 @@
-//! Serves the line of a lock after a change, as far as the entry's budget allows. The rows store what is left, and a
+//! Serves the wait queue of a lock after a change, as far as the entry's budget allows. The rows store what is left, and a
 //! job continues with it.
 //!
 //! ```text
-//!  lock changed ──► first in line ── has all it wants? ──► granted ──► the lines it leaves changed, too
+//!  lock changed ──► first waiter ─── has all it wants? ──► granted ──► the wait queues it leaves changed, too
 //!                        ▲                 │ no: all behind it wait on
 //!                        └── next ◄────────┘ granted                   a session that waits for a lock twice
 //!                                                                      has it with the first grant (`held_anew`)
@@ -24,7 +24,7 @@ use crate::{
 /// Changes that may allow further grants.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// Locks whose lines may continue.
+    /// Locks whose wait queues may continue.
     pub(super) lines: BTreeSet<Slot<Lock>>,
     /// A session, a lock that it now holds but for which it still waits, and the first such waiter to check.
     pub(super) held_anew: BTreeSet<(Slot<SessionRow>, Slot<Lock>, Slot<Waiter>)>,
@@ -44,9 +44,9 @@ impl SessionRow {
 }
 
 impl Locker {
-    /// Grants everything that can be granted now, and removes locks that nobody uses.
+    /// Grants everything that can be granted now, and removes locks that no session uses.
     ///
-    /// Only checks the first waiter in each line, so the length of the lines does not matter.
+    /// Only checks the first waiter in each wait queue, so the length of the wait queues does not matter.
     pub(super) fn serve(&mut self, mut changes: Changes, cx: &mut Context) {
         loop {
             if let Some((session, lock, from)) = changes.held_anew.pop_first() {
@@ -75,7 +75,7 @@ impl Locker {
         self.drop_if_unused(lock, cx);
     }
 
-    /// If a session waits twice for a lock, the first grant also satisfies the second wait, wherever it is in line.
+    /// If a session waits twice for a lock, the first grant also satisfies the second wait, wherever it is in the wait queue.
     /// Otherwise it could stand behind others who wait for this very session.
     fn serve_own(
         &mut self,
@@ -99,7 +99,7 @@ impl Locker {
         }
     }
 
-    /// Grants all locks that the waiter wants. The lines that it leaves have then changed.
+    /// Grants all locks that the waiter wants. The wait queues that it leaves have then changed.
     fn grant_waiter(&mut self, waiter: Slot<Waiter>, changes: &mut Changes, cx: &mut Context) {
         let id = self.waiter(waiter).id;
         let row = self.unlink_waiter(waiter, cx);
@@ -117,7 +117,7 @@ impl Locker {
         cx.resolve(id, Ok(Outcome::Acquired(acquired).into()));
     }
 
-    /// Continues with a line that an earlier entry did not finish.
+    /// Continues with a wait queue that an earlier entry did not finish.
     pub(crate) fn line_step(&mut self, lock: Slot<Lock>, cx: &mut Context) {
         self.lock_mut(lock).unserved = false;
         cx.jobs.remove(Job::LockLine(lock.tag()));
@@ -135,7 +135,7 @@ impl Locker {
         self.serve(Changes { held_anew, ..Changes::default() }, cx);
     }
 
-    /// Removes the lock if nobody holds it or waits for it.
+    /// Removes the lock if no session holds it or waits for it.
     fn drop_if_unused(&mut self, slot: Slot<Lock>, cx: &mut Context) {
         if let Some(lock) = self.locks.get(slot).filter(|lock| lock.is_unused()) {
             if lock.unserved {

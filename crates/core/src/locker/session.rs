@@ -53,7 +53,7 @@ impl Locker {
         }
     }
 
-    /// Ends a session. From now on nobody can use it. Its waits end, and its locks go to the next in line, as far as
+    /// Ends a session. From now on no client can use it. Its waits end, and its locks go to the next in the wait queue, as far as
     /// the budget allows. A job does the rest. Returns how many locks it held.
     pub(super) fn end(&mut self, slot: Slot<SessionRow>, cx: &mut Context) -> u32 {
         let session = self.session_mut(slot);

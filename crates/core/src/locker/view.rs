@@ -40,7 +40,7 @@ pub struct WaiterView {
     pub mode: Mode,
     /// How long it has waited, in ms.
     pub waiting_for_ms: u64,
-    /// Its place in line, where 1 is next.
+    /// Its position in the wait queue, where 1 is next.
     pub position: u32,
 }
 
@@ -82,7 +82,7 @@ impl Answer for GetLock {
     }
 }
 
-/// Reads a page of the locks that somebody holds or waits for.
+/// Reads a page of the locks that a session holds or waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryLocks {
     /// The query.
@@ -131,7 +131,7 @@ impl Answer for ValidateLock {
 }
 
 impl Locker {
-    /// The next lock that somebody waits for, from this one on, with the number of waiters.
+    /// The next lock that a session waits for, from this one on, with the number of waiters.
     pub(crate) fn next_awaited(&self, from: Slot<Lock>) -> Option<(Slot<Lock>, u64)> {
         let slot = *self.awaited.range(from..).next()?;
         Some((slot, self.lock(slot).line.len() as u64))

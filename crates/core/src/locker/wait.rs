@@ -1,4 +1,4 @@
-//! Waiting for locks: how waiters join and leave the lines, and how a wait ends.
+//! Waiting for locks: how waiters join and leave the wait queues, and how a wait ends.
 
 use willow_model::Id;
 
@@ -9,11 +9,11 @@ use super::{
 };
 use crate::{Context, Refusal, WaiterId, context::timer::Timer, limits, table::Slot};
 
-/// Places in line are counted only up to this number, because a line may have a hundred thousand waiters.
+/// Positions in the wait queue are counted only up to this number, because a wait queue may have a hundred thousand waiters.
 const POSITIONS_COUNTED: usize = 1000;
 
 impl Locker {
-    /// Puts a stored waiter into its lines, unless its caller is away.
+    /// Puts a stored waiter into its wait queues, unless its caller is away.
     pub(super) fn link_waiter(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
         let waiter = self.waiter(slot);
         let id = waiter.id;
@@ -30,7 +30,7 @@ impl Locker {
         }
     }
 
-    /// The waiter's place depends on its age, not on when it joins.
+    /// The waiter's position depends on its age, not on when it joins.
     fn join_lines(&mut self, slot: Slot<Waiter>) {
         let waiter = self.waiter(slot);
         let places: Vec<_> = waiter.wants.iter().map(|want| (want.lock, waiter.place(slot, want))).collect();
@@ -40,7 +40,7 @@ impl Locker {
         }
     }
 
-    /// Takes a waiter out of its lines. The caller then serves these lines.
+    /// Takes a waiter out of its wait queues. The caller then serves these wait queues.
     fn leave_lines(&mut self, slot: Slot<Waiter>) -> Changes {
         let waiter = self.waiter(slot);
         let places: Vec<_> = waiter.wants.iter().map(|want| (want.lock, waiter.place(slot, want))).collect();
@@ -66,7 +66,7 @@ impl Locker {
         }
     }
 
-    /// Puts a waiter whose caller is back into its lines. Does nothing if it is not a waiter of the Locker.
+    /// Puts a waiter whose caller is back into its wait queues. Does nothing if it is not a waiter of the Locker.
     pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, cx: &mut Context) {
         let Some(slot) = self.waiters.slot(&waiter) else { return };
         let Waiter { session, wants, .. } = self.waiter(slot);
@@ -80,13 +80,13 @@ impl Locker {
         }
         let locks: Vec<_> = wants.iter().map(|want| want.lock).collect();
         self.join_lines(slot);
-        // It may be next in line, or want a lock that its session now holds.
+        // It may be next in the wait queue, or want a lock that its session now holds.
         let session = self.sessions.slot(&session).expect("a waiter's session is stored");
         let held_anew = locks.iter().map(|lock| (session, *lock, slot)).collect();
         self.serve(Changes { held_anew, ..Changes::of(locks) }, cx);
     }
 
-    /// Takes a waiter out of its lines and of the table.
+    /// Takes a waiter out of its wait queues and of the table.
     pub(super) fn unlink_waiter(&mut self, slot: Slot<Waiter>, cx: &mut Context) -> Waiter {
         let waiter = self.waiters.remove(slot).expect("a waiter in line is stored");
         if cx.timers.is_set(waiter.deadline_ms, Timer::LockWait(slot.tag())) {
@@ -105,7 +105,7 @@ impl Locker {
         waiter
     }
 
-    /// Ends a wait without a grant. The caller serves the lines that it left.
+    /// Ends a wait without a grant. The caller serves the wait queues that it left.
     pub(super) fn give_up(&mut self, slot: Slot<Waiter>, why: Refusal, cx: &mut Context) -> Changes {
         let waiter = self.unlink_waiter(slot, cx);
         cx.work.spend(limits::LOCK_COST * waiter.wants.len());
@@ -166,7 +166,7 @@ impl Locker {
         self.end_if_idle(acquired.session, cx);
     }
 
-    /// The error for a lock that is not available, for a waiter at this place in line.
+    /// The error for a lock that is not available, for a waiter at this position in the wait queue.
     pub(super) fn held(&self, lock: Id, waiter: Option<WaiterId>, cx: &mut Context) -> Error {
         let Some(row) = self.locks.by_key(&lock) else {
             return Error::Held { lock, holders: Vec::new(), position: 1, retry_after_ms: None };

@@ -5,7 +5,8 @@ use willow_model::Id;
 use crate::context::changes::{ChangeLog, Changes, NextChange};
 
 impl crate::Machine {
-    /// Says that the next batch is this entry in the log of this group. Only callers of [`FindChanges`] need it.
+    /// Says that the next batch is this entry in the log of this group.
+    /// Only callers of [`FindChanges`](crate::changes::FindChanges) need it.
     pub fn begin_entry(&mut self, group: u32, index: u64) {
         let changes = &mut self.changes;
         (changes.group, changes.index) = (group, index);

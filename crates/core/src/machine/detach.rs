@@ -20,7 +20,7 @@ use crate::{
 };
 use queue::DetachedQueue;
 
-/// What a new Raft group begins with.
+/// What a new Raft group starts with.
 #[derive(Debug)]
 pub enum Detached {
     /// A space.
@@ -57,7 +57,7 @@ impl DetachedSpace {
         self.other.space.waiters()
     }
 
-    /// The machine with which the new group begins. This may take long if a snapshot was being written.
+    /// The machine with which the new group starts. This may take long if a snapshot was being written.
     #[must_use]
     pub fn into_machine(self) -> Box<Machine> {
         let Self { number, mut other, mut machine, .. } = self;
@@ -116,7 +116,7 @@ impl Machine {
         !self.detached.is_empty()
     }
 
-    /// Returns what was detached since the last call. The node must begin the new groups with it.
+    /// Returns what was detached since the last call. The node must start the new groups with it.
     pub fn take_detached(&mut self) -> Vec<Detached> {
         std::mem::take(&mut self.detached)
     }

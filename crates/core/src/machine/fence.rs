@@ -15,7 +15,7 @@ impl Machine {
     }
 
     pub(crate) fn fence(&mut self, right: Right) -> Reply {
-        // A repeat must not end the waits that the identity has begun with the rights it has now.
+        // A retry must not end the waits that the identity has started with the rights it has now.
         if !self.default.fences.is_needed(right) {
             return Ok(Outcome::Cancelled { undone: false });
         }

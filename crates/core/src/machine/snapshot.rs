@@ -6,7 +6,7 @@
 //!                 ──► Space (time, revision) ─► its Rows ─► …        (copy-on-write in `Table`)
 //!                 ──► None
 //! ```
-//! Snapshots do not contain indexes, timers, the usage of buckets and lines of waiters. A restore rebuilds them.
+//! Snapshots do not contain indexes, timers, the usage of buckets and wait queues of waiters. A restore rebuilds them.
 
 pub mod backup;
 pub mod digest;
@@ -263,7 +263,7 @@ impl Space {
         self.join_snapshot(0, None);
     }
 
-    /// Begins a snapshot of this space, or forgets the last one.
+    /// Starts a snapshot of this space, or forgets the last one.
     #[cold]
     fn join_snapshot(&mut self, number: u64, reading: Option<Layout>) {
         self.snapshot = SpaceSnapshot { number, header: reading.map(|_| self.header()) };

@@ -22,30 +22,30 @@ pub(crate) struct FirstPositions<R = ()> {
     /// Set if matches are picked at random.
     draw: Option<Draw>,
     places: Vec<(Position, R)>,
-    /// Whatever comes after this place is not among the first.
+    /// Whatever comes after this position is not among the first.
     end: Option<Position>,
     /// Number of all matches, on all pages.
     pub(crate) count: u64,
     encoded: Vec<u8>,
 }
 
-/// Places in order that are still to be shown.
+/// Positions in order that are still to be shown.
 #[derive(Debug)]
 pub(crate) struct Found<R = ()> {
     places: VecDeque<(Position, R)>,
-    /// Whether there are matches after these places.
+    /// Whether there are matches after these positions.
     has_more: bool,
-    /// The last place that was shown.
+    /// The last position that was shown.
     last: Option<Position>,
 }
 
-/// The number of rows that could be read in the time that it takes to test a resource and to find its place. Rows of
+/// The number of rows that could be read in the time that it takes to test a resource and to find its position. Rows of
 /// resources are seldom in the cache of the processor.
 pub(crate) fn rows_per_test(order_by: &[OrderBy], rest: &Filter) -> usize {
     3 + 2 * order_by.len() + rest.rows_per_test()
 }
 
-/// The place of a match. `value` returns its values of the keys in the order, fields included.
+/// The position of a match. `value` returns its values of the keys in the order, fields included.
 pub(crate) fn position_of<'a>(order_by: &[OrderBy], id: Id, value: impl Fn(&str) -> Option<ValueRef<'a>>) -> Position {
     let encoded = |order: &OrderBy| value(&order.key).map(|value| value.encode().into());
     Position { values: order_by.iter().map(encoded).collect(), id }
@@ -59,7 +59,7 @@ impl FirstPositions {
 }
 
 impl<R: Default> FirstPositions<R> {
-    /// The first matches in this order, after this place.
+    /// The first matches in this order, after this position.
     pub(crate) fn in_order(order_by: &[OrderBy], after: Option<Position>, want: usize) -> Self {
         Self { order_by: order_by.to_vec(), after, want, ..Self::default() }
     }
@@ -139,7 +139,7 @@ impl<R: Default> FirstPositions<R> {
         }
     }
 
-    /// The first places in order.
+    /// The first positions in order.
     pub(crate) fn found(mut self) -> Found<R> {
         self.cut();
         Found { has_more: self.end.is_some(), places: self.places.into(), last: None }

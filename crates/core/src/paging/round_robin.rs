@@ -70,7 +70,7 @@ impl<V> RoundRobin<V> {
         }
     }
 
-    /// Searches again from the current place of the cursor, for more matches.
+    /// Searches again from the current position of the cursor, for more matches.
     fn search_again(&mut self) -> Result<(), Refusal> {
         if self.searches == SEARCHES {
             return Err(Refusal::CursorBusy);
@@ -89,7 +89,7 @@ struct Search {
     from: Option<Option<Stop>>,
     /// Everything up to here was searched.
     at: Option<Stop>,
-    /// The search has reached the end, and continues from the beginning.
+    /// The search has reached the end, and continues from the start.
     wrapped: bool,
     matches: Vec<Match>,
     state: State,

@@ -42,7 +42,7 @@ pub(crate) trait ScannedRow {
     fn view(&self) -> Self::View;
 }
 
-/// The number of a row, and its place among those with the same number.
+/// The number of a row, and its position among those with the same number.
 type RowNumber = (usize, usize);
 
 /// An unfinished search.
@@ -109,7 +109,7 @@ where
                 places.found()
             }
         };
-        // Shows a row as it is now, even if it would have another place in the meantime. Otherwise, those that change all the
+        // Shows a row as it is now, even if it would have another position in the meantime. Otherwise, those that change all the
         // time would often be missing.
         let same = |place: &Position, &(number, at): &RowNumber| {
             let row = (self.rows)(number, lookup.now_ms).into_iter().nth(at)?;

@@ -1,4 +1,4 @@
-//! The Queue's part of the log: its commands and their results.
+//! The Queue's part of the log: its commands. Their results are in [`crate::types`].
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;

@@ -4,7 +4,7 @@
 //!  enqueue ──► Channel: items that are waiting │ delayed │ in flight
 //!                 │ update_channel: is there an item to deliver?
 //!                 ▼
-//!              Pools: ready │ blocked, by limit or pause ◄── the limit has room, or the pause has ended
+//!              Pools: ready │ blocked, by limit or pause ◄── the limit has capacity, or the pause has ended
 //!                 │ take_items: the first channel in the consumer's order that matches its query
 //!                 ▼
 //!              claim (Limiter) ──► denied: block_channel, try the next one
@@ -191,7 +191,7 @@ struct QueueState {
     /// Queries of the pauses that stop deliveries, by the ids of the pauses.
     pauses: Vec<(Revision, Compiled)>,
     query_taints: Vec<CompiledTaints>,
-    /// Channels with an [`Offer`].
+    /// Channels with an [`Offer`](state::rows::Offer).
     offers: BTreeSet<Slot<Channel>>,
     counts: Counts,
     /// Dead letters; documents are rows.

@@ -5,7 +5,7 @@
 //!             the name and the labels stay, and calls are sent on
 //! ```
 //! Searches and offers that are under way are not copied. All consumers are searched for again when their callers come
-//! back, because the new Raft group begins with a new leader. Limits are tried again, too.
+//! back, because the new Raft group starts with a new leader. Limits are tried again, too.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Answers a repeated request from the record. Shows the time that leases have left now.
+//! Answers a retried request from the record. Shows the time that leases have left now.
 
 use willow_model::Id;
 

@@ -85,7 +85,7 @@ pub(super) fn delay(field: &str, delay_ms: u64) -> Result<(), Error> {
     range(field, delay_ms, 0, limits::ITEM_DELAY_MAX_MS)
 }
 
-/// Checks the reserved keys of a new item. The counter of its channel needs room for another one.
+/// Checks the reserved keys of a new item. The counter of its channel needs capacity for another one.
 pub(super) fn key_values(key_values: &KeyValues) -> Result<(), Error> {
     if key_values.reserved_keys().next().is_none() {
         return Ok(());

@@ -1,5 +1,5 @@
 //! Queries over all spaces. Each space is asked for its part of the page, by an ordinary read. [`Merge`] puts the parts
-//! together. Nobody reads two spaces at once, so they can be in different Raft groups.
+//! together. No step reads two spaces at once, so they can be in different Raft groups.
 //!
 //! ```text
 //!  Merge::part(a) ─► PartOf<QueryLocks> ─► space a ─► Part ─┐
@@ -34,9 +34,9 @@ const BUDGET: usize = if cfg!(test) { 8 } else { BUDGET_DEFAULT };
 pub struct PartOf<Q> {
     /// The query. Its page token is ignored.
     pub query: Q,
-    /// The part begins after this position.
+    /// The part starts after this position.
     pub after: Option<Position>,
-    /// The part ends at this position, because the page has no room for anything after it.
+    /// The part ends at this position, because the page has no space for anything after it.
     pub until: Option<Position>,
 }
 
@@ -97,7 +97,7 @@ impl<V: Shown> Shown for Placed<V> {
 }
 
 impl<Q: Collection> PartOf<Q> {
-    /// Begins the search. A random pick also counts exactly, so that each match in each space has the same chance.
+    /// Starts the search. A random pick also counts exactly, so that each match in each space has the same chance.
     fn search(&self, index: &Index, lookup: &Lookup<'_>) -> Result<PageSearch, Refusal> {
         let query = self.query.query();
         if query.pick.is_some() {

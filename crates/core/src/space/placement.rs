@@ -76,7 +76,7 @@ impl Space {
         Ok(Outcome::Space(SpaceRecord { moving_to: Some(group), ..record }))
     }
 
-    /// Adds a group that begins with this space.
+    /// Adds a group that starts with this space.
     fn found_group(&mut self, space: SpaceNumber, nodes: Vec<u64>) -> Result<u32, GroupError> {
         let pin = !nodes.is_empty();
         let nodes = if pin { nodes } else { self.catalogue.nodes_for_group() };

@@ -1,4 +1,4 @@
-//! Handles callers who repeat a request, leave, come back, or cancel.
+//! Handles callers who retry a request, leave, come back, or cancel.
 
 use willow_model::{
     Id, Kind,
@@ -44,7 +44,7 @@ impl Space {
         false
     }
 
-    /// Sets a waiter aside until its caller is back. It may keep its place in the lines for locks and limits for a moment.
+    /// Sets a waiter aside until its caller is back. It may keep its position in the wait queues for locks and limits for a moment.
     fn leaves(&mut self, waiter: WaiterId, until_ms: u64, is_in_line: bool) {
         if self.cx.callers.leaves(waiter, until_ms, is_in_line, &mut self.cx.timers) {
             if !is_in_line {
@@ -60,7 +60,7 @@ impl Space {
         self.limiter.caller_leaves(waiter, &mut self.cx);
     }
 
-    /// The request of a waiter was repeated. If its caller was away, it gets its old place back.
+    /// The request of a waiter was retried. If its caller was away, it gets its old position back.
     pub(crate) fn comes_back(&mut self, waiter: WaiterId) -> Reply {
         if self.cx.callers.comes_back(waiter, &mut self.cx.timers) {
             self.locker.caller_is_back(waiter, &mut self.cx);
@@ -135,7 +135,7 @@ impl Space {
         self.queues.end_wait(waiter, Err(Refusal::WaitCancelled), &mut self.cx);
     }
 
-    /// Undoes a grant whose answer reached nobody. Skips everything that has already ended.
+    /// Undoes a grant whose answer reached no client. Skips everything that has already ended.
     fn take_back(&mut self, recorded: &RecordedAnswer) {
         match recorded {
             RecordedAnswer::Whole(outcome) => {
@@ -153,7 +153,7 @@ impl Space {
         }
     }
 
-    /// Answers a repeated request from the record. Shows the time that a lease has left now. With the old value, the
+    /// Answers a retried request from the record. Shows the time that a lease has left now. With the old value, the
     /// caller could believe that it still has a lease that has ended.
     pub(crate) fn repeat(&self, command: &Command, recorded: RecordedAnswer) -> Reply {
         let (limiter, queues, cx) = (&self.limiter, &self.queues, &self.cx);

@@ -6,7 +6,7 @@ use willow_model::{Id, KeyValues};
 use super::{limit_error, lock_error};
 use crate::WaiterId;
 
-/// What somebody waits for, who has it, what this one waits for, and so on.
+/// What a party waits for, who holds it, what that holder waits for, and so on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Chain {
     /// The party of each link waits for what the next link names.
@@ -15,7 +15,7 @@ pub struct Chain {
     pub end: End,
 }
 
-/// Something that is waited for, and somebody who is in the way there.
+/// Something that is waited for, and the party that blocks it there.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Link {
     /// The lock or the limit.
@@ -26,10 +26,10 @@ pub struct Link {
     pub others_stuck: u64,
 }
 
-/// What somebody waits for.
+/// What a party waits for.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Awaited {
-    /// Room under a limit.
+    /// Capacity under a limit.
     Limit {
         /// The id of the rule.
         rule: Id,
@@ -51,7 +51,7 @@ pub enum Awaited {
     },
 }
 
-/// Somebody who is in the way.
+/// A blocking party.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Party {
     /// How it is in the way.
@@ -62,7 +62,7 @@ pub struct Party {
     pub for_ms: Option<u64>,
 }
 
-/// How somebody is in the way.
+/// How a party blocks the wait.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PartyKind {
     /// It works on an item.
@@ -80,7 +80,7 @@ pub enum PartyKind {
     Hold(KeyValues),
     /// It has incremented the counter with these key values, without a hold.
     Counter(KeyValues),
-    /// It is first in the line of the lock.
+    /// It is first in the wait queue of the lock.
     FirstInLine,
 }
 
@@ -89,13 +89,13 @@ pub enum PartyKind {
 pub enum End {
     /// The last party waits for no lock and no limit. Without links, this is so for what the chain was asked about.
     Works,
-    /// The last party waits for what the link with this number names, from 0. Nobody in this circle can go on.
+    /// The last party waits for what the link with this number names, from 0. No party in this cycle can go on.
     Circle(u32),
     /// The last party does not say who it is.
     Unnamed,
     /// A call with the name of the last party waits, but does not say within which work it runs.
     Unlinked,
-    /// Nobody is in the way who could give something back: the limit has a window, allows too little, or keeps its room for others.
+    /// No blocking party could give something back: the limit has a window, allows too little, or keeps its capacity for others.
     Nobody,
     /// There is more than one answer can look at.
     TooLong,
@@ -106,7 +106,7 @@ pub enum End {
 pub struct Circle {
     /// What the call would have heard at the end of its wait.
     pub denial: Denial,
-    /// Begins with what the call wants, and ends with its caller.
+    /// Starts with what the call wants, and ends with its caller.
     pub chain: Chain,
 }
 
@@ -123,11 +123,12 @@ pub enum Denial {
 #[derive(Debug)]
 pub(crate) struct Need<R> {
     pub(crate) resource: R,
-    /// How much others may keep, so that there is room for the wait. `None` if room does not depend on what others give back.
+    /// How much others may keep, so that there is capacity for the wait. `None` if capacity does not depend on what others give
+    /// back.
     pub(crate) others_may_keep: Option<u128>,
-    /// Whether only the line is in the way.
+    /// Whether only the wait queue is in the way.
     pub(crate) has_capacity: bool,
-    /// Who must get a lock before it. Only the first in line counts, so that long lines cost nothing.
+    /// Who must get a lock before it. Only the first in the wait queue counts, so that long wait queues cost nothing.
     pub(crate) first_in_line: Option<WaiterId>,
 }
 

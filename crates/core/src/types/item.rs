@@ -29,7 +29,7 @@ pub struct NewItem {
     /// When it is due, besides its delay.
     #[serde(rename = "+5 timing")]
     pub timing: Option<Box<Timing>>,
-    /// The system from which it comes, and its place there. The queue adds no item of a source twice.
+    /// The system from which it comes, and its position there. The queue adds no item of a source twice.
     #[serde(rename = "+6 source")]
     pub source: Option<Box<ItemSource>>,
 }
@@ -105,7 +105,7 @@ pub struct ItemOptions {
     pub max_attempts: Option<u32>,
     /// The delay between attempts.
     pub backoff: Backoff,
-    /// The place of a failed item in its channel.
+    /// The position of a failed item in its channel.
     pub retry_position: Position,
     /// Length of a lease (visibility timeout), in ms.
     pub lease_ms: u64,
@@ -171,9 +171,9 @@ pub struct SomeBackoff {
 /// A period of the calendar, in ms since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Period {
-    /// Its beginning.
+    /// Its start.
     pub start_ms: u64,
-    /// The beginning of the next one.
+    /// The start of the next one.
     pub end_ms: u64,
 }
 
@@ -195,12 +195,12 @@ pub enum Other {
     Channel(KeyValues),
 }
 
-/// The place of an item in the system from which it comes.
+/// The position of an item in the system from which it comes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemSource {
     /// The name of the source.
     pub name: Box<str>,
-    /// The place of the item in it. Later items have higher ones. There can be gaps.
+    /// The position of the item in it. Later items have higher ones. There can be gaps.
     pub position: u64,
     /// Tells the item from another one with the same position: see [`ItemSource::hash_id`].
     #[serde(rename = "+8 id")]

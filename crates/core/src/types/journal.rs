@@ -20,7 +20,7 @@ pub struct Thing {
     pub name: Option<Box<str>>,
     /// The id and the name of the rule or queue that it belongs to.
     pub parent: Option<(Id, Box<str>)>,
-    /// The key values that somebody must be allowed to see. For an override, they are those of its rule. `None` if there are
+    /// The key values that a client must be allowed to see. For an override, they are those of its rule. `None` if there are
     /// none, or if they are too long. Then only those who may see everything can see the entry.
     pub key_values: Option<KeyValues>,
 }

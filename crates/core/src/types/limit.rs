@@ -40,14 +40,14 @@ pub enum Limit {
     At(u64),
     /// Any amount. It is still counted.
     Unlimited,
-    /// Counts what begins, whatever has ended since. Only rules have this, from version 2 of the log on. Overrides have the
+    /// Counts what starts, whatever has ended since. Only rules have this, from version 2 of the log on. Overrides have the
     /// window of their rule.
     Window {
         /// At most this many in any span of this length. `None` allows any amount.
         limit: Option<u64>,
         /// The length of the window, in ms. In an update, 0 takes the window away.
         per_ms: u64,
-        /// The window begins and ends with this period of the calendar, in place of sliding.
+        /// The window starts and ends with this period of the calendar, instead of sliding.
         #[serde(rename = "+6 calendar")]
         calendar: Option<CalendarPeriod>,
     },
@@ -213,9 +213,9 @@ pub struct Increment {
     /// If given, the amount belongs to a hold with a lease of this length, in ms. The id of the hold is the envelope's
     /// entropy.
     pub hold_ttl_ms: Option<u64>,
-    /// How long to wait for room, in ms. With 0, it tries only once.
+    /// How long to wait for capacity, in ms. With 0, it tries only once.
     pub wait_ms: u64,
-    /// Who has the hold, for others. At most [`limits::LABEL_BYTES`].
+    /// Who has the hold, for others. At most [`crate::limits::LABEL_BYTES`].
     #[serde(rename = "+6 owner")]
     pub owner: Option<Box<str>>,
     /// What the caller does not give back while it waits. At most [`Holding::MOST`].
@@ -239,7 +239,7 @@ pub struct Incremented {
 /// A hold, as shown to its owner.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HoldView {
-    /// The id. Whoever knows it can renew or release the hold.
+    /// The id. Any client that knows it can renew or release the hold.
     pub id: Id,
     /// Remaining lease, in ms.
     pub expires_in_ms: u64,
@@ -267,15 +267,15 @@ pub struct Blocking {
     pub override_name: Option<Box<str>>,
     /// The values of the bucket; left out if an answer names many limits with long values.
     pub bucket: Option<KeyValues>,
-    /// The amount that the bucket counts now. If the limit has a window, this has begun within it.
+    /// The amount that the bucket counts now. If the limit has a window, this has started within it.
     pub used: u64,
     /// The additional amount that was requested.
     pub requested: u64,
     /// The limit.
     pub limit: u64,
-    /// Number of callers in line for this bucket. They go first.
+    /// Number of callers in the wait queue for this bucket. They go first.
     pub waiting: u32,
-    /// When there will be room.
+    /// When there will be capacity.
     pub retry: Retry,
     /// If others use what a share guarantees to this request.
     #[serde(rename = "+6 lent")]
@@ -291,7 +291,7 @@ pub struct Lent {
     pub amount: u64,
 }
 
-/// When a limit will have room for a request. The first two are encoded like `Option<u64>`, which version 0.2.0 has here.
+/// When a limit will have capacity for a request. The first two are encoded like `Option<u64>`, which version 0.2.0 has here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retry {
     /// This is not known. Leases do not cover enough of the amount, or it is more than the limit.
@@ -302,7 +302,7 @@ pub enum Retry {
     Window {
         /// Its length, in ms.
         per_ms: u64,
-        /// When enough will have left the window, in ms, if nothing else begins before those who wait. `None` if the request is
+        /// When enough will have left the window, in ms, if nothing else starts before those who wait. `None` if the request is
         /// for more than the limit.
         after_ms: Option<u64>,
         /// The period of the calendar that it is.
@@ -312,7 +312,7 @@ pub enum Retry {
 }
 
 impl Retry {
-    /// When there will be room, in ms.
+    /// When there will be capacity, in ms.
     #[must_use]
     pub const fn after_ms(self) -> Option<u64> {
         match self {

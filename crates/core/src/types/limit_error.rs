@@ -8,10 +8,10 @@ use super::limit::Blocking;
 /// Why a Limiter command was refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
-    /// At least one limit has no room.
+    /// At least one limit has no capacity.
     #[error("the limit is reached; denied_by lists every rule that refuses")]
     LimitReached {
-        /// All limits without enough room.
+        /// All limits without enough capacity.
         denied_by: Vec<Blocking>,
         /// The longest `retry_after_ms` of these limits, if all of them have one.
         retry_after_ms: Option<u64>,

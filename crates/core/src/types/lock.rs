@@ -84,7 +84,7 @@ pub enum Mode {
     },
 }
 
-/// The secret id of a session. Whoever knows it can use the session's locks. It never appears in lists.
+/// The secret id of a session. Any client that knows it can use the session's locks. It never appears in lists.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u128);
 

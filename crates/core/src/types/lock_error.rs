@@ -8,16 +8,16 @@ use super::lock::HolderView;
 /// Why a Locker command was refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
-    /// Another session holds the lock, or is ahead in line.
+    /// Another session holds the lock, or is ahead in the wait queue.
     #[error("the lock is held; wait with wait_ms, or retry later")]
     Held {
         /// The first lock in the request that is not available.
         lock: Id,
         /// The holders, with the oldest grant first. At most [`crate::locker::HOLDERS_IN_REFUSAL`].
         holders: Vec<HolderView>,
-        /// The place in line that the caller would have had, or that it had when its wait ended. At most 1001.
+        /// The position in the wait queue that the caller would have had, or that it had when its wait ended. At most 1001.
         position: u32,
-        /// When the leases in the way end, in ms. Until then, the lock becomes free only if somebody releases it.
+        /// When the leases in the way end, in ms. Until then, the lock becomes free only if a holder releases it.
         retry_after_ms: Option<u64>,
     },
     /// There is no such session, or its lease has ended.
@@ -35,7 +35,7 @@ pub enum Error {
         /// The id of the lock.
         lock: Id,
     },
-    /// Nobody holds the lock or waits for it.
+    /// No session holds the lock or waits for it.
     #[error("no such lock: it has no holders or waiters")]
     NoSuchLock {
         /// The id of the lock.

@@ -123,7 +123,7 @@ pub enum Refusal {
 
 impl Outcome {
     /// Whether anything changed. A batch in which every part was refused and a dequeue without items changed nothing,
-    /// so a repeat may try again.
+    /// so a retry may execute it again.
     #[must_use]
     pub(crate) fn has_changed(&self) -> bool {
         match self {

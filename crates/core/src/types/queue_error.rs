@@ -96,10 +96,10 @@ pub enum Error {
     /// The queue has reached its limit of queries with taints.
     #[error("the queue has taints for too many queries, or these queries are too long together; remove some")]
     TooManyQueryTaints,
-    /// Rules limit how many items wait, and one of them has no room for another.
+    /// Rules limit how many items wait, and one of them has no capacity for another.
     #[error("{}", backlog_full(.denied_by))]
     BacklogFull {
-        /// All limits without room.
+        /// All limits without capacity.
         denied_by: Vec<Blocking>,
     },
     /// The queue has had this item of its source before.

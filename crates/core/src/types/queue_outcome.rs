@@ -32,7 +32,7 @@ pub enum Outcome {
     Extended {
         /// Remaining lease, in ms.
         expires_in_ms: u64,
-        /// Whether others need the room that it has borrowed, and the lease is renewed no more.
+        /// Whether others need the capacity that it has borrowed, and the lease is renewed no more.
         #[serde(rename = "+6 is_wanted_back")]
         is_wanted_back: bool,
     },
@@ -122,13 +122,13 @@ pub enum Nacked {
     },
     /// The item has had its last attempt, and is now a dead letter.
     DeadLetter,
-    /// A newer item waits in its place, so the failed one was dropped.
+    /// A newer item waits instead, so the failed one was dropped.
     Superseded,
     /// The work was cancelled meanwhile, so the item was dropped.
     Cancelled,
 }
 
-/// The answer to a [`Settle`].
+/// The answer to a [`Settle`](crate::queue::Settle).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct SettleReply {
     /// A result for each delivery, in order.
@@ -151,7 +151,7 @@ pub enum Settled {
     },
     /// The item has had its last attempt, and is now a dead letter.
     DeadLetter,
-    /// A newer item waits in its place, so this one was dropped.
+    /// A newer item waits instead, so this one was dropped.
     Superseded,
     /// The item was returned.
     Released,
@@ -159,9 +159,9 @@ pub enum Settled {
     Extended {
         /// Remaining lease, in ms.
         expires_in_ms: u64,
-        /// Whether a newer item waits in its place. Then the consumer may stop early.
+        /// Whether a newer item waits instead. Then the consumer may stop early.
         is_superseded: bool,
-        /// Whether others need the room that it has borrowed. Then the lease is renewed no more.
+        /// Whether others need the capacity that it has borrowed. Then the lease is renewed no more.
         #[serde(rename = "+6 is_wanted_back")]
         is_wanted_back: bool,
     },

@@ -91,7 +91,7 @@ fn only_conditions_that_never_change_are_accepted() {
     );
 }
 
-/// A grant for the reserved keys that begin like this.
+/// A grant for the reserved keys that start with this prefix.
 fn reserved(starts: &[&str], condition: &str) -> Grant {
     let reserved_keys = starts.iter().map(|start| (*start).into()).collect();
     Grant { reserved_keys, ..grant(&[Permission::ReservedKeysSet], condition) }

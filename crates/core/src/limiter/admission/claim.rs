@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!  claim ──► nothing blocks it: counted
-//!    ▲   └─► blocked by a bucket ──► the queue watches the bucket (see `watch`), and claims again when it has room
-//!    │                           └─► or the claim waits in line, like an increment: wait_to_claim
+//!    ▲   └─► blocked by a bucket ──► the queue watches the bucket (see `watch`), and claims again when it has capacity
+//!    │                           └─► or the claim joins the wait queue, like an increment: wait_to_claim
 //!    └────────────────────────────── take_ready_claims ◄── nothing blocks it any more
 //! ```
-//! A watch is enough for most channels. A claim that needs room under several limits may never find all of them with
-//! room at the same moment. So it can wait in line, and room is kept for it.
+//! A watch is enough for most channels. A claim that needs capacity under several limits may never find all of them with
+//! capacity at the same moment. So it can wait in the wait queue, and capacity is kept for it.
 
 use willow_model::KeyValues;
 
@@ -26,12 +26,12 @@ use crate::{
     types::limit::Blocking,
 };
 
-/// What an item needs of the limits before it can begin.
+/// What an item needs of the limits before it can start.
 pub(crate) struct Claim {
     /// The key values of its channel, and `_willow_queue_name`.
     pub(crate) counter: KeyValues,
     pub(crate) weight: u64,
-    /// The place of its channel in line, if it has one.
+    /// The position of its channel in the wait queue, if it has one.
     pub(crate) waiter: Option<WaiterId>,
 }
 
@@ -39,8 +39,8 @@ impl Limiter {
     /// Counts an item of this weight as in flight, or returns the bucket that blocks it. It never waits.
     ///
     /// The key values are those of the channel and `_willow_queue_name`. The weight becomes a part of
-    /// `CounterView::held`. A claim that waited in line passes its `waiter`. It goes before all younger ones. If it is
-    /// blocked all the same, it stays in line.
+    /// `CounterView::held`. A claim that waited in the wait queue passes its `waiter`. It goes before all younger ones. If it is
+    /// blocked all the same, it stays in the wait queue.
     pub(crate) fn claim(
         &mut self,
         key_values: &KeyValues,
@@ -71,12 +71,12 @@ impl Limiter {
         if let Some((_, slot)) = waiter {
             self.remove_waiter(slot);
         }
-        // The counter may have left some buckets, and the waiter its lines: others may have room now.
+        // The counter may have left some buckets, and the waiter its wait queues: others may have capacity now.
         self.serve_due(Vec::new(), cx);
         Ok(())
     }
 
-    /// Takes back the claim of an item that is no longer in flight, then serves those who wait for the room.
+    /// Takes back the claim of an item that is no longer in flight, then serves those who wait for the capacity.
     pub(crate) fn release_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) {
         let Some(slot) = self.counters.rows.slot(&Counter::id_of(key_values)) else {
             debug_assert!(weight == 0, "what is released was claimed before");
@@ -90,7 +90,7 @@ impl Limiter {
         self.serve_due(with_room, cx);
     }
 
-    /// All limits that block a claim of this weight, to explain it. If it waits in line, only those before it go first.
+    /// All limits that block a claim of this weight, to explain it. If it waits in the wait queue, only those before it go first.
     pub(crate) fn explain_claim(
         &self,
         key_values: &KeyValues,
@@ -108,7 +108,7 @@ impl Limiter {
         blocking.map(describe).collect()
     }
 
-    /// Puts a claim into the lines of all its limits. No call waits for it, and it has no deadline. It may be ready at
+    /// Puts a claim into the wait queues of all its limits. No call waits for it, and it has no deadline. It may be ready at
     /// once: see [`Limiter::take_ready_claims`].
     pub(crate) fn wait_to_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> WaiterId {
         let id = cx.new_waiter_without_caller();
@@ -131,7 +131,7 @@ impl Limiter {
     /// Waiting claims that nothing blocks any more, since the last call, in order.
     ///
     /// The queue must answer each of them before the command ends, with [`Limiter::claim`] or
-    /// [`Limiter::cancel_claim`]. Until then, nobody younger gets the room.
+    /// [`Limiter::cancel_claim`]. Until then, no younger request gets the capacity.
     pub(crate) fn take_ready_claims(&mut self) -> Vec<WaiterId> {
         std::mem::take(&mut self.ready_claims)
     }
@@ -142,7 +142,7 @@ impl Limiter {
         if !self.unanswered_claims.insert(id) {
             return;
         }
-        // Until the queue answers, nobody younger takes the room in any of its lines.
+        // Until the queue answers, no younger request takes the capacity in any of its wait queues.
         for limit in lines.into_iter().flat_map(|lines| lines.also_needs) {
             let bucket = self.bucket_of_limit(limit, &key_values);
             let line = self.line(bucket);
@@ -152,7 +152,7 @@ impl Limiter {
         self.ready_claims.push(id);
     }
 
-    /// Takes a waiting claim out of its lines, so that they do not block the claim itself.
+    /// Takes a waiting claim out of its wait queues, so that they do not block the claim itself.
     fn leave_lines_to_claim(&mut self, waiter: WaiterId) -> Option<Slot<Waiter>> {
         let slot = self.waiters.slot(&waiter)?;
         self.unanswered_claims.remove(&waiter);
@@ -160,7 +160,7 @@ impl Limiter {
         Some(slot)
     }
 
-    /// Puts a claim that was blocked after all back into its lines, at its old place.
+    /// Puts a claim that was blocked after all back into its wait queues, at its old position.
     fn rejoin_lines(&mut self, slot: Slot<Waiter>, key_values: &KeyValues, weight: u64, cx: &mut Context) {
         if let Some(waiter) = self.waiters.get_mut(slot) {
             (waiter.key_values, waiter.amount) = (key_values.clone(), weight);

@@ -19,12 +19,12 @@ use crate::{
     types::limit::{Blocking, Limit, Retry},
 };
 
-/// Counters of one bucket that are looked at to find out when leases give it room.
+/// Counters of one bucket that are looked at to find out when leases give it capacity.
 const RETRY_COUNTERS: usize = 64;
 /// Holds of one bucket that are looked at for the same.
 const RETRY_HOLDS: usize = 256;
 
-/// Waiters of one bucket that are looked at to find out when its window has room.
+/// Waiters of one bucket that are looked at to find out when its window has capacity.
 const RETRY_WAITERS: usize = 16;
 
 /// How much detail one answer may still give about its limits, all together.
@@ -34,7 +34,7 @@ pub(in crate::limiter) struct DetailBudget {
     bytes: usize,
     /// Rows to look at for `retry_after_ms`. After that, it is left out.
     rows: usize,
-    /// How many rows it began with.
+    /// How many rows it started with.
     all_rows: usize,
 }
 
@@ -146,14 +146,14 @@ impl Limiter {
         Some(starts.map_or(0, |(starts, window)| starts.falls_to_ms(rest, window, now_ms) - now_ms))
     }
 
-    /// The amount of those who wait in line here. Of a long line, only the beginning counts.
+    /// The amount of the requests in the wait queue here. Of a long wait queue, only the head counts.
     fn amount_ahead(&self, applied: AppliedLimit) -> u64 {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let first = line.into_iter().flat_map(|line| line.blocked_here.values()).take(RETRY_WAITERS);
         first.fold(0, |sum, waiter| sum.saturating_add(self.waiter(*waiter).amount))
     }
 
-    /// When ending leases will have made enough room. Unknown if they may not suffice, or if there are too many to look at.
+    /// When ending leases will have made enough capacity. Unknown if they may not suffice, or if there are too many to look at.
     fn ms_until_leases_end(
         &self,
         applied: AppliedLimit,
@@ -252,7 +252,7 @@ mod tests {
 
     use super::*;
 
-    /// Nodes of version 0.2.0 read and write an `Option<u64>` in this place.
+    /// Nodes of version 0.2.0 read and write an `Option<u64>` here.
     #[test]
     fn a_denial_without_a_window_has_the_bytes_of_version_0_2_0() {
         for (retry, of_old) in [(Retry::Unknown, None), (Retry::AfterLeases(70_000), Some(70_000_u64))] {

@@ -1,4 +1,4 @@
-//! Who may overtake whom in a line, and the room that is kept for those who were overtaken too often.
+//! Who may overtake whom in a wait queue, and the capacity that is kept for those who were overtaken too often.
 //!
 //! The rules are explained in [`super::wait`].
 
@@ -20,11 +20,11 @@ use crate::{
 /// The age of a request that comes now: younger than all who wait.
 pub(in crate::limiter) const NEWCOMER: WaiterId = WaiterId(u64::MAX);
 
-/// Up to this number of waiters, the room that is kept for them is added up. If there are more, nobody younger gets
+/// Up to this number of waiters, the capacity that is kept for them is added up. If there are more, no younger request gets
 /// anything.
 const RESERVED_FOR_MAX: usize = 64;
 
-/// Room in a bucket that is kept for older waiters.
+/// Capacity in a bucket that is kept for older waiters.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::limiter) struct Reserved {
     pub(in crate::limiter) room: u128,
@@ -33,8 +33,8 @@ pub(in crate::limiter) struct Reserved {
 }
 
 impl Limiter {
-    /// Whether a bucket of which so much is used has room for `amount`, beside the room that is kept for those who are older
-    /// than `age`. Who is first in its line is another question.
+    /// Whether a bucket of which so much is used has capacity for `amount`, beside the capacity that is kept for those who are
+    /// older than `age`. Which waiter is first in its wait queue is another question.
     pub(in crate::limiter) fn has_capacity_for(
         &self,
         used: u128,
@@ -71,7 +71,7 @@ impl Limiter {
         }
     }
 
-    /// The room that is kept for waiters who are older than `age`, are blocked elsewhere, and have been overtaken
+    /// The capacity that is kept for waiters who are older than `age`, are blocked elsewhere, and have been overtaken
     /// [`limits::OVERTAKING_MAX`] times.
     pub(in crate::limiter) fn reserved(&self, line: &Line, age: WaiterId) -> Reserved {
         let overtook = line.row.and_then(|row| self.lines.get(row)).map_or(&[][..], |row| &row.overtook);
@@ -79,7 +79,7 @@ impl Limiter {
         if overtook.len() < limits::OVERTAKING_MAX {
             return reserved;
         }
-        // Whoever is older than the first of them was overtaken by all of them.
+        // A waiter that is older than the first of them was overtaken by all of them.
         for (_, amount) in line.blocked_elsewhere.range(..age.min(overtook[0])) {
             if reserved.waiters == RESERVED_FOR_MAX {
                 reserved.room = u64::MAX.into();
@@ -91,7 +91,7 @@ impl Limiter {
         reserved
     }
 
-    /// Notes that a request of this age gets room, and so overtakes older waiters that are blocked elsewhere.
+    /// Notes that a request of this age gets capacity, and so overtakes older waiters that are blocked elsewhere.
     pub(in crate::limiter) fn note_overtaking(&mut self, target: &Target, age: WaiterId, cx: &Context) {
         for bucket in target.limits.iter().filter_map(|applied| applied.bucket) {
             let Some(line) = &self.buckets.get(bucket).line else { continue };
@@ -101,7 +101,7 @@ impl Limiter {
             let Some(row) = self.lines.get_mut(row) else { continue };
             let is_full = row.overtook.len() >= limits::OVERTAKING_MAX;
             if is_full && youngest_overtaken < row.overtook[0] {
-                // Room is kept for all of them already.
+                // Capacity is kept for all of them already.
                 continue;
             }
             // A newcomer is younger than all who wait now, and older than all who will.
@@ -114,7 +114,7 @@ impl Limiter {
         }
     }
 
-    /// The row of a bucket's line, created if it has none.
+    /// The row of a bucket's wait queue, created if it has none.
     pub(in crate::limiter) fn line_row(&mut self, bucket: Slot<Bucket>) -> Slot<LineRow> {
         if let Some(row) = self.line(bucket).row {
             return row;
@@ -128,7 +128,7 @@ impl Limiter {
         row
     }
 
-    /// Drops what nobody needs any more: the row of the bucket's line, the line, and the bucket.
+    /// Drops what is no longer needed: the row of the bucket's wait queue, the wait queue, and the bucket.
     pub(in crate::limiter) fn drop_if_unused(&mut self, bucket: Slot<Bucket>) {
         let is_in_use = self.buckets.get(bucket).used > 0;
         if let Some(line) = &self.buckets.get(bucket).line

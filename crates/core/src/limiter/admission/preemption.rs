@@ -1,16 +1,17 @@
-//! Borrowed room comes back when those need it to whom a share guarantees it.
+//! Borrowed capacity comes back when it is needed by requests to which a share guarantees it.
 //!
 //! ```text
 //!  search waits for 2 that are guaranteed to it, but others use them
 //!     │ heartbeat of work that has borrowed 2 ──► asked to give them back; the lease goes on for 30 s at most
 //!     │ heartbeat of other borrowed work      ──► enough is on its way, so the lease is renewed as usual
 //!     ▼
-//!  the work has saved what it needs and ends, or its lease ends ──► search gets the room
+//!  the work has saved what it needs and ends, or its lease ends ──► search gets the capacity
 //! ```
-//! How much was asked of whom is stored with the line until it has been given back, even if nobody waits there in the meantime.
+//! How much was asked of whom is stored with the wait queue until it has been given back, even if no request waits there in the
+//! meantime.
 //!
-//! A claim of the queue waits for one item. Behind it, there may be more in the same channel, which need room at the same time. Only
-//! the queue knows them ([`NextItem`]). So a hold is asked for the first one only.
+//! A claim of the queue waits for one item. Behind it, there may be more in the same channel, which need capacity at the same
+//! time. Only the queue knows them ([`NextItem`]). So a hold is asked for the first one only.
 
 use willow_model::{
     KeyValues,
@@ -45,7 +46,7 @@ type Asked = (Option<LimitRef>, u64);
 impl LineRow {
     /// What was asked back and is still in use.
     fn asked(&self, now_ms: u64) -> &[Asked] {
-        // If its limits have changed since it was asked, nobody tells this line that it was given back.
+        // If its limits have changed since it was asked, this wait queue is not told that it was given back.
         if now_ms <= self.asked_until_ms { &self.asked } else { &[] }
     }
 
@@ -102,7 +103,7 @@ impl Limiter {
         work: &mut Work,
     ) -> bool {
         let (Some(slot), terms) = (applied.bucket, self.rule_set.terms(applied.limit)) else { return false };
-        // What has begun within a window cannot be given back.
+        // What has started within a window cannot be given back.
         if !applied.is_in_force || !terms.denies() || terms.limit.per_ms().is_some() {
             return false;
         }
@@ -148,7 +149,7 @@ impl Limiter {
         if needed > coming {
             return true;
         }
-        // Everybody who waits comes before the further items of one of them.
+        // All waiters come before the further items of one of them.
         let mut next_item = items();
         for waiter in fitting.iter().flat_map(|(_, waiters)| waiters) {
             next_item(*waiter, work);

@@ -4,18 +4,18 @@
 //!  rule {service=llm}, at most 10           share {service=llm, team=search}, 4 guaranteed
 //!  ├──────── 9 used ────────┤ 1 free        ├── 1 used ──┤ 3 are idle: others may have them
 //!
-//!  search wants 1 ──► within its guarantee ──► goes before all others in line
-//!  search has 4, and wants 1 more ──► stands in line like everybody
+//!  search wants 1 ──► within its guarantee ──► goes before all others in the wait queue
+//!  search has 4, and wants 1 more ──► waits like any other request
 //! ```
 //! A share is stored as an override that replaces nothing: its counters count under their rule, and in a bucket of the share, too. All
 //! shares of a rule have the same keys besides those of the rule, with concrete values. So a counter has one share at most.
 //!
-//! **Who goes first.** A request is *entitled* if its share stays within its guarantee. Of each share, only the first in line can
-//! be, so that small requests do not overtake large ones of the same team. Those who are entitled go first, by age. Then come all
-//! others, by age. What is used can change this at any time, so it is decided when a line is served.
+//! **Who goes first.** A request is *entitled* if its share stays within its guarantee. Of each share, only the first in the wait
+//! queue can be, so that small requests do not overtake large ones of the same team. Those who are entitled go first, by age.
+//! Then come all others, by age. What is used can change this at any time, so it is decided when a wait queue is served.
 //!
-//! **Lines.** A waiter that its rule blocks also stands in the line of its share's bucket. This line is never served. It only
-//! says who is the first of this share.
+//! **Wait queues.** A waiter that its rule blocks also stands in the wait queue of its share's bucket. This wait queue is never
+//! served. It only says who is the first of this share.
 
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
@@ -38,7 +38,7 @@ use crate::{
 /// Waiters of a share that are looked at to find one that fits its guarantee.
 const LOOKED_AT: usize = 16;
 
-/// The first in the line of a share.
+/// The first in the wait queue of a share.
 type First = (WaiterId, Slot<Waiter>);
 
 /// A share, in one bucket of its rule.
@@ -141,7 +141,7 @@ impl Limiter {
         target.limits.iter().find(is_share).copied()
     }
 
-    /// Whether somebody in the line of this limit goes before a request of this age.
+    /// Whether a waiter in the wait queue of this limit goes before a request of this age.
     pub(in crate::limiter) fn is_behind(
         &self,
         target: &Target,
@@ -168,7 +168,7 @@ impl Limiter {
         amount <= share.rest() && self.first_of(&share).is_none_or(|(first, _)| first >= age)
     }
 
-    /// The oldest in the line of a bucket who is entitled.
+    /// The oldest in the wait queue of a bucket who is entitled.
     pub(in crate::limiter) fn first_entitled(&self, bucket: &Bucket, now_ms: u64) -> Option<First> {
         let entitled =
             |share: ShareInUse<'_>| self.first_of(&share).filter(|(_, slot)| self.waiter(*slot).amount <= share.rest());
@@ -177,7 +177,7 @@ impl Limiter {
             .min()
     }
 
-    /// The first in the line of a share that its guarantee could ever serve.
+    /// The first in the wait queue of a share that its guarantee could ever serve.
     fn first_of(&self, share: &ShareInUse<'_>) -> Option<First> {
         let first = share.line.into_iter().flat_map(|line| &line.blocked_here).take(LOOKED_AT);
         first.map(|(id, slot)| (*id, *slot)).find(|(_, slot)| self.waiter(*slot).amount <= share.guarantee)
@@ -240,8 +240,8 @@ impl Limiter {
         }
     }
 
-    /// The bucket that the queue watches if this limit blocks a claim. Each share has its own, because there may be room for one
-    /// share and not for others.
+    /// The bucket that the queue watches if this limit blocks a claim. Each share has its own, because there may be capacity for
+    /// one share and not for others.
     pub(in crate::limiter) fn watched_id(
         &mut self,
         blocked_by: AppliedLimit,
@@ -254,7 +254,7 @@ impl Limiter {
         self.bucket_id(bucket)
     }
 
-    /// Notes that the shares of this bucket may have room.
+    /// Notes that the shares of this bucket may have capacity.
     pub(in crate::limiter) fn notify_shares(&mut self, bucket: Slot<Bucket>) {
         if self.rule_set.has_any_shares() {
             let shares: Vec<_> = self.share_buckets(self.buckets.get(bucket)).collect();
@@ -262,7 +262,7 @@ impl Limiter {
         }
     }
 
-    /// A waiter whose share is used up now is no longer entitled. Then the line may go on with somebody else.
+    /// A waiter whose share is used up now is no longer entitled. Then the wait queue may go on with another waiter.
     pub(in crate::limiter) fn serve_again_if_share_is_used(&mut self, counter: Slot<Counter>) {
         if !self.rule_set.has_any_shares() {
             return;
@@ -278,7 +278,7 @@ impl Limiter {
         }
     }
 
-    /// The first in a line costs more to find if its limit has shares.
+    /// The first in a wait queue costs more to find if its limit has shares.
     pub(in crate::limiter) fn spend_on_shares(&self, bucket: Slot<Bucket>, cx: &mut Context) {
         if let LimitRef::Rule(rule) = self.buckets.get(bucket).limit
             && self.rule_set.has_shares(rule)
@@ -309,8 +309,8 @@ impl Limiter {
         self.rule_set.has_any_shares()
     }
 
-    /// Who goes before a claim of this weight, because a limit has not more room than it has guaranteed to them: the key values of
-    /// their work, under every such limit.
+    /// Who goes before a claim of this weight, because a limit has not more capacity than it has guaranteed to them: the key
+    /// values of their work, under every such limit.
     pub(crate) fn owners_before(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Vec<KeyValues> {
         let now_ms = cx.now_ms;
         let target = self.target(key_values, now_ms);
@@ -332,7 +332,7 @@ impl Limiter {
         owners
     }
 
-    /// Whether a share would allow this to a request that comes now, if the limits had room.
+    /// Whether a share would allow this to a request that comes now, if the limits had capacity.
     pub(crate) fn is_guaranteed(&self, key_values: &KeyValues, weight: u64, now_ms: u64) -> bool {
         let target = self.target(key_values, now_ms);
         let mut rests = target.limits.iter().filter_map(|applied| self.rest_of_share(&target, applied.limit));

@@ -1,30 +1,30 @@
-//! Waiting for room: who waits in which line, and who may go first.
+//! Waiting for capacity: who waits in which wait queue, and who may go first.
 //!
-//! A request may need room in several buckets. It stands in the line of each. One bucket blocks it: the first that has
-//! no room for it. Nobody younger gets room there, not even for a smaller amount. In its other lines, 100 younger
-//! requests may overtake it. After that, the room that it needs is kept free.
+//! A request may need capacity in several buckets. It stands in the wait queue of each. One bucket blocks it: the first that has
+//! no capacity for it. No younger request gets capacity there, not even for a smaller amount. In its other wait queues, 100 younger
+//! requests may overtake it. After that, the capacity that it needs is kept free.
 //!
 //! ```text
-//!  W needs room in a and b     a: full                       b: has room
+//!  W needs both a and b        a: full                       b: has capacity
 //!  W ────────────────────────► blocked_here: W               blocked_elsewhere: W
-//!                              nobody younger gets room      100 younger ones overtake W, then room for W is kept
+//!                              no younger one is admitted    100 younger ones overtake W, then capacity for W is kept
 //!
-//!  a gains room ──► its line is served from the head:
+//!  a gains capacity ──► its wait queue is served from the head:
 //!      nothing blocks the waiter ──► it is granted; next
 //!      b blocks it               ──► now it is blocked in b, and may be overtaken in a; next
-//!      a still has no room       ──► stop
+//!      a still has no capacity   ──► stop
 //! ```
-//! **Everybody is served in the end.** A waiter holds nothing. Take the oldest one. Nobody overtakes it where it is
-//! blocked, and at most 100 do in each other line. After that, what is given back stays free until there is room for
-//! it. So at some time there is room for it in every line, and another waiter is the oldest.
+//! **Every waiter is eventually served.** A waiter holds nothing. Take the oldest one. No request overtakes it where it is
+//! blocked, and at most 100 do in each other wait queue. After that, what is given back stays free until there is capacity for
+//! it. So at some time there is capacity for it in every wait queue, and another waiter is the oldest.
 //!
-//! A waiter that wants more than a limit allows at all would block the line for ever. So it stands aside
+//! A waiter that wants more than a limit allows at all would block the wait queue for ever. So it stands aside
 //! ([`Line::can_never_fit`](crate::limiter::state::bucket::Line)), and is tried again when the limit changes.
 //!
-//! If a limit has shares, those whose share is within its guarantee go first ([`super::shares`]). Then everybody is served in the end
-//! who fits beside all guarantees. Who wants more may have to wait as long as others use what is guaranteed to them.
+//! If a limit has shares, those whose share is within its guarantee go first ([`super::shares`]). Then every waiter is served in
+//! the end who fits beside all guarantees. Who wants more may have to wait as long as others use what is guaranteed to them.
 //!
-//! Claims of the queue wait in the same lines ([`super::claim`]).
+//! Claims of the queue wait in the same wait queues ([`super::claim`]).
 
 use super::{PendingIncrement, denial::DetailBudget};
 use crate::{
@@ -45,7 +45,7 @@ use crate::{
 
 /// What it costs to try to serve a waiter, in rows, beside [`COST_OF_LIMIT`] for each of its limits.
 const COST_OF_TRY: usize = 8;
-/// What a limit costs, in rows: its bucket is looked up, and its line changes.
+/// What a limit costs, in rows: its bucket is looked up, and its wait queue changes.
 const COST_OF_LIMIT: usize = 4;
 
 impl Limiter {
@@ -63,7 +63,7 @@ impl Limiter {
         Ok(Outcome::Waiting(id))
     }
 
-    /// The line of a bucket, created if it has none.
+    /// The wait queue of a bucket, created if it has none.
     pub(in crate::limiter) fn line(&mut self, bucket: Slot<Bucket>) -> &mut Line {
         let of = self.buckets.get(bucket);
         let rule = of.line.as_ref().map_or_else(|| self.rule_set.rule_of(of.limit), |line| line.rule);
@@ -74,7 +74,7 @@ impl Limiter {
         self.waiters.get(slot).expect("a waiter in a line is stored")
     }
 
-    /// Puts a waiter that is in no line into those of all its limits, at the place of its age. If nothing blocks it, it
+    /// Puts a waiter that is in no wait queue into those of all its limits, at the position of its age. If nothing blocks it, it
     /// is served at once. The caller then calls [`Limiter::serve_due`].
     pub(in crate::limiter) fn join_lines(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
         let Waiter { id, amount, key_values, .. } = self.waiter(slot);
@@ -84,7 +84,7 @@ impl Limiter {
         match self.where_to_wait(&target, amount, id) {
             Some(blocked_by) => self.enter_lines(slot, &target, blocked_by, cx),
             None if self.waiter(slot).kind == WaiterKind::Claim => {
-                // It stays in line until the queue has answered.
+                // It stays in the wait queue until the queue has answered.
                 if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force) {
                     self.enter_lines(slot, &target, *first, cx);
                 }
@@ -116,7 +116,7 @@ impl Limiter {
             self.line(bucket).blocked_here.insert(id, slot);
             self.await_capacity(bucket, cx);
             for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
-                // Nobody waits for a limit that denies nothing.
+                // No request waits for a limit that denies nothing.
                 if applied.is_in_force && self.rule_set.terms(applied.limit).denies() {
                     let bucket = self.bucket_or_create(*applied, target);
                     self.line(bucket).blocked_elsewhere.insert(id, amount);
@@ -152,7 +152,7 @@ impl Limiter {
         self.buckets.find_or_create(limit, &values)
     }
 
-    /// Takes a waiter out of all its lines. This may make room for others: the caller serves them.
+    /// Takes a waiter out of all its wait queues. This may make capacity available for others: the caller serves them.
     pub(in crate::limiter) fn leave_lines(&mut self, slot: Slot<Waiter>) {
         let Some(waiter) = self.waiters.get_mut(slot) else { return };
         let Some(lines) = waiter.lines.take() else { return };
@@ -175,7 +175,7 @@ impl Limiter {
         }
     }
 
-    /// Puts a waiter whose caller is back into its lines. Does nothing if it is not a waiter of the Limiter.
+    /// Puts a waiter whose caller is back into its wait queues. Does nothing if it is not a waiter of the Limiter.
     pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, cx: &mut Context) {
         if let Some(slot) = self.waiters.slot(&waiter) {
             // If it was gone only for a moment, it still stands there.
@@ -185,7 +185,7 @@ impl Limiter {
         }
     }
 
-    /// Notes that the bucket may have room for a waiter in its line.
+    /// Notes that the bucket may have capacity for a waiter in its wait queue.
     pub(in crate::limiter) fn mark_due(&mut self, bucket: Slot<Bucket>) {
         if !self.buckets.has_line(bucket) {
             self.drop_if_unused(bucket);
@@ -194,7 +194,7 @@ impl Limiter {
         }
     }
 
-    /// Serves the lines of these buckets and of all that are due, in order. Then it notifies those who watch them.
+    /// Serves the wait queues of these buckets and of all that are due, in order. Then it notifies those who watch them.
     pub(in crate::limiter) fn serve_due(&mut self, with_room: Vec<Slot<Bucket>>, cx: &mut Context) {
         with_room.into_iter().for_each(|bucket| self.mark_due(bucket));
         while let Some(bucket) = self.due_buckets.pop_front() {
@@ -234,7 +234,7 @@ impl Limiter {
         }
     }
 
-    /// The first in line, if the bucket has room for it or can never have.
+    /// The first in the wait queue, if the bucket has capacity for it or can never have.
     fn next_in_line(&self, bucket: Slot<Bucket>, now_ms: u64) -> Option<(WaiterId, Slot<Waiter>)> {
         let bucket = self.buckets.get(bucket);
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
@@ -246,7 +246,7 @@ impl Limiter {
         (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
     }
 
-    /// Leaves a line to a job, because the entry has no time left.
+    /// Leaves a wait queue to a job, because the entry has no time left.
     pub(in crate::limiter) fn serve_later(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         let row = self.line_row(bucket);
         if let Some(line) = self.lines.get_mut(row) {
@@ -255,7 +255,7 @@ impl Limiter {
         cx.jobs.add(Job::LimitLine(row.tag()));
     }
 
-    /// Continues with a line that an earlier entry had no time for.
+    /// Continues with a wait queue that an earlier entry had no time for.
     pub(crate) fn continue_line(&mut self, row: Slot<LineRow>, cx: &mut Context) {
         cx.jobs.remove(Job::LimitLine(row.tag()));
         let Some(line) = self.lines.get_mut(row) else { return };
@@ -265,7 +265,7 @@ impl Limiter {
         self.serve_due(vec![bucket], cx);
     }
 
-    /// Does a waiting increment, which is in no line any more and which nothing blocks.
+    /// Does a waiting increment, which is in no wait queue any more and which nothing blocks.
     fn grant(&mut self, slot: Slot<Waiter>, target: &Target, cx: &mut Context) {
         let Waiter { id, amount, kind, .. } = self.waiter(slot);
         let WaiterKind::Increment { hold_ttl_ms, entropy, owner, .. } = kind.clone() else { return };
@@ -277,7 +277,7 @@ impl Limiter {
         self.end_wait(slot, reply, cx);
     }
 
-    /// Removes a waiting increment, which is in no line any more, with its final answer.
+    /// Removes a waiting increment, which is in no wait queue any more, with its final answer.
     fn end_wait(&mut self, slot: Slot<Waiter>, reply: Reply, cx: &mut Context) {
         let Some(waiter) = self.remove_waiter(slot) else { return };
         if let WaiterKind::Increment { deadline_ms, .. } = waiter.kind {
@@ -314,7 +314,7 @@ impl Limiter {
             && let Some(lines) = waiter.lines
             && let Some(applied) = target.limits.iter().find(|applied| applied.limit == lines.blocked_by)
         {
-            // Nothing blocks a new increment now: only this waiter was in the line, or its limit changed. Name that
+            // Nothing blocks a new increment now: only this waiter was in the wait queue, or its limit changed. Name that
             // limit.
             let mut budget = DetailBudget::default();
             let amount = waiter.amount;
@@ -354,7 +354,7 @@ impl Limiter {
 
     fn undo_increment(&mut self, counter: willow_model::Id, amount: u64, cx: &mut Context) {
         let Some(slot) = self.counters.rows.slot(&counter) else { return };
-        // Less may be left if somebody has set the counter or decremented it since.
+        // Less may be left if a request has set the counter or decremented it since.
         let amount = amount.min(self.counters.row(slot).free);
         if amount > 0 {
             let with_room = self.subtract(slot, Amounts::free(amount), cx);
@@ -362,7 +362,7 @@ impl Limiter {
         }
     }
 
-    /// Rebuilds the lines after a restore. The rules are there already.
+    /// Rebuilds the wait queues after a restore. The rules are there already.
     pub(in crate::limiter) fn rebuild_lines(&mut self, cx: &mut Context) {
         let rows: Vec<_> = self.lines.iter().map(|(row, _)| row).collect();
         for row in rows {

@@ -5,8 +5,8 @@
 //!      counter {_willow_queue_name=mail, team=a}                             1    rule {team=*}
 //!      counter {_willow_queue_name=mail, _willow_queue_waiting=true, team=a} 3    rule {_willow_queue_waiting=true, team=*}
 //! ```
-//! So overrides, steps, moves and `explain` are those of all rules. Only an enqueue asks for room. Items that come back, because
-//! they have failed for example, are counted without asking. So a bucket can have more than its limit.
+//! So overrides, steps, moves and `explain` are those of all rules. Only an enqueue asks for capacity. Items that come back,
+//! because they have failed for example, are counted without asking. So a bucket can have more than its limit.
 //!
 //! **Invariant.** Such a counter exists as long as it is counted in a bucket. Without these rules, there are none, and they cost
 //! nothing. So for a new rule, the queue first goes through all channels ([`ItemScan`]).
@@ -96,7 +96,7 @@ impl Limiter {
         Err(denied_by)
     }
 
-    /// For a rule on items that wait: nobody has counted them yet.
+    /// For a rule on items that wait: they have not been counted yet.
     pub(in crate::limiter) fn start_item_scan(&mut self, rule: Slot<Rule>) {
         if is_for_waiting(&self.rule_set.rule(rule).key_values) {
             self.item_scans.insert(ItemScan { rule, next: Slot::MIN });

@@ -1,14 +1,14 @@
-//! Watches: the queue is told when a bucket has room for items of some weight.
+//! Watches: the queue is told when a bucket has capacity for items of some weight.
 //!
 //! ```text
 //!  queue: claim ──► blocked by bucket b ──► watch(b, weight)
 //!                                                 │
-//!  b may have room now ──► notify_watchers(b) ──► take_buckets_with_capacity ──► (b, weight): the queue claims again
+//!  b may have capacity ──► notify_watchers(b) ──► take_buckets_with_capacity ──► (b, weight): the queue claims again
 //!  b's limit is gone ───────────────────────────────────▲
 //! ```
-//! If a notification were lost, a channel would stand still for ever. So whatever may give a bucket room notifies its
-//! watchers, and only [`Limiter::take_buckets_with_capacity`] compares the room with their weights. Increments that wait
-//! are served first. The queue gets the room that is left.
+//! If a notification were lost, a channel would stand still for ever. So whatever may give a bucket capacity notifies its
+//! watchers, and only [`Limiter::take_buckets_with_capacity`] compares the capacity with their weights. Increments that wait
+//! are served first. The queue gets the capacity that is left.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ const COST_OF_WATCH: usize = 16;
 /// Something that the queue has to hear of.
 #[derive(Debug)]
 pub(in crate::limiter) enum WatchEvent {
-    /// The bucket may have room for some of the weights that it is watched for.
+    /// The bucket may have capacity for some of the weights that it is watched for.
     MayHaveCapacity(BucketId),
     /// The bucket is gone, and the queue watched it for this weight.
     Gone(BucketId, u64),
@@ -46,7 +46,7 @@ pub(in crate::limiter) struct KnownBucket {
 }
 
 impl Limiter {
-    /// Tells the queue when this bucket has room for `weight`, or when it is gone.
+    /// Tells the queue when this bucket has capacity for `weight`, or when it is gone.
     ///
     /// A bucket may be watched for several weights at once.
     pub(crate) fn watch(&mut self, bucket: BucketId, weight: u64) {
@@ -61,7 +61,7 @@ impl Limiter {
             let row = self.watched.insert(WatchedBucket { id: bucket, bucket: bucket_key });
             self.watch_jobs.push(row);
         }
-        // The time is not known here. If the limit has a window, its room is compared with the weight later.
+        // The time is not known here. If the limit has a window, its capacity is compared with the weight later.
         if self.has_capacity(bucket, weight, u64::MAX) {
             self.notify_watchers_of(bucket);
         }
@@ -76,19 +76,19 @@ impl Limiter {
         }
     }
 
-    /// Whether this bucket has room for a claim of this weight; true for a bucket that is gone.
+    /// Whether this bucket has capacity for a claim of this weight; true for a bucket that is gone.
     pub(in crate::limiter) fn has_capacity(&self, bucket: BucketId, weight: u64, now_ms: u64) -> bool {
         let bucket = self.known_buckets.get(&bucket).and_then(|known| known.bucket);
         bucket.is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
     }
 
-    /// Whether the queue waits for room in this bucket.
+    /// Whether the queue waits for capacity in this bucket.
     pub(in crate::limiter) fn is_watched(&self, bucket: Slot<Bucket>) -> bool {
         let id = self.buckets.get(bucket).line.as_ref().and_then(|line| line.bucket_id);
         id.and_then(|id| self.known_buckets.get(&id)).is_some_and(|known| !known.weights.is_empty())
     }
 
-    /// The watches whose bucket has got room for their weight since the last call, each as bucket and weight.
+    /// The watches whose bucket has got capacity for their weight since the last call, each as bucket and weight.
     ///
     /// They come in the order of events; for one bucket, large weights come first, so that small ones do not starve
     /// them. A watch stays until [`Limiter::unwatch`]. If the bucket is gone, claim again, whatever
@@ -115,7 +115,7 @@ impl Limiter {
         with_room
     }
 
-    /// The weights that a bucket is watched for and has room for, the largest first.
+    /// The weights that a bucket is watched for and has capacity for, the largest first.
     fn weights_with_capacity(&mut self, id: BucketId, cx: &mut Context) -> Vec<u64> {
         let Some(known) = self.known_buckets.get_mut(&id) else { return Vec::new() };
         known.is_notified = false;
@@ -124,7 +124,7 @@ impl Limiter {
         let mut with_room = Vec::new();
         for weight in self.known_buckets[&id].weights.range(..=room).rev() {
             if cx.work.is_spent() {
-                // A bucket that is gone has a job as long as somebody watches it.
+                // A bucket that is gone has a job as long as it is watched.
                 bucket.into_iter().for_each(|bucket| self.serve_later(bucket, cx));
                 break;
             }
@@ -134,7 +134,7 @@ impl Limiter {
         with_room
     }
 
-    /// Notes that a bucket may have room now.
+    /// Notes that a bucket may have capacity now.
     pub(in crate::limiter) fn notify_watchers(&mut self, bucket: Slot<Bucket>) {
         let id = self.buckets.get(bucket).line.as_ref().and_then(|line| line.bucket_id);
         id.into_iter().for_each(|id| self.notify_watchers_of(id));
@@ -221,7 +221,7 @@ impl Limiter {
         }
     }
 
-    /// Call this after a restore, when the queue has all its watches again. Jobs report the buckets that have room.
+    /// Call this after a restore, when the queue has all its watches again. Jobs report the buckets that have capacity.
     pub(crate) fn finish_rebuild(&mut self) {
         self.watch_events.clear();
         self.watch_jobs.clear();

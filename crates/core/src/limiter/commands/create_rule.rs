@@ -25,7 +25,7 @@ use crate::{
 pub use willow_model::words::RuleMode;
 
 /// Adds a rule. Names are unique. Two rules can have the same key values if they count in another way: one what is in use, and the
-/// other what begins in an hour, for example. See [`CreateRule::beside`].
+/// other what starts in an hour, for example. See [`CreateRule::beside`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateRule {
     /// The name. It must be unique among rules.

@@ -1,4 +1,4 @@
-//! Sets the part of a counter that belongs to no hold, without checking any limit. For repairs, and to give somebody a quota back.
+//! Sets the part of a counter that belongs to no hold, without checking any limit. For repairs, and to give a client a quota back.
 
 use std::cmp::Ordering;
 
@@ -19,7 +19,7 @@ pub struct SetCounter {
     pub key_values: KeyValues,
     /// The new amount. With 0, only the amount of its holds remains.
     pub amount: u64,
-    /// The counter stays as it is. Instead, exactly this amount has then begun in each window that counts only this counter.
+    /// The counter stays as it is. Instead, exactly this amount has then started in each window that counts only this counter.
     #[serde(rename = "+6 only_begun")]
     pub only_begun: bool,
 }

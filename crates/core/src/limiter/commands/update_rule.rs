@@ -1,4 +1,4 @@
-//! Changes the limit, window, mode or name of a rule. If this makes room, waiting requests are served.
+//! Changes the limit, window, mode or name of a rule. If this makes capacity available, waiting requests are served.
 
 use serde::{Deserialize, Serialize};
 use willow_model::{KeyValues, Revision};

@@ -1,4 +1,4 @@
-//! Limits that have no room for somebody: which ones, and how many callers wait for each.
+//! Limits that have no capacity for a request: which ones, and how many callers wait for each.
 
 use crate::{
     limiter::{
@@ -12,7 +12,7 @@ use crate::{
     paging::scanned_rows::ScannedRow,
 };
 
-/// Callers of one line that are looked at. Some of them may be channels, which the queue counts.
+/// Callers of one wait queue that are looked at. Some of them may be channels, which the queue counts.
 const CALLERS_LOOKED_AT: usize = 1000;
 
 /// A limit, and the values of its bucket. The bucket need not exist, because a limit of 0 never counts anything.
@@ -22,7 +22,7 @@ pub(crate) struct BucketOfLimit {
     values: Box<[u8]>,
 }
 
-/// A limit that somebody waits for.
+/// A limit that a request waits for.
 #[derive(Debug)]
 pub(crate) struct AwaitedLimit {
     pub(crate) bucket: BucketOfLimit,
@@ -53,7 +53,8 @@ impl Limiter {
         Some((awaited, 1 + cost))
     }
 
-    /// How many callers this line blocks, and the cost of counting them, in rows. Those in the line of another limit, too, are counted where they are blocked.
+    /// How many callers this wait queue blocks, and the cost of counting them, in rows. Those in the wait queue of another limit,
+    /// too, are counted where they are blocked.
     pub(in crate::limiter) fn callers_in(&self, line: &Line) -> (u64, usize) {
         let waiting = line.blocked_here.len() + line.can_never_fit.len();
         let first = line.blocked_here.values().chain(line.can_never_fit.values()).take(CALLERS_LOOKED_AT);
@@ -62,7 +63,7 @@ impl Limiter {
         ((waiting - claims) as u64, waiting.min(CALLERS_LOOKED_AT))
     }
 
-    /// The first limit that has no room for a claim.
+    /// The first limit that has no capacity for a claim.
     pub(crate) fn limit_in_the_way(&self, claim: &Claim, now_ms: u64) -> Option<(BucketId, BucketOfLimit)> {
         let target = self.target(&claim.counter, now_ms);
         let applied = self.first_blocking(&target, claim.weight, claim.waiter.unwrap_or(NEWCOMER))?;

@@ -9,7 +9,7 @@ use crate::{
     limiter::Limiter,
 };
 
-/// Asks whether the counter of a hold matches a condition. So somebody who has lost the right to a counter cannot renew the hold.
+/// Asks whether the counter of a hold matches a condition. So a client that has lost the right to a counter cannot renew the hold.
 /// True if there is no such hold.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckHold {

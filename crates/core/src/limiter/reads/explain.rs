@@ -99,15 +99,15 @@ pub struct LimitExplanation {
     pub override_name: Option<Box<str>>,
     /// The values of the bucket. Left out if an answer names many limits with long values.
     pub bucket: Option<KeyValues>,
-    /// The amount that the bucket counts now. If the limit has a window, this has begun within it.
+    /// The amount that the bucket counts now. If the limit has a window, this has started within it.
     pub used: u64,
     /// The additional amount that was requested.
     pub requested: u64,
     /// What it may hold.
     pub limit: Limit,
-    /// Number of callers that are ahead in line.
+    /// Number of callers that are ahead in the wait queue.
     pub waiting: u32,
-    /// Whether the amount fits and nobody is in line.
+    /// Whether the amount fits and no request is in the wait queue.
     pub allowed: bool,
 }
 
@@ -131,7 +131,7 @@ struct Facts<'a> {
 }
 
 impl Limiter {
-    /// Refuses an unsaved rule that could not be saved, or for which nobody has counted anything.
+    /// Refuses an unsaved rule that could not be saved, or for which nothing has been counted.
     fn check_unsaved(&self, rule: &CreateRule) -> Result<(), Error> {
         let limit = rule.limit.of_new_rule();
         check_window(limit, rule.zone.as_deref(), LogVersion::NEWEST)?;

@@ -63,7 +63,7 @@ impl Limiter {
         }
         let from = gathered.next.take().unwrap_or(0);
         let rule = &read.rules[gathered.sums.len() - 1];
-        // What would have begun under a rule with a window is not known.
+        // What would have started under a rule with a window is not known.
         let has_window = rule.limit.of_new_rule().per_ms().is_some();
         if has_window || !pattern_matches(&rule.key_values, &read.key_values) || self.stored_as(rule).is_some() {
             return rows - 1;

@@ -23,19 +23,19 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BucketNumber(usize);
 
-/// A limit that has no room for somebody.
+/// A limit that has no capacity for a request.
 #[derive(Clone, Debug)]
 pub(crate) struct LimitNeed {
     /// `None` if nothing counts there.
     pub(crate) number: Option<BucketNumber>,
     limit: LimitRef,
-    /// The key values of whoever needs it.
+    /// The key values of the request that needs it.
     key_values: KeyValues,
     used: u64,
 }
 
 impl Limiter {
-    /// The limits that have no room for a waiter. There are none if it is not a waiter of the Limiter. Also returns how many
+    /// The limits that have no capacity for a waiter. There are none if it is not a waiter of the Limiter. Also returns how many
     /// limits apply to it.
     pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> (Vec<Need<LimitNeed>>, usize) {
         let Some(row) = self.waiters.by_key(&waiter) else { return (Vec::new(), 0) };
@@ -43,7 +43,7 @@ impl Limiter {
         (self.needs(&target, row.amount, waiter), target.limits.len())
     }
 
-    /// The limits that have no room for a claim.
+    /// The limits that have no capacity for a claim.
     pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> Vec<Need<LimitNeed>> {
         self.needs(&self.target(&claim.counter, now_ms), claim.weight, claim.waiter.unwrap_or(NEWCOMER))
     }
@@ -56,9 +56,11 @@ impl Limiter {
     fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need<LimitNeed> {
         let (limit, used) = (applied.limit, self.used(applied));
         let terms = self.rule_set.terms(limit);
-        // Under a window, time makes room. Under shares, borrowers must give it back, and the line has another order.
+        // Under a window, time makes capacity available. Under shares, borrowers must give it back, and the wait queue has
+        // another order.
         let is_plain = applied.begun.is_none() && !self.rule_set.has_shares(self.rule_set.rule_of(limit));
-        // The first in line stays there until this limit has room for it. Then it may wait in another line, and be overtaken here.
+        // The first in the wait queue stays there until this limit has capacity for it. Then it may wait in another wait queue,
+        // and be overtaken here.
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let first = line.and_then(|line| line.blocked_here.range(..age).next());
         let amount = first.map_or(amount, |(_, first)| amount.max(self.waiter(*first).amount));
@@ -96,7 +98,7 @@ impl Limiter {
         self.counters.rows.slot(&counter).map_or(&[], |slot| self.counters.buckets_of(slot))
     }
 
-    /// Whether somebody waits for room in one of the buckets of a counter.
+    /// Whether a request waits for capacity in one of the buckets of a counter.
     pub(crate) fn has_line_over(&self, counter: Id) -> bool {
         let mut lines =
             self.bucket_slots(counter).iter().filter_map(|bucket| self.buckets.get(*bucket).line.as_deref());

@@ -27,7 +27,7 @@ use crate::{
     types::limit::Limit,
 };
 
-/// Reads a page of the buckets that count something, or that somebody waits for. Without another order, the fullest come first.
+/// Reads a page of the buckets that count something, or that a request waits for. Without another order, the fullest come first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QueryBuckets {
     /// The query.
@@ -51,15 +51,15 @@ pub struct BucketView {
     pub override_name: Option<Box<str>>,
     /// The values of the limit's keys. Long values are left out.
     pub key_values: KeyValues,
-    /// The amount that the bucket counts now. If the limit has a window, this has begun within it.
+    /// The amount that the bucket counts now. If the limit has a window, this has started within it.
     pub used: u64,
     /// What it may hold.
     pub limit: Limit,
     /// How much of the limit is used, in percent. `None` if it is unlimited.
     pub fullness: Option<u64>,
-    /// Callers and channels that wait for room here.
+    /// Callers and channels that wait for capacity here.
     pub waiting: u64,
-    /// Items and callers that wait because there is no room.
+    /// Items and callers that wait because there is no capacity.
     #[serde(rename = "+7 held_back")]
     pub held_back: u64,
 }
@@ -120,7 +120,7 @@ fn fullest_first(query: &Query) -> Query {
 }
 
 impl Limiter {
-    /// Even numbers are slots of buckets. Odd numbers are slots of what has begun under limits with a window, because this still
+    /// Even numbers are slots of buckets. Odd numbers are slots of what has started under limits with a window, because this still
     /// counts when the bucket is gone.
     fn bucket_rows<'a>(
         &'a self,
@@ -188,7 +188,7 @@ impl Limiter {
         })
     }
 
-    /// The limits that count what has begun, as far as they have no bucket.
+    /// The limits that count what has started, as far as they have no bucket.
     fn rows_without_bucket<'a>(
         &'a self,
         slot: Slot<BucketStarts>,
@@ -236,7 +236,7 @@ impl BucketRow<'_> {
         if most == 0 { Some(100) } else { Some(clamp(u128::from(self.used) * 100 / u128::from(most))) }
     }
 
-    /// Items and callers that wait because there is no room.
+    /// Items and callers that wait because there is no capacity.
     fn held_back(&self) -> u64 {
         let slot = self.limiter.buckets.find(self.limit, &self.values);
         let line = slot.and_then(|slot| self.limiter.buckets.get(slot).line.as_deref());

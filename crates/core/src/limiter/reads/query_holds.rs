@@ -1,4 +1,4 @@
-//! Finds holds. Whoever knows the id of a hold can release it, so readers get another id.
+//! Finds holds. Any client that knows the id of a hold can release it, so readers get another id.
 
 use std::borrow::Cow;
 

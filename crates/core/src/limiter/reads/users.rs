@@ -1,4 +1,4 @@
-//! Finds the counters that use up a limit, to show who has the room.
+//! Finds the counters that use up a limit, to show who has the capacity.
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
@@ -54,7 +54,7 @@ pub(crate) struct Users {
 
 impl Limiter {
     /// The counters in a bucket, starting with the one at `from`. Reads about `rows` counters, and `holds` holds of each that it
-    /// finds. If the limit has a window, there are none: it counts what has begun, and not what is in use.
+    /// finds. If the limit has a window, there are none: it counts what has started, and not what is in use.
     pub(crate) fn users_of(&self, bucket: &NamedBucket, from: u32, rows: usize, holds: usize) -> Users {
         let Some(wanted) = self.find_bucket(bucket) else { return Users::default() };
         self.users_in(wanted, &bucket.values, from, rows, holds)

@@ -34,7 +34,7 @@ impl Limiter {
 
     /// Continues a change as long as the entry has time.
     pub(in crate::limiter) fn continue_change(&mut self, limit: LimitRef, cx: &mut Context) {
-        // Waiters come first: the change may have made room for them.
+        // Waiters come first: the change may have freed capacity for them.
         while let Some(stage) = self.rule_set.stage(limit)
             && self.continue_recheck(self.rule_set.rule_of(limit), cx)
             && stage != Stage::Active
@@ -122,7 +122,7 @@ impl Limiter {
     pub(in crate::limiter) fn enter_stage(&mut self, limit: LimitRef, stage: Stage, cx: &mut Context) {
         let before = self.rule_set.stage(limit).is_some_and(Stage::is_in_force);
         self.rule_set.set_stage(limit, stage);
-        // A new rule cannot make room for anybody.
+        // A new rule cannot make capacity available for any waiter.
         if before != stage.is_in_force() && !(matches!(limit, LimitRef::Rule(_)) && stage.is_in_force()) {
             self.start_recheck(self.rule_set.rule_of(limit), false, cx);
         }

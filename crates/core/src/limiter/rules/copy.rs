@@ -1,8 +1,8 @@
 //! Copies what limits a queue, when the queue moves to a space of its own.
 //!
 //! Others can count under these limits, too, with the key `_willow_queue_name`. What they have counted stays in the old
-//! space, because they subtract it there. What has begun under rules with a window counts in both spaces: nobody knows which part
-//! of it belongs to the queue.
+//! space, because they subtract it there. What has started under rules with a window counts in both spaces: it is not known which
+//! part of it belongs to the queue.
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use crate::limiter::{
 };
 use crate::{Context, WaiterId, table::Slot};
 
-/// What it costs to see whether a waiter is in a line of the rule, in rows.
+/// What it costs to see whether a waiter is in a wait queue of the rule, in rows.
 const COST_OF_WAITER: usize = 2;
 /// What it costs to look up the next bucket and to notify its watchers, in rows.
 const COST_OF_BUCKET: usize = 8;
@@ -27,7 +27,7 @@ impl Limiter {
         if let Some(row) = self.rule_set.rules.get_mut(rule) {
             let rename =
                 if is_renamed { Some(Slot::MIN) } else { row.recheck.take().and_then(|recheck| recheck.rename) };
-            // Nobody waits under most rules.
+            // Most rules have no waiters.
             let needs_recheck = has_lines || rename.is_some();
             row.recheck = needs_recheck.then_some(Recheck { waiter: WaiterId(0), bucket: first, rename });
         }
@@ -48,7 +48,7 @@ impl Limiter {
         is_done
     }
 
-    /// Puts every waiter under the rule or its overrides into its lines anew, the oldest first.
+    /// Puts every waiter under the rule or its overrides into its wait queues anew, the oldest first.
     fn recheck_waiters(&mut self, rule: Slot<Rule>, last: &mut WaiterId, cx: &mut Context) -> bool {
         while let Some((id, slot)) = self.waiters_by_age.range((Bound::Excluded(*last), Bound::Unbounded)).next() {
             if cx.work.is_spent() {
@@ -71,7 +71,7 @@ impl Limiter {
         std::iter::once(blocked_by).chain(also_needs).any(|limit| self.rule_set.rule_of(*limit) == rule)
     }
 
-    /// Notifies the watchers of every bucket: it may have room now, or limit nothing any more.
+    /// Notifies the watchers of every bucket: it may have capacity now, or limit nothing any more.
     fn recheck_watches(&mut self, last: &mut BucketKey, cx: &mut Context) -> bool {
         while let Some((key, bucket)) = self.buckets.next_with_line(last) {
             if cx.work.is_spent() {

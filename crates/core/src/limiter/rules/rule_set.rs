@@ -156,7 +156,7 @@ impl RuleSet {
         self.shares_by_rule.get(&rule).into_iter().flatten().copied()
     }
 
-    /// Whether this is no limit, but a guaranteed part of one.
+    /// Whether this is not a limit, but a guaranteed part of one.
     pub(in crate::limiter) fn is_share(&self, limit: LimitRef) -> bool {
         matches!(limit, LimitRef::Override(slot) if self.override_(slot).guarantee.is_some())
     }
@@ -210,7 +210,7 @@ impl RuleSet {
         Some(Window { per_ms, from_ms: from_ms.max(period.start), until_ms: Some(period.end) })
     }
 
-    /// The rule or override that identifies what begins under a limit with a window. For an override with the same keys as its
+    /// The rule or override that identifies what starts under a limit with a window. For an override with the same keys as its
     /// rule, this is the rule.
     pub(in crate::limiter) fn counts_starts_for(&self, limit: LimitRef) -> Id {
         let rule = self.rule(self.rule_of(limit));

@@ -1,7 +1,7 @@
 //! Buckets: what is used under a limit, for each combination of values.
 //!
 //! Buckets are derived from the counters and the waiters; only [`super::rows::LineRow`] is stored. A bucket exists
-//! while it counts something, while somebody waits in its line, or while the queue watches it.
+//! while it counts something, while its wait queue has waiters, or while the queue watches it.
 
 use std::{borrow::Cow, collections::BTreeMap, ops::Bound};
 
@@ -38,20 +38,20 @@ pub(in crate::limiter) struct Bucket {
     pub(in crate::limiter) line: Option<Box<Line>>,
 }
 
-/// Who waits for room in a bucket. See [`crate::limiter::admission::wait`].
+/// Who waits for capacity in a bucket. See [`crate::limiter::admission::wait`].
 #[derive(Debug, Default)]
 pub(in crate::limiter) struct Line {
     /// The rule that its limit belongs to.
     pub(in crate::limiter) rule: Slot<Rule>,
-    /// Waiters that this bucket blocks, by age: nobody younger gets room here.
+    /// Waiters that this bucket blocks, by age: no younger request gets capacity here.
     pub(in crate::limiter) blocked_here: BTreeMap<WaiterId, Slot<Waiter>>,
-    /// Waiters that another bucket blocks and that need room here, too, each with the amount.
+    /// Waiters that another bucket blocks and that need capacity here, too, each with the amount.
     pub(in crate::limiter) blocked_elsewhere: BTreeMap<WaiterId, u64>,
-    /// Waiters that want more than the limit allows at all. They wait until the limit changes, and block nobody.
+    /// Waiters that want more than the limit allows at all. They wait until the limit changes, and block no other request.
     pub(in crate::limiter) can_never_fit: BTreeMap<WaiterId, Slot<Waiter>>,
     /// The id by which the queue knows the bucket, if it has been given one.
     pub(in crate::limiter) bucket_id: Option<BucketId>,
-    /// Whether the line is about to be served. Always false between commands.
+    /// Whether the wait queue is about to be served. Always false between commands.
     pub(in crate::limiter) is_due: bool,
     /// Its [`super::rows::LineRow`], if it has one.
     pub(in crate::limiter) row: Option<Slot<LineRow>>,
@@ -81,7 +81,7 @@ pub(in crate::limiter) struct Buckets {
     slots: ChunkedVec<Option<Bucket>>,
     free: Vec<Slot<Bucket>>,
     by_values: NumbersByHash,
-    /// Buckets with a line. Their order must not depend on the slots of buckets, which are not replicated.
+    /// Buckets with a wait queue. Their order must not depend on the slots of buckets, which are not replicated.
     with_line: BTreeMap<BucketKey, Slot<Bucket>>,
     /// How many buckets of each rule, and of each override, count something: by slot.
     counting: [Vec<u32>; 2],
@@ -181,7 +181,7 @@ impl Buckets {
         self.counting[kind].get(slot).copied().unwrap_or(0)
     }
 
-    /// Drops the line if nobody is left in it, and the bucket if it also counts nothing.
+    /// Drops the wait queue if no waiter is left in it, and the bucket if it also counts nothing.
     pub(in crate::limiter) fn drop_if_unused(&mut self, slot: Slot<Bucket>) {
         let Some(bucket) = self.slots.get_mut(slot.index()).and_then(Option::as_mut) else { return };
         if let Some(line) = &bucket.line {
@@ -202,7 +202,7 @@ impl Buckets {
         self.get(slot).line.is_some()
     }
 
-    /// The bucket's line, to change it; `rule` is the one that its limit belongs to.
+    /// The bucket's wait queue, to change it; `rule` is the one that its limit belongs to.
     pub(in crate::limiter) fn line(&mut self, slot: Slot<Bucket>, rule: Slot<Rule>) -> &mut Line {
         let bucket = self.slots[slot.index()].as_mut().expect("a bucket lives as long as something refers to it");
         bucket.line.get_or_insert_with(|| {
@@ -211,14 +211,14 @@ impl Buckets {
         })
     }
 
-    /// The next bucket that has a line, of whichever rule.
+    /// The next bucket that has a wait queue, of whichever rule.
     pub(in crate::limiter) fn with_line_after(&self, after: Option<&BucketKey>) -> Option<(&BucketKey, Slot<Bucket>)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (key, slot) = self.with_line.range((from, Bound::Unbounded)).next()?;
         Some((key, *slot))
     }
 
-    /// The next bucket of the same rule that has a line.
+    /// The next bucket of the same rule that has a wait queue.
     pub(in crate::limiter) fn next_with_line(&self, after: &BucketKey) -> Option<(&BucketKey, Slot<Bucket>)> {
         let (key, slot) = self.with_line.range((Bound::Excluded(after), Bound::Unbounded)).next()?;
         (key.0 == after.0).then_some((key, *slot))
@@ -233,7 +233,7 @@ impl Buckets {
 
 /// Longer values are replaced by their hash, because a counter may have 127 KB of values under hundreds of limits.
 const VALUE_BYTES_MAX: usize = 64;
-/// In place of a length, it says that a hash follows.
+/// Instead of a length, it says that a hash follows.
 const HASHED: u16 = u16::MAX;
 
 /// The pairs of a counter, split once for all its limits: each key with its value, as buckets have it.

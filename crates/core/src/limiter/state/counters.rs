@@ -149,7 +149,7 @@ impl Limiter {
     /// Subtracts from a counter and its buckets, and removes the counter at 0. The caller knows that the counter has so
     /// much.
     ///
-    /// Returns the buckets that have a line, in order. The caller gives their room to waiters with
+    /// Returns the buckets that have a wait queue, in order. The caller gives their capacity to waiters with
     /// [`Limiter::serve_due`].
     #[must_use]
     pub(in crate::limiter) fn subtract(
@@ -181,7 +181,7 @@ impl Limiter {
         with_line
     }
 
-    /// Subtracts from one bucket; true if it has a line. Without a line, an empty bucket is dropped.
+    /// Subtracts from one bucket; true if it has a wait queue. Without a wait queue, an empty bucket is dropped.
     fn subtract_from_bucket(&mut self, bucket: Slot<Bucket>, amount: u64) -> bool {
         self.buckets.subtract(bucket, amount);
         self.notify_shares(bucket);

@@ -63,7 +63,7 @@ pub(crate) struct RuleWindow {
     pub(in crate::limiter) rule: Slot<Rule>,
     /// When the rule got its window. It counts from zero then, even if an earlier rule had the same key values.
     pub(in crate::limiter) since: Revision,
-    /// What began before this time, in ms since the Unix epoch, had left an earlier and shorter window.
+    /// What started before this time, in ms since the Unix epoch, had left an earlier and shorter window.
     pub(in crate::limiter) from_ms: u64,
     /// The time zone of a window of the calendar. `None` is UTC.
     #[serde(rename = "+6 zone")]
@@ -77,18 +77,18 @@ impl Row for RuleWindow {
     }
 }
 
-/// What has begun in a bucket of a rule with a window. It stays when the counters of the bucket are gone.
+/// What has started in a bucket of a rule with a window. It stays when the counters of the bucket are gone.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BucketStarts {
     /// Derived from the rule or override, from `since`, and from the values of the bucket.
     pub(in crate::limiter) id: Id,
     pub(in crate::limiter) rule: Slot<Rule>,
-    /// As in [`RuleWindow`]. If they differ, nobody needs this row any more.
+    /// As in [`RuleWindow`]. If they differ, this row is no longer needed.
     pub(in crate::limiter) since: Revision,
     /// The values of the bucket, to list it when its counters are gone. `None` if one of them is long.
     pub(in crate::limiter) key_values: Option<KeyValues>,
     pub(in crate::limiter) starts: Starts,
-    /// The buckets whose lines are served when the next start leaves the window.
+    /// The buckets whose wait queues are served when the next start leaves the window.
     pub(in crate::limiter) awaited_by: Vec<(LimitRef, Box<[u8]>)>,
     /// When to look at this row again.
     pub(in crate::limiter) due_ms: u64,
@@ -191,7 +191,7 @@ pub(crate) struct Hold {
     /// Who has it, for others.
     #[serde(rename = "+6 owner")]
     pub(in crate::limiter) owner: Option<Box<str>>,
-    /// When it began.
+    /// When it started.
     #[serde(rename = "+7 since_ms")]
     pub(in crate::limiter) since_ms: Option<u64>,
 }
@@ -203,14 +203,14 @@ impl Row for Hold {
     }
 }
 
-/// An increment or a claim that waits for room. Ids grow, so the smallest id waits longest.
+/// An increment or a claim that waits for capacity. Ids grow, so the smallest id waits longest.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Waiter {
     pub(in crate::limiter) id: WaiterId,
     pub(in crate::limiter) key_values: KeyValues,
     pub(in crate::limiter) amount: u64,
     pub(in crate::limiter) kind: WaiterKind,
-    /// `None` while its caller is away: then it is in no line.
+    /// `None` while its caller is away: then it is in no wait queue.
     pub(in crate::limiter) lines: Option<WaiterLines>,
 }
 
@@ -233,18 +233,18 @@ pub(in crate::limiter) enum WaiterKind {
     Claim,
 }
 
-/// The lines that a waiter is in. They are named by their limits; the key values tell which bucket of each.
+/// The wait queues that a waiter is in. They are named by their limits; the key values tell which bucket of each.
 ///
-/// These are the limits that applied when the waiter joined the lines. A newer rule may be missing.
+/// These are the limits that applied when the waiter joined the wait queues. A newer rule may be missing.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::limiter) struct WaiterLines {
-    /// The limit that has no room for it.
+    /// The limit that has no capacity for it.
     pub(in crate::limiter) blocked_by: LimitRef,
-    /// False if it wants more than this limit allows at all. Then it is in no other line.
+    /// False if it wants more than this limit allows at all. Then it is in no other wait queue.
     pub(in crate::limiter) can_ever_fit: bool,
-    /// The other limits under which it needs room.
+    /// The other limits under which it needs capacity.
     pub(in crate::limiter) also_needs: Box<[LimitRef]>,
-    /// Its share of the limit that has no room for it.
+    /// Its share of the limit that has no capacity for it.
     #[serde(rename = "+6 share")]
     pub(in crate::limiter) share: Option<LimitRef>,
 }
@@ -256,7 +256,7 @@ impl Row for Waiter {
     }
 }
 
-/// The part of a bucket's line that cannot be derived from its waiters.
+/// The part of a bucket's wait queue that cannot be derived from its waiters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct LineRow {
     pub(in crate::limiter) limit: LimitRef,
@@ -266,7 +266,7 @@ pub(crate) struct LineRow {
     /// The youngest requests that overtook an older waiter, which was blocked elsewhere. In order of age; at most
     /// [`crate::limits::OVERTAKING_MAX`].
     pub(in crate::limiter) overtook: Vec<WaiterId>,
-    /// True if there may be room for the first in line, but the entry had no time left to serve it.
+    /// True if there may be capacity for the first in the wait queue, but the entry had no time left to serve it.
     pub(in crate::limiter) is_unserved: bool,
     /// How much has to be given back to those who wait, by the share that uses it: see [`crate::limiter::admission::preemption`].
     #[serde(rename = "+6 asked")]

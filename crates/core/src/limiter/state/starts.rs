@@ -1,12 +1,12 @@
-//! What has begun under a limit with a window: when, and how much.
+//! What has started under a limit with a window: when, and how much.
 //!
 //! ```text
 //!          ├──────── window ────────┤ now
-//!   3   1  │ 2      1   5      1    │          12 begun in all, 9 of them count
+//!   3   1  │ 2      1   5      1    │          12 started in all, 9 of them count
 //!   forgotten
 //! ```
 //! Up to [`limits::STARTS`] starts are exact. If there are more, neighbours count together, with the time of the last one. So
-//! there may be less room than the limit allows, for a moment, but never more.
+//! there may be less capacity than the limit allows, for a moment, but never more.
 
 use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
@@ -18,7 +18,7 @@ use crate::limits;
 pub(in crate::limiter) struct Window {
     /// Its length.
     pub(in crate::limiter) per_ms: u64,
-    /// What began before this time does not count: see [`super::rows::RuleWindow`].
+    /// What started before this time does not count: see [`super::rows::RuleWindow`].
     pub(in crate::limiter) from_ms: u64,
     /// Of a window of the calendar: when everything leaves it.
     pub(in crate::limiter) until_ms: Option<u64>,
@@ -29,7 +29,7 @@ impl Window {
         Self { per_ms, from_ms, until_ms: None }
     }
 
-    /// When something that begins at `at_ms` leaves the window.
+    /// When something that starts at `at_ms` leaves the window.
     fn end_ms(self, at_ms: u64) -> u64 {
         match self.until_ms {
             Some(until_ms) if at_ms < until_ms => until_ms,
@@ -37,7 +37,7 @@ impl Window {
         }
     }
 
-    /// What began before this time has left the window, and stays away if the window changes.
+    /// What started before this time has left the window, and stays away if the window changes.
     pub(in crate::limiter) fn counts_from_ms(self, now_ms: u64) -> u64 {
         let slides_from_ms = self.until_ms.map_or_else(|| (now_ms + 1).saturating_sub(self.per_ms), |_| 0);
         self.from_ms.max(slides_from_ms)
@@ -56,19 +56,19 @@ impl Window {
     }
 }
 
-/// Something that began.
+/// Something that started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Start {
     at_ms: u64,
     amount: u64,
 }
 
-/// What has begun, in the order of time.
+/// What has started, in the order of time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::limiter) struct Starts(Vec<Start>);
 
 impl Starts {
-    /// Adds something that begins at `at_ms`, and forgets what has left the window.
+    /// Adds something that starts at `at_ms`, and forgets what has left the window.
     pub(in crate::limiter) fn add(&mut self, at_ms: u64, amount: u64, window: Window, now_ms: u64) {
         self.0.retain(|start| window.contains(start.at_ms, now_ms));
         match self.0.last_mut() {
@@ -82,7 +82,7 @@ impl Starts {
         }
     }
 
-    /// Lets neighbours count together, until at least a fifth of the places is free.
+    /// Lets neighbours count together, until at least a fifth of the slots is free.
     fn merge(&mut self, per_ms: u64) {
         let mut part_ms = per_ms.div_ceil(limits::WINDOW_PARTS).max(1);
         // The window touches one part more than it has. Only if the time of the machine is behind, there may be others.
@@ -117,7 +117,7 @@ impl Starts {
         self.within(window, now_ms).next_back().map(|start| window.end_ms(start.at_ms))
     }
 
-    /// When so much will have left the window that at most `rest` still counts, if nothing else begins.
+    /// When so much will have left the window that at most `rest` still counts, if nothing else starts.
     pub(in crate::limiter) fn falls_to_ms(&self, rest: u64, window: Window, now_ms: u64) -> u64 {
         let mut begun = self.begun(window, now_ms);
         let mut at_ms = now_ms;

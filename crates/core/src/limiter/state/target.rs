@@ -31,8 +31,8 @@ pub(in crate::limiter) struct AppliedLimit {
     pub(in crate::limiter) is_in_force: bool,
     /// `None` if this bucket does not exist yet.
     pub(in crate::limiter) bucket: Option<Slot<Bucket>>,
-    /// If the limit has a window: what has begun in it.
+    /// If the limit has a window: what has started in it.
     pub(in crate::limiter) begun: Option<u128>,
-    /// Where the bucket's part of [`Target::values`] ends. It begins where the one before ends.
+    /// Where the bucket's part of [`Target::values`] ends. It starts where the one before ends.
     pub(in crate::limiter) end: usize,
 }

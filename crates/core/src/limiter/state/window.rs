@@ -1,16 +1,16 @@
-//! Rules with a window: they limit what begins within any span of this length, whatever has ended since.
+//! Rules with a window: they limit what starts within any span of this length, whatever has ended since.
 //!
 //! ```text
-//!  increment, claim ──► BucketStarts: what has begun in this bucket, and when     (a decrement does not change it)
+//!  increment, claim ──► BucketStarts: what has started in this bucket, and when     (a decrement does not change it)
 //!                           │
-//!       somebody waits ─────┤ the next start leaves the window ──► serve the lines of the bucket, notify the queue
-//!       nobody waits ───────┘ the last start has left it       ──► the row is dropped
+//!       a request waits ────┤ the next start leaves the window ──► serve the wait queues of the bucket, notify the queue
+//!       no request waits ───┘ the last start has left it       ──► the row is dropped
 //! ```
 //! **What counts.** A rule counts from the moment it gets its window. An override has the window of its rule. If it has the same
 //! keys, both use the same row. So nothing is forgotten or counted twice when it is created or deleted. An override with more
-//! keys has smaller buckets. It counts from its own creation, and the rule does not count what begins under it.
+//! keys has smaller buckets. It counts from its own creation, and the rule does not count what starts under it.
 //!
-//! **Time.** Something begins at the time of its log entry. The time of the machine may be behind this time, but never ahead. So
+//! **Time.** Something starts at the time of its log entry. The time of the machine may be behind this time, but never ahead. So
 //! nothing leaves the window too early.
 
 use willow_model::{Id, KeyValues, Kind, Revision};
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{Context, context::timer::Timer, limiter::Limiter, limits, table::Slot, types::limit::Limit};
 
-/// Where to find what has begun in a bucket.
+/// Where to find what has started in a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::limiter) struct StartsKey {
     pub(in crate::limiter) id: Id,
@@ -45,7 +45,7 @@ impl Limiter {
         Some((StartsKey { id, rule, since }, window))
     }
 
-    /// What has begun in a bucket and still counts. `None` if its limit has no window.
+    /// What has started in a bucket and still counts. `None` if its limit has no window.
     pub(in crate::limiter) fn begun(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> Option<u128> {
         if self.rule_set.windows.is_empty() {
             return None;
@@ -54,7 +54,7 @@ impl Limiter {
         Some(self.starts.by_key(&key.id).map_or(0, |row| row.starts.begun(window, now_ms)))
     }
 
-    /// What has begun in the bucket of a counter, and the window as it would be with these terms. `None` if nothing is known.
+    /// What has started in the bucket of a counter, and the window as it would be with these terms. `None` if nothing is known.
     pub(in crate::limiter) fn starts_within(
         &self,
         terms: Limit,
@@ -74,7 +74,7 @@ impl Limiter {
         Some((&self.starts.by_key(&key.id)?.starts, window))
     }
 
-    /// Notes that something begins which this counter counts.
+    /// Notes that something starts which this counter counts.
     pub(in crate::limiter) fn note_start(&mut self, counter: Slot<Counter>, amount: u64, cx: &mut Context) {
         if self.rule_set.windows.is_empty() {
             return;
@@ -94,7 +94,7 @@ impl Limiter {
         }
     }
 
-    /// Adds to what has begun in the bucket of a limit where these key values count.
+    /// Adds to what has started in the bucket of a limit where these key values count.
     fn add_start(
         &mut self,
         key: StartsKey,
@@ -118,7 +118,8 @@ impl Limiter {
         }
     }
 
-    /// Corrects what has begun in the windows that count only this counter. Others may have begun something in all other windows.
+    /// Corrects what has started in the windows that count only this counter. Others may have started something in all other
+    /// windows.
     pub(in crate::limiter) fn set_begun(&mut self, key_values: &KeyValues, amount: u64, cx: &mut Context) {
         if self.rule_set.windows.is_empty() {
             return;
@@ -147,7 +148,7 @@ impl Limiter {
         }
     }
 
-    /// If the bucket has a window: serves its line again when the next start leaves it.
+    /// If the bucket has a window: serves its wait queue again when the next start leaves it.
     pub(in crate::limiter) fn await_capacity(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         if self.rule_set.windows.is_empty() {
             return;
@@ -170,7 +171,7 @@ impl Limiter {
         }
     }
 
-    /// The same, but only if somebody waits in the line of the bucket or watches it.
+    /// The same, but only if the bucket has waiters or is watched.
     pub(in crate::limiter) fn await_capacity_if_needed(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
         if self.buckets.get(bucket).line.as_ref().is_some_and(|line| !line.blocked_here.is_empty())
             || self.is_watched(bucket)
@@ -179,7 +180,7 @@ impl Limiter {
         }
     }
 
-    /// Something has left the window of a bucket: serves those who wait for room, or drops the row if nothing counts any more.
+    /// Something has left the window of a bucket: serves those who wait for capacity, or drops the row if nothing counts any more.
     pub(crate) fn starts_due(&mut self, slot: Slot<BucketStarts>, cx: &mut Context) {
         let Some(row) = self.starts.get_mut(slot) else { return };
         let awaited_by = std::mem::take(&mut row.awaited_by);

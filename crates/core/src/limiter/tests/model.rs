@@ -26,7 +26,7 @@ struct Waiting {
 #[derive(Clone, Debug, Default)]
 struct Channels {
     claimed: Vec<(KeyValues, u64)>,
-    /// Claims that wait in line.
+    /// Claims that wait in the wait queue.
     waiting: BTreeMap<WaiterId, (KeyValues, u64)>,
     blocked: BTreeMap<(BucketId, u64), Vec<KeyValues>>,
 }
@@ -455,7 +455,7 @@ impl Run {
         }
     }
 
-    /// Does what the queue does: tries the channels of buckets with room, until the bucket is full again.
+    /// Does what the queue does: tries the channels of buckets with capacity, until the bucket is full again.
     fn settle(&mut self, context: &str) {
         self.resolve(context);
         loop {

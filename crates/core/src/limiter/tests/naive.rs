@@ -15,11 +15,11 @@ pub(super) struct NaiveRule {
     pub(super) overrides: Vec<(String, KeyValues, Limit)>,
     /// Each with its guarantee.
     pub(super) shares: Vec<(String, KeyValues, u64)>,
-    /// What has begun since it got its window.
+    /// What has started since it got its window.
     pub(super) starts: Vec<NaiveStart>,
 }
 
-/// Something that began.
+/// Something that started.
 #[derive(Clone, Debug)]
 pub(super) struct NaiveStart {
     at_ms: u64,
@@ -55,7 +55,7 @@ pub(super) struct Naive {
     pub(super) counters: BTreeMap<KeyValues, (u64, u64)>,
     /// Amount and end of each hold.
     pub(super) holds: BTreeMap<Id, (KeyValues, u64, u64)>,
-    /// All counters under which something has begun.
+    /// All counters under which something has started.
     pub(super) begun: BTreeSet<KeyValues>,
 }
 
@@ -94,7 +94,7 @@ impl NaiveRule {
     }
 }
 
-/// The bucket that counts what begins under a limit of the rule.
+/// The bucket that counts what starts under a limit of the rule.
 fn counts_in(rule: &NaiveRule, pattern: &KeyValues, key_values: &KeyValues) -> (Option<KeyValues>, KeyValues) {
     let has_more_keys = pattern.iter().count() > rule.key_values.iter().count();
     (has_more_keys.then(|| pattern.clone()), reduced(key_values, pattern))
@@ -175,7 +175,7 @@ impl Naive {
         }
     }
 
-    /// Corrects what has begun in the buckets that count only this counter.
+    /// Corrects what has started in the buckets that count only this counter.
     pub(super) fn set_begun(&mut self, key_values: &KeyValues, amount: u64) {
         let keys = key_values.iter().count();
         for rule in &mut self.rules {

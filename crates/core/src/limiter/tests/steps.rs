@@ -278,7 +278,7 @@ impl Run {
         }
     }
 
-    /// Does what the queue does: tries again when buckets have room.
+    /// Does what the queue does: tries again when buckets have capacity.
     fn settle(&mut self) {
         loop {
             for (waiter, reply) in self.both(0, |world| std::mem::take(&mut world.cx.resolved)) {

@@ -1,4 +1,4 @@
-//! Lines: the order in which waiters are served, and that no wake-up is lost.
+//! Wait queues: the order in which waiters are served, and that no wake-up is lost.
 
 use super::*;
 use crate::Operation;
@@ -14,7 +14,7 @@ fn a_large_request_is_not_starved_by_small_ones() {
     let (mut world, job) = one_bucket(4);
     world.try_increment(&job, 3).unwrap();
     let large = world.wait(&job, 3);
-    // There is room for one, but somebody is in line.
+    // There is capacity for one, but a request is in the wait queue.
     let Err(Error::LimitReached { denied_by, .. }) = world.try_increment(&job, 1) else { panic!() };
     assert_eq!(names(&denied_by), ["all [job=build] 3+1/4 waiting 1"]);
     let small = world.wait(&job, 1);
@@ -100,10 +100,10 @@ impl Users {
         Self { waits: world.wait(&key, 1), key, served: 0 }
     }
 
-    /// The holder releases it and joins the line again.
+    /// The holder releases it and joins the wait queue again.
     fn turn(&mut self, world: &mut World) -> Vec<WaiterId> {
         if world.amount(&self.key) == 0 {
-            // Nobody has it, because room is kept.
+            // No request has it, because capacity is kept.
             return Vec::new();
         }
         world.decrement(&self.key, 1).unwrap();
@@ -161,7 +161,7 @@ fn capacity_is_kept_for_requests_that_were_overtaken_too_often() {
     assert_eq!(world.limiter.take_ready_claims(), []);
     world.decrement(&counter(&[("a", "1"), ("b", "1")]), 1).unwrap();
     assert_eq!(world.limiter.take_ready_claims(), [place]);
-    // Until the queue has answered, nobody gets the room.
+    // Until the queue has answered, no request gets the capacity.
     assert!(world.try_increment(&a, 1).is_err());
     world.limiter.cancel_claim(place, &mut world.cx);
     world.try_increment(&a, 1).unwrap();

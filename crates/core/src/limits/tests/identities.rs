@@ -46,7 +46,7 @@ fn failure_19_no_identity_pushes_out_the_idempotency_keys_of_others() {
     assert_eq!(how(&mut world, add(LOUD, 10)), How::Created, "its oldest had left");
 }
 
-/// The busiest queue must not pay if somebody fills many others.
+/// The busiest queue must not pay if a client fills many others.
 #[test]
 fn failure_19_nor_by_filling_other_queues() {
     let mut world = world();

@@ -90,7 +90,7 @@ impl Machine {
         }
         let space =
             Box::new(Space { name: name.clone(), cluster: self.default.cluster.of_space(*number), ..Space::default() });
-        // If the old space was deleted meanwhile, the new one begins without data. So the group can begin in any case.
+        // If the old space was deleted meanwhile, the new one starts without data. So the group can start in any case.
         let mut reader = self.space(*from).is_some().then(|| self.begin_reading(*from));
         if !bugs::is_on(Bug::QueueInTwoSpaces) {
             self.in_space(*from, |space| {
@@ -151,7 +151,7 @@ impl DetachedQueue {
                 for (slot, bytes) in &rows {
                     let row = EncodedRow { slot: *slot, bytes, layout };
                     let added = match table {
-                        // Nobody knows which requests were about the queue.
+                        // It is not known which requests were about the queue.
                         tables::REQUESTS => dedup.records.add_copy(row, Some).map(drop),
                         tables::CALLERS_AWAY => cx.callers.away.add_copy(row, Some).map(drop),
                         tables::JOURNAL => {
@@ -169,7 +169,7 @@ impl DetachedQueue {
         Ok(())
     }
 
-    /// The machine with which the new group begins, after all rows were added.
+    /// The machine with which the new group starts, after all rows were added.
     #[must_use]
     pub fn into_machine(self) -> Box<Machine> {
         let Self { group, number, mut space, mut machine, .. } = self;

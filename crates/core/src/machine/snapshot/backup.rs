@@ -1,4 +1,4 @@
-//! Backups: a sequence of spaces, out of the snapshots of several groups, and the new cluster that begins with them.
+//! Backups: a sequence of spaces, out of the snapshots of several groups, and the new cluster that starts with them.
 //!
 //! ```text
 //!  snapshots                                  backup                     first snapshot of a new cluster
@@ -30,7 +30,7 @@ use crate::{
 const ROWS: u8 = 2;
 /// Tables that belong to the group, and not to its space `default`. For example, they list the spaces that have moved.
 const TABLES_OF_GROUP: [u8; 9] = [2, 4, 5, 6, 7, 50, 51, 52, 53];
-/// The ids of the waits of a group begin with the number of the group, before this many bits.
+/// The ids of the waits of a group start with the number of the group, before this many bits.
 const WAITER_BITS: u32 = 48;
 
 /// What all spaces of a snapshot have in common.
@@ -44,7 +44,7 @@ pub struct GroupFacts {
     pub last_waiter: u64,
 }
 
-/// The beginning of a space in a backup. Its rows follow.
+/// The start of a space in a backup. Its rows follow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpaceStart {
     /// The number of the space.
@@ -55,7 +55,7 @@ pub struct SpaceStart {
     pub revision: Revision,
 }
 
-/// Replaces the first chunk of a snapshot by the beginning of the space `default`, as it stands in a backup.
+/// Replaces the first chunk of a snapshot by the start of the space `default`, as it stands in a backup.
 ///
 /// # Errors
 /// If `first` is not a first chunk.
@@ -66,7 +66,7 @@ pub fn split_first(first: &[u8]) -> Result<(GroupFacts, Vec<u8>), Error> {
     Ok((facts, encode(layout, &Chunk::Space(SpaceNumber::DEFAULT, DEFAULT_NAME.into(), default))))
 }
 
-/// Which space begins with this chunk. `None` if the chunk has rows of the last one.
+/// Which space starts with this chunk. `None` if the chunk has rows of the last one.
 ///
 /// # Errors
 /// If it is damaged.
@@ -116,7 +116,7 @@ impl Machine {
     }
 }
 
-/// A new cluster that begins with spaces of a backup.
+/// A new cluster that starts with spaces of a backup.
 #[derive(Clone, Copy, Debug)]
 pub struct NewCluster {
     cluster: Cluster,
@@ -203,8 +203,8 @@ pub struct RestoringSpace {
 }
 
 impl Machine {
-    /// Begins a machine for `group`, which goes on from this one. Its space gets this number and this name, and its revisions
-    /// begin after `after`.
+    /// Starts a machine for `group`, which goes on from this one. Its space gets this number and this name, and its revisions
+    /// start after `after`.
     #[must_use]
     pub fn begin_restore(&self, group: u32, space: SpaceNumber, name: Box<str>, after: Revision) -> RestoringSpace {
         let machine = self.without_spaces(group);

@@ -19,7 +19,7 @@ pub struct Digest {
 }
 
 impl Digest {
-    /// Begins a digest of the current state.
+    /// Starts a digest of the current state.
     pub fn begin(machine: &mut Machine) -> Self {
         Self { reader: machine.snapshot_begin(), hasher: blake3::Hasher::new() }
     }

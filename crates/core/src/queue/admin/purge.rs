@@ -42,7 +42,7 @@ pub(in crate::queue) const LISTED: usize = 256;
 
 /// The cost of a channel without items to change, in rows.
 const CHANNEL_READ: usize = 8;
-/// Items that a command cancels before anybody works on them, and that come into the history. More would push out all others.
+/// Items that a command cancels before a worker takes them, and that come into the history. More would push out all others.
 const REMEMBERED: u64 = 100;
 
 /// Preparing a query and testing it once costs as much as so many tests.
@@ -77,7 +77,7 @@ struct Task<'a> {
     until: Revision,
     /// Only items whose fields pass this.
     rest: &'a Filter,
-    /// How many items come into the history, if they are cancelled before anybody works on them.
+    /// How many items come into the history, if they are cancelled before a worker takes them.
     remembered: u64,
     /// The purge stops when only so many rows are left.
     spare: usize,

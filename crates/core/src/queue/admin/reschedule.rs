@@ -93,14 +93,14 @@ impl Queues {
                 item.position = front_of_priorities(item.sequence)
             }
             RescheduleTo::Front => item.position = front_of_queue(item.sequence),
-            // Whoever wants it now does not want it to wait for others.
+            // A caller that wants it now does not want it to wait for others.
             RescheduleTo::Now => (item.state, item.after) = (State::Waiting, None),
         }
         self.link_item(slot, cx);
         true
     }
 
-    /// Changes an item that nobody works on. Returns false if it is in flight or stays as it is. The caller then calls
+    /// Changes an item that no worker is processing. Returns false if it is in flight or stays as it is. The caller then calls
     /// [`Queues::update_channel`].
     pub(in crate::queue) fn change_item(&mut self, slot: Slot<Item>, change: &ItemChange, cx: &mut Context) -> bool {
         let item = self.item_row(slot);

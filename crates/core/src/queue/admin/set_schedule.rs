@@ -21,7 +21,7 @@ pub struct SetSchedule {
     /// When the item is due.
     pub timetable: Timetable,
     /// The first due time, in ms since the Unix epoch. It does not count if there is a schedule with the same timetable. So no
-    /// due time gets lost if somebody sets the same schedule again.
+    /// due time gets lost if a client sets the same schedule again.
     pub due_ms: Option<u64>,
 }
 

@@ -84,7 +84,7 @@ impl Queues {
         self.hand_on_search(waiter, &dequeue);
     }
 
-    /// Searches again for a consumer whose caller is back. It waits at its old place. Does nothing if it is not a
+    /// Searches again for a consumer whose caller is back. It waits at its old position. Does nothing if it is not a
     /// waiter of the Queue.
     pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
         let Some(Consumer { queue, dequeue, .. }) = self.consumers.by_key(&waiter) else { return };

@@ -43,7 +43,7 @@ impl Enqueue {
         self.items.iter().any(NewItem::has_period)
     }
 
-    /// The same request without the times of its periods. A client may repeat it after midnight.
+    /// The same request without the times of its periods. A client may retry it after midnight.
     pub(crate) fn without_times(mut self) -> Self {
         for item in self.items.iter_mut().filter(|item| item.has_period()) {
             item.idempotency_key = Some("".into());
@@ -164,7 +164,7 @@ impl Queues {
         Ok(enqueued)
     }
 
-    /// Replaces the data and options of a waiting updatable item. The item keeps its id, its place and its age. It is postponed
+    /// Replaces the data and options of a waiting updatable item. The item keeps its id, its position and its age. It is postponed
     /// only if the new one wants this, and keeps its priority if that is higher.
     fn update(
         &mut self,
@@ -265,7 +265,7 @@ impl Queues {
                 content_type,
                 options,
                 reason: None,
-                // In an older log, snapshots have no place for it.
+                // In an older log, snapshots have no field for it.
                 trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
                 after: held,
             },

@@ -19,7 +19,7 @@ pub struct Nack {
     pub delivered: Delivered,
     /// Delay in ms, instead of the backoff.
     pub delay_ms: Option<u64>,
-    /// The place in the channel, instead of the item's `retry_position`.
+    /// The position in the channel, instead of the item's `retry_position`.
     pub position: Option<Position>,
     /// A reason for people, which is stored with the item.
     pub reason: Option<Box<str>>,

@@ -20,7 +20,7 @@ pub struct Release {
 }
 
 impl Queues {
-    /// Returns the item to its old place, without counting the attempt.
+    /// Returns the item to its old position, without counting the attempt.
     pub(in crate::queue) fn release(&mut self, command: &Release, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
         let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;

@@ -54,7 +54,7 @@ pub struct Settlement {
 pub enum How {
     /// The work is done.
     Ack {
-        /// The item has to be done again after so many ms. It begins afresh: earlier failures do not count.
+        /// The item has to be done again after so many ms. It starts afresh: earlier failures do not count.
         again_in_ms: Option<u64>,
         /// What the work has returned: JSON of at most [`willow_model::limits::OUTPUT_BYTES`]. The history keeps it.
         #[serde(rename = "+5 output")]
@@ -64,7 +64,7 @@ pub enum How {
     Nack {
         /// Delay in ms, instead of the backoff.
         delay_ms: Option<u64>,
-        /// The place in the channel, instead of the item's `retry_position`.
+        /// The position in the channel, instead of the item's `retry_position`.
         position: Option<Position>,
         /// A reason for people, which is stored with the item.
         reason: Option<Box<str>>,
@@ -75,7 +75,7 @@ pub enum How {
         #[serde(rename = "+6 output")]
         output: Option<Data>,
     },
-    /// The item goes back to its old place. This does not count as an attempt.
+    /// The item goes back to its old position. This does not count as an attempt.
     Release,
     /// The work goes on.
     Extend {
@@ -173,7 +173,7 @@ impl Queues {
         }
         self.note_start(slot, cx);
         let give_back_ms = self.needed_back(slot, limiter, cx);
-        // Not `item_mut`, because a renewed lease is no news for callers who follow the items.
+        // Not `item_mut`, because a renewed lease is not a change for callers who follow the items.
         let Some(Item { state: State::InFlight(lease), .. }) = self.items.get_mut(slot) else {
             return Err(Error::StaleLease { item });
         };

@@ -10,7 +10,7 @@
 //! that find nothing, and every search comes to its end.
 //!
 //! Consumers with the same query and tolerations share a search, in the name of the oldest of them: if there is nothing
-//! for it, there is nothing for the others. When its wait ends, the next one takes its place.
+//! for it, there is nothing for the others. When its wait ends, the next one replaces it.
 
 use std::collections::BTreeSet;
 

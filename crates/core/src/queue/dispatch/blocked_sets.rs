@@ -1,13 +1,13 @@
 //! Sets of channels that the same limit or pause blocks.
 //!
 //! ```text
-//!             room under the limit, or the pause ends
+//!             the limit has capacity, or the pause ends
 //!   closed ─────────────────────────────────────────────► open ──► searched like the ready channels
 //!   (not searched; the limit is watched)                    │  └─► or emptied: its channels become ready, in steps
 //!      ▲                                                    │
 //!      └──── a channel of the set is tried and blocked ◄────┘
 //! ```
-//! So if a limit gets room, it takes one step to make all its channels available, however many there are.
+//! So if a limit gets capacity, it takes one step to make all its channels available, however many there are.
 
 use super::{channel_order::ChannelOrder, pool::ChannelSet};
 use crate::{
@@ -121,7 +121,7 @@ impl Queues {
         self.blocked_sets.watch(queue, blocked_by, limiter);
     }
 
-    /// Opens a set, because its limit has room or its pause has ended.
+    /// Opens a set, because its limit has capacity or its pause has ended.
     pub(in crate::queue) fn open_set(
         &mut self,
         queue: Slot<QueueRow>,
@@ -155,7 +155,7 @@ impl Queues {
     pub(in crate::queue) fn empty_sets(&mut self, queue: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
         while let Some(blocked_by) = self.state(queue).pools.emptying() {
             let set = self.state(queue).pools.blocked_set(blocked_by);
-            // They are offered one after the other, and there may be room for the first one only.
+            // They are offered one after the other, and there may be capacity for the first one only.
             let order = if cx.has(Feature::UrgentWorkFirst) { ChannelOrder::Priority } else { ChannelOrder::Oldest };
             let channels: Vec<_> =
                 set.map_or_else(Vec::new, |set| set.in_order(order).take(SMALL_SET as usize).collect());

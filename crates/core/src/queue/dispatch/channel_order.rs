@@ -10,7 +10,7 @@ use crate::{
     table::Slot,
 };
 
-/// A place in an order, and the channel. The slot is only decisive among items that were moved to the front of the queue.
+/// A position in an order, and the channel. The slot is only decisive among items that were moved to the front of the queue.
 pub(in crate::queue) type Rank = (u64, u64, Slot<Channel>);
 
 /// The orders in which pools are sorted.

@@ -7,8 +7,8 @@
 //! ```
 //! If a channel for mac comes into a gap, there are two gaps, with this channel between them.
 //!
-//! This does the same as [`super::match_cache`], which only knows how far a search from the beginning came. Here, searches
-//! begin everywhere. It is replicated for the same reason.
+//! This does the same as [`super::match_cache`], which only knows how far a search from the start came. Here, searches
+//! start everywhere. It is replicated for the same reason.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ fn gaps_max() -> usize {
     visits::bound(2, 64)
 }
 
-/// Before and after all places.
+/// Before and after all positions.
 pub(in crate::queue) const FIRST_POSITION: TurnPlace = (0, (0, 0, Slot::MIN));
 pub(in crate::queue) const LAST_POSITION: TurnPlace = (u64::MAX, END);
 
@@ -64,7 +64,7 @@ struct CachedQuery {
     compiled: Option<Compiled>,
 }
 
-/// Places between which no channel matches, by their beginning. They do not overlap. The places at both ends do not belong
+/// Positions between which no channel matches, by their start. They do not overlap. The positions at both ends do not belong
 /// to a gap.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(in crate::queue) struct Gaps(BTreeMap<TurnPlace, Gap>);
@@ -92,7 +92,7 @@ impl Row for FairCache {
 }
 
 impl Gaps {
-    /// The gap around this place.
+    /// The gap around this position.
     pub(in crate::queue) fn around(&self, place: TurnPlace) -> Option<Gap> {
         self.0.range(..place).next_back().map(|(_, gap)| *gap).filter(|gap| gap.end > place)
     }
@@ -113,7 +113,7 @@ impl Gaps {
         }
     }
 
-    /// A channel that matches is at this place.
+    /// A channel that matches is at this position.
     fn split(&mut self, place: TurnPlace) {
         if let Some((_, gap)) = self.0.range_mut(..place).next_back()
             && gap.end > place
@@ -149,7 +149,7 @@ impl FairCache {
         self.position(wanted).map(|at| &self.queries[at].gaps)
     }
 
-    /// Records that a search has found nothing between these places. Without any, the query was only used.
+    /// Records that a search has found nothing between these positions. Without any, the query was only used.
     pub(in crate::queue) fn record(&mut self, wanted: &WantedInTurn<'_>, found: &[(TurnPlace, Gap)]) {
         self.uses += 1;
         let Some(at) = self.position(wanted).or_else(|| self.add_query(wanted)) else { return };

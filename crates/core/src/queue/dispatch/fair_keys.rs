@@ -4,8 +4,8 @@
 //!  fair by namespace     a: 7 9 12 …  │  b: 3  │  c: 5 6  │  none: 4     the channels of each value, the most urgent first
 //!                        ▲ last turn     next: 3, then 5, 4, 7, 6, 9, …
 //! ```
-//! When the first consumer asks for a key, the queue begins to sort its channels by this key, in steps. It stops when no
-//! consumer has asked for the key for an hour. So nobody has to declare keys, and a misspelled one does no lasting harm.
+//! When the first consumer asks for a key, the queue starts to sort its channels by this key, in steps. It stops when no
+//! consumer has asked for the key for an hour. So keys need not be declared, and a misspelled one does no lasting harm.
 //!
 //! The order is only there to be quick. Without it, a dequeue gets the same channel, but has to look at all of them.
 
@@ -37,7 +37,7 @@ const SORTED_AT_ONCE: usize = 128;
 const STEP_ROWS: usize = 2000;
 /// Pools of one order for which searches are remembered.
 const CACHES_MAX: usize = 64;
-/// Places of old orders that are freed after each command. This takes some µs.
+/// Entries of old orders that are freed after each command. This takes some µs.
 const FREED_AT_ONCE: usize = 64;
 
 /// The channels of a queue, sorted by a key. Derived.
@@ -101,7 +101,7 @@ impl FairKeys {
 }
 
 impl Queues {
-    /// A consumer asks for this key. If it is the first, the queue begins to sort its channels.
+    /// A consumer asks for this key. If it is the first, the queue starts to sort its channels.
     pub(in crate::queue) fn use_fair_key(&mut self, queue: Slot<QueueRow>, key: &Key, cx: &mut Context) {
         let orders = &self.state(queue).fair_orders;
         if let Some(row) = orders.iter().find(|(_, order)| order.key == *key).map(|(row, _)| *row) {

@@ -67,7 +67,7 @@ impl<'a> PoolTurns<'a> {
         Self { pool, channels, gaps, start, rest, next, passed: [0; 2], looked_at: 0 }
     }
 
-    /// The next channel by its place in the round.
+    /// The next channel by its position in the round.
     fn head(&self) -> Option<(Turn, Rank)> {
         self.next.map(|(turn, rank)| (turn.wrapping_sub(self.start.0), rank))
     }
@@ -186,8 +186,8 @@ fn first_in_turn(
 }
 
 /// The cursors of an order that is fair by this key. Consumers that want different things have cursors of their
-/// own. Otherwise, the worker for mac could take all turns of a value, and nobody would ever do its work for linux. A new
-/// kind of consumer begins where the last one was, whatever that wanted.
+/// own. Otherwise, the worker for mac could take all turns of a value, and no worker would ever do its work for linux. A new
+/// kind of consumer starts where the last one was, whatever that wanted.
 pub(in crate::queue) fn cursor_names(queue: [u8; 8], key: &Key, dequeue: &Dequeue) -> [CursorName; 2] {
     let wanted = blake3::hash(&consumer_groups::key(dequeue));
     let own = [&queue, &wanted.as_bytes()[..16]].concat();
@@ -195,7 +195,7 @@ pub(in crate::queue) fn cursor_names(queue: [u8; 8], key: &Key, dequeue: &Dequeu
     [CursorName::new(&own, key), CursorName::new(&common, key)]
 }
 
-/// The place of a cursor after a turn, with the number of turns that the value still has in a row.
+/// The position of a cursor after a turn, with the number of turns that the value still has in a row.
 fn stop_at(turn: Turn, left: u32) -> Stop {
     Stop { id: Id::from_u128(turn.into()), place: Some((left.cast_signed(), 0)) }
 }

@@ -1,7 +1,7 @@
-//! Items of a channel that would run at the same time, if the limits had room for them.
+//! Items of a channel that would run at the same time, if the limits had capacity for them.
 //!
-//! The claim of a channel waits for its next item only. But if six consumers wait for six items, room for all of them is needed.
-//! Each item is given to a consumer that would take it, so that no room comes back for nobody.
+//! The claim of a channel waits for its next item only. But if six consumers wait for six items, capacity for all of them is
+//! needed. Each item is given to a consumer that would take it, so that capacity is never reclaimed without a consumer for it.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::{
 
 /// Groups of consumers that are asked whether they want a channel.
 const GROUPS_MAX: usize = 16;
-/// Items that are looked at behind those of the claims. Further ones need room later.
+/// Items that are looked at behind those of the claims. Further ones need capacity later.
 const ITEMS_MAX: usize = 256;
 
 /// The items of waiting claims, one after the other.

@@ -11,7 +11,7 @@
 //!  dequeue linux       looks at 1, skips to 4 and takes it    cache: searched to 7
 //! ```
 //! So each channel is looked at once for each query, not once for each dequeue. A new channel is compared with the
-//! query only if it comes before the place that the query has searched to.
+//! query only if it comes before the position that the query has searched to.
 //!
 //! A query with several conditions is also remembered by each condition that is an equality. Others that have this
 //! condition in common can use it: if a hundred kinds of consumers want linux, they pass the channels for mac once. The same goes
@@ -94,7 +94,7 @@ struct CachedQuery {
     order: ChannelOrder,
     query: Query,
     tolerations: Option<Vec<Toleration>>,
-    /// All channels that match and come before this place are in `matches`.
+    /// All channels that match and come before this position are in `matches`.
     searched_to: Rank,
     matches: BTreeSet<Rank>,
     last_use: u64,
@@ -114,9 +114,9 @@ impl Row for MatchCache {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queue) enum FirstMatch {
     Unknown,
-    /// It is at this place or later.
+    /// It is at this position or later.
     NotBefore(Rank),
-    /// It is at this place.
+    /// It is at this position.
     At(Rank),
 }
 

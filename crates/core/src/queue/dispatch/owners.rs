@@ -1,13 +1,14 @@
-//! Work of a share goes before other work, if a limit has no more room than it has guaranteed to the share.
+//! Work of a share goes before other work, if a limit has no more capacity than it has guaranteed to the share.
 //!
 //! ```text
-//!  a consumer is about to get borrowed work ──► is there more room than others are guaranteed? ──► yes: it gets this work
+//!  a consumer is about to get borrowed work ──► is there more capacity than others are guaranteed? ──► yes: it gets this work
 //!                                                           │ no
 //!                                                           └──► has one of them work for this consumer? ──► it gets that instead
 //! ```
-//! If the room is in use, the claim of this work waits in the line of the Limiter. Borrowed work hears of it when its lease is renewed.
+//! If the capacity is in use, the claim of this work waits in the wait queue of the Limiter. Borrowed work hears of it when its
+//! lease is renewed.
 //!
-//! Workers are often as many as a limit allows. Then nobody waits in its line, and only this decides who gets a place that is free.
+//! Workers are often as many as a limit allows. Then no claim waits in its wait queue, and only this decides who gets a free slot.
 
 use willow_model::{Key, reserved};
 use willow_query::{Filter, Op, Query};
@@ -72,8 +73,8 @@ impl Queues {
         self.channel_row(channel).state.pool_entry.map_or(1, |entry| u64::from(entry.weight))
     }
 
-    /// If others use the room that is guaranteed to the next item of a channel, its claim waits in line. So they are asked to give the
-    /// room back.
+    /// If others use the capacity that is guaranteed to the next item of a channel, its claim waits in the wait queue. So they
+    /// are asked to give the capacity back.
     pub(in crate::queue) fn want_back(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
         if !limiter.has_shares() || self.waiting_claims.is_full() {
             return;
@@ -82,7 +83,7 @@ impl Queues {
             return;
         };
         let (history, state) = (channel.limit_history.as_deref().copied(), self.state(channel.queue));
-        // Without a worker, or while the queue is paused, nobody would use it.
+        // Without a worker, or while the queue is paused, it would stay unused.
         let has_workers = state.counts.in_flight > 0 || state.groups.waiting() > 0;
         let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
         if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
@@ -96,7 +97,7 @@ impl Queues {
         self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: Some(waiter) }));
     }
 
-    /// Until when a consumer has to give an item back, because others need the room that it has borrowed.
+    /// Until when a consumer has to give an item back, because others need the capacity that it has borrowed.
     pub(in crate::queue) fn needed_back(
         &mut self,
         slot: Slot<Item>,
@@ -114,7 +115,7 @@ impl Queues {
             return None;
         }
         let (channel, weight) = (self.item_row(slot).channel, u64::from(self.item_row(slot).options.weight));
-        // Work that waits, and that no consumer has tried to take, is in no line yet.
+        // Work that waits, and that no consumer has tried to take, is in no wait queue yet.
         let queue = self.channel_row(channel).queue;
         let anything = Dequeue {
             queue: Selector::Id(self.queue_row(queue).id),

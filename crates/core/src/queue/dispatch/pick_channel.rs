@@ -6,7 +6,7 @@
 //!  3 scan    look at every channel once, in the order of their slots, and keep the best
 //! ```
 //! Each way gives the same answer, at another cost. A scan always comes to an end, however many channels there are: if
-//! the entry has no time left, the place is stored ([`ChannelScan`]), and the queue's job continues there.
+//! the entry has no time left, the position is stored ([`ChannelScan`]), and the queue's job continues there.
 //!
 //! An example: 500,000 channels for mac come before one for linux. A dequeue for linux looks at some thousands of them
 //! and finds nothing yet. So it becomes a waiting consumer. The job scans a few thousand channels in each entry. When
@@ -92,13 +92,13 @@ pub(in crate::queue) struct Picker<'a> {
 #[derive(Debug, Default)]
 struct Found {
     channels: BTreeSet<(Place, Slot<Channel>)>,
-    /// There are more, but all of them come after this place.
+    /// There are more, but all of them come after this position.
     more_after: Option<Place>,
     /// Whether all channels were looked at. If not, `channels` is empty and says nothing.
     is_complete: bool,
 }
 
-/// A channel's place in the order of one dequeue.
+/// A channel's position in the order of one dequeue.
 pub(in crate::queue) type Place = (u64, u128);
 
 impl<'a> Picker<'a> {
@@ -154,7 +154,7 @@ impl<'a> Picker<'a> {
     }
 
     /// An item was taken from this channel. The cursor is at `stop` then. `None` if the channel went before the best one, because of a
-    /// share. Then nobody has had a turn.
+    /// share. Then no turn was taken.
     pub(in crate::queue) fn took(&mut self, channel: Slot<Channel>, row: Option<&Channel>, stop: Option<Stop>) {
         if stop.is_none() {
             return self.forget_found();
@@ -163,7 +163,7 @@ impl<'a> Picker<'a> {
         self.taken_from(channel, row);
     }
 
-    /// An item was taken from the best channel. If the channel has more items, its place in the order is another one
+    /// An item was taken from the best channel. If the channel has more items, its position in the order is another one
     /// now.
     fn taken_from(&mut self, channel: Slot<Channel>, row: Option<&Channel>) {
         let Some(((again, place), _)) = self.found.channels.pop_first() else { return };
@@ -188,7 +188,7 @@ impl<'a> Picker<'a> {
         self.found.channels.insert((place, channel));
     }
 
-    /// The channel's place in the order. Not for orders by keys.
+    /// The channel's position in the order. Not for orders by keys.
     fn place(&self, channel: Slot<Channel>, row: &Channel) -> Option<Place> {
         let id = row.id.to_u128();
         if let Some(order) = self.pool_order() {

@@ -9,7 +9,7 @@
 //! A pool keeps its channels sorted in each [`ChannelOrder`]. For queries that had to search far, it remembers how far
 //! they got ([`super::match_cache`]).
 //!
-//! If a limit gets room, its set is opened. This takes one step, however many channels the limit blocks. The first
+//! If a limit gets capacity, its set is opened. This takes one step, however many channels the limit blocks. The first
 //! channel that is still blocked closes the set again. See [`super::blocked_sets`].
 
 use std::{

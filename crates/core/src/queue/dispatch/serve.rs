@@ -116,7 +116,7 @@ impl Queues {
         self.channels.get(channel).is_some_and(|channel| !self.state(channel.queue).offers.is_empty())
     }
 
-    /// A bucket has room for items of this weight: opens the sets that it blocks, in all queues from `from` on. If the
+    /// A bucket has capacity for items of this weight: opens the sets that it blocks, in all queues from `from` on. If the
     /// entry has no time left, the job of the next queue continues.
     fn open_sets_of_bucket(
         &mut self,
@@ -137,7 +137,7 @@ impl Queues {
         }
     }
 
-    /// Continues to open the sets of buckets that have room.
+    /// Continues to open the sets of buckets that have capacity.
     pub(in crate::queue) fn continue_opening(
         &mut self,
         queue: Slot<QueueRow>,
@@ -152,7 +152,7 @@ impl Queues {
         }
     }
 
-    /// Offers a channel, item by item, to the consumers that wait, starting at `from`. It stops when nobody wants the
+    /// Offers a channel, item by item, to the consumers that wait, starting at `from`. It stops when no consumer wants the
     /// channel or something blocks it.
     pub(in crate::queue) fn offer(
         &mut self,

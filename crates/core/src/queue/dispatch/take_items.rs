@@ -1,9 +1,9 @@
 //! Takes items for a consumer.
 //!
-//! It picks the best channel in the consumer's order and claims room under its limits. If a limit or a pause blocks the
+//! It picks the best channel in the consumer's order and claims capacity under its limits. If a limit or a pause blocks the
 //! channel, it picks the next one. So it ends with items, or when no available channel matches. Each blocked channel
-//! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees room to
-//! may go first (`owners.rs`).
+//! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees
+//! capacity to may go first (`owners.rs`).
 
 use super::{
     fair_search,
@@ -148,7 +148,7 @@ impl Queues {
         taken
     }
 
-    /// Claims room for the next item of a channel, or returns what blocks it.
+    /// Claims capacity for the next item of a channel, or returns what blocks it.
     fn claim(
         &self,
         slot: Slot<Channel>,
@@ -172,7 +172,7 @@ impl Queues {
         }
     }
 
-    /// The cursors that the order moves. The first one that is known says where to begin.
+    /// The cursors that the order moves. The first one that is known says where to start.
     fn cursor_names(&self, queue: Slot<QueueRow>, dequeue: &Dequeue) -> Vec<CursorName> {
         // A new queue with the same name has its own cursors.
         let queue = self.queue_row(queue).created.0.to_be_bytes();

@@ -40,7 +40,7 @@ impl Row for FairKey {
 }
 
 impl FairKey {
-    /// The same key after the queue has moved. All channels are sorted when the new space begins.
+    /// The same key after the queue has moved. All channels are sorted when the new space starts.
     pub(in crate::queue) fn moved_to(self, queue: Slot<QueueRow>) -> Self {
         Self { queue, sorted_to: Some(LAST_ID), ..self }
     }
@@ -62,7 +62,7 @@ pub(in crate::queue) type Turn = u64;
 /// The turn of channels that do not have the key.
 const WITHOUT_KEY: Turn = 0;
 
-/// A channel's place: by the value of its key, then by priority and age.
+/// A channel's position: by the value of its key, then by priority and age.
 pub(in crate::queue) type TurnPlace = (Turn, Rank);
 
 /// The channels of each pool, sorted by a key.

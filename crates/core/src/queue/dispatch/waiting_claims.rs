@@ -1,13 +1,13 @@
-//! Channels that need room under several limits: their claims wait in the lines of the Limiter.
+//! Channels that need capacity under several limits: their claims wait in the wait queues of the Limiter.
 //!
 //! ```text
-//!  {a: 1, b: 1} is tried ──► blocked by a ──► a has room ──► blocked by b ──► b has room ──► blocked by a ──► …
+//!  {a: 1, b: 1} is tried ──► blocked by a ──► a frees up ──► blocked by b ──► b frees up ──► blocked by a ──► …
 //!                                                                          after 10 changes │ wait_to_claim
-//!  delivered to the consumer that waits longest ◄── room under both is kept for it ◄────────┘
+//!  delivered to the consumer that waits longest ◄── both keep capacity free for it ◄────────┘
 //! ```
-//! Without this, the channel would only be served if both limits happen to have room at the same moment. Channels that
-//! need just one of them would take every bit of room. If no consumer wants the channel when its claim is ready, the
-//! claim is cancelled: room is never kept for nobody.
+//! Without this, the channel would only be served if both limits happen to have capacity at the same moment. Channels that
+//! need just one of them would take every bit of capacity. If no consumer wants the channel when its claim is ready, the
+//! claim is cancelled: capacity is never kept without a consumer.
 
 use willow_model::Id;
 
@@ -68,7 +68,7 @@ impl Queues {
     }
 
     /// A consumer wants the channel, but this limit blocks it. If it was another limit before, again and again, the
-    /// claim waits in line from now on.
+    /// claim waits in the wait queue from now on.
     pub(in crate::queue) fn wait_if_limits_alternate(
         &mut self,
         slot: Slot<Channel>,

@@ -8,7 +8,7 @@
 //!  limit     │ stop a worker that asked for them?
 //!  nobody    └ the rest: no free worker asks for it
 //! ```
-//! So an answer looks at each queue, each limit and each lock that somebody waits for, and not at the items.
+//! So an answer looks at each queue, each limit and each lock that a client waits for, and not at the items.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub const CAUSES: usize = 10;
 pub const QUEUES_NAMED: usize = 5;
 /// Holders and waiters of a lock that are named.
 const NAMED_OF_LOCK: usize = 3;
-/// Channels of a queue that are looked at, because nobody has tried them.
+/// Channels of a queue that are looked at, because no worker has tried them.
 const LOOKED_AT: usize = 100;
 /// The same for all queues together.
 const LOOKED_AT_IN_ALL: usize = 1000;
@@ -56,9 +56,9 @@ pub struct Cause {
 /// What keeps work from running.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum CauseKind {
-    /// A limit has no room.
+    /// A limit has no capacity.
     Limit(BucketView),
-    /// Somebody has a lock.
+    /// A lock is held.
     Lock(locker::View),
     /// A pause. `None` is one of the whole queue.
     Pause(Option<Query>),
@@ -96,7 +96,7 @@ struct Candidate {
 pub(in crate::queue) struct CauseSearch {
     /// The largest causes so far, the largest first.
     largest: Vec<Candidate>,
-    /// Limits that would stop a worker, for channels that nobody has tried.
+    /// Limits that would stop a worker, for channels that no worker has tried.
     untried: BTreeMap<Id, Candidate>,
     looked_at: usize,
     limits: AwaitedPosition,
@@ -259,7 +259,7 @@ impl Queues {
         })
     }
 
-    /// The limit that has no room for the next item of a channel.
+    /// The limit that has no capacity for the next item of a channel.
     fn limit_before(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<(Id, BucketOfLimit)> {
         limiter.limit_in_the_way(&self.next_claim(slot)?, now_ms)
     }

@@ -4,7 +4,7 @@
 //!  a  3 7 ⑨ 12      asked for: ⑨ in channel a
 //!  b  1 2 8 11      before it: 3 and 7 of a, 1, 2 and 8 of b
 //! ```
-//! Items that a limit holds back count, too: they get the next room. Paused ones do not count, and those of channels with
+//! Items that a limit holds back count, too: they get the next capacity. Paused ones do not count, and those of channels with
 //! taints only if the item is in such a channel itself.
 
 use std::ops::Bound::Excluded;

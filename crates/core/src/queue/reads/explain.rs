@@ -63,7 +63,7 @@ pub enum Reason {
     Paused(Vec<Option<Query>>),
     /// Only consumers that tolerate these taints can get items.
     Tainted(Vec<Taint>),
-    /// These limits have no room.
+    /// These limits have no capacity.
     Limited(Vec<Blocking>),
     /// No waiting consumer's query and tolerations match.
     NoConsumerMatches {

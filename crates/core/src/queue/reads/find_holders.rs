@@ -21,7 +21,7 @@ pub struct FindHolders {
     pub bucket: NamedBucket,
 }
 
-/// Somebody who uses a part of a limit.
+/// A holder of a part of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     /// The key values of the item's channel, or of the counter.
@@ -55,7 +55,7 @@ pub enum HolderKind {
         /// Who has it.
         #[serde(rename = "+6 owner")]
         owner: Option<Box<str>>,
-        /// Time since it began, in ms.
+        /// Time since it started, in ms.
         #[serde(rename = "+7 held_for_ms")]
         held_for_ms: Option<u64>,
     },
@@ -63,7 +63,7 @@ pub enum HolderKind {
     Counter,
 }
 
-/// Holders that one answer names. More would help nobody.
+/// Holders that one answer names. More would not help.
 pub const HOLDERS_NAMED: usize = 10;
 /// Counters that are looked at. Those that an override has taken out of the limit cost time, too.
 const COUNTERS_LOOKED_AT: usize = 100_000;

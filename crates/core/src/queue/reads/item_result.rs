@@ -1,4 +1,4 @@
-//! How the work on an item has ended, for whoever has added it.
+//! How the work on an item has ended, for the producer that added it.
 //!
 //! ```text
 //!  waiting, delayed, in flight ──► the read waits for a change
@@ -50,7 +50,7 @@ pub enum ItemResult {
         output: Option<Data>,
         /// Why it failed.
         reason: Option<Box<str>>,
-        /// The revision of the data. It is larger than that of whoever has added the item if newer data has replaced it.
+        /// The revision of the data. It is larger than that of the producer that added the item if newer data has replaced it.
         revision: Revision,
     },
 }

@@ -3,7 +3,7 @@
 //! Apart from their ids, items can only be found by the key values of their channel, so they need no index of their
 //! own. If a query looks at fields of items, each item of the matching channels is tested.
 //!
-//! A page token contains the channel's place in the order of the query and the item's place in the channel. Items
+//! A page token contains the channel's position in the order of the query and the item's position in the channel. Items
 //! that do not move in the meantime are returned exactly once. If the order looks at fields, the token contains the
 //! values of the item and its id instead.
 
@@ -45,11 +45,11 @@ use selection::{Places, Selection};
 /// Items and channels that may be read for a page or a count. After that, the page ends early, and the count is an
 /// estimate.
 const BUDGET: usize = if cfg!(test) { 40 } else { 100_000 };
-/// The places before and after all entries of a channel.
+/// The positions before and after all entries of a channel.
 const BEFORE: ItemEntry = ItemEntry { inverse_priority: i32::MIN, position: i64::MIN, item: Slot::MIN };
 const PAST: ItemEntry = ItemEntry { inverse_priority: i32::MAX, position: i64::MAX, item: Slot::MAX };
 
-/// Reads a page of a queue's live items whose channels match. Equal ones are ordered by channel id, then by their place
+/// Reads a page of a queue's live items whose channels match. Equal ones are ordered by channel id, then by their position
 /// in the channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryItems {
@@ -110,7 +110,7 @@ pub(crate) struct Walk {
     steps: usize,
 }
 
-/// A channel's place in the order of the query, and an item's place in the channel.
+/// A channel's position in the order of the query, and an item's position in the channel.
 type Place = (Position, ItemEntry);
 
 /// Why no more items of a channel are shown.
@@ -198,7 +198,7 @@ impl Queues {
         Ok(Some(ItemSearch::Walk(Walk { channels, here: after, looked_at: 0, steps: 0 })))
     }
 
-    /// The next channels after a place.
+    /// The next channels after a position.
     fn channels_from(&self, selection: &Selection<'_>, after: Option<Position>) -> Box<PageSearch> {
         let channels = Query { limit: selection.channels_at_once(), ..selection.channels.clone() };
         Box::new(self.state(selection.queue).index.search_after(&channels, after, selection.budget()))
@@ -351,7 +351,7 @@ impl Queues {
         lines.into_iter().filter(|(state, line)| selection.takes(*state) && !line.is_empty()).map(|(_, line)| line)
     }
 
-    /// The selected items of a channel, by place.
+    /// The selected items of a channel, by position.
     fn entries_after(
         &self,
         channel: Slot<Channel>,
@@ -372,7 +372,7 @@ impl Queues {
     }
 }
 
-/// The query with one more key in its order, so that page tokens can include the place of the item.
+/// The query with one more key in its order, so that page tokens can include the position of the item.
 fn with_item_key(query: &Query) -> Query {
     let mut query = query.clone();
     let key = Key::new("_willow_queue_name").expect("a valid key");
@@ -398,7 +398,7 @@ fn split(position: Position) -> Option<(Position, ItemEntry)> {
     Some((Position { values, id }, last_at((priority.parse().ok()?, place.parse().ok()?))))
 }
 
-/// Places in a channel are unique, so the next entry always has another place, whatever its row.
+/// Positions in a channel are unique, so the next entry always has another position, whatever its row.
 fn last_at((inverse_priority, position): (i32, i64)) -> ItemEntry {
     ItemEntry { inverse_priority, position, item: Slot::MAX }
 }

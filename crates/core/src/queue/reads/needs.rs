@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Queues {
-    /// The limits that have no room for an item. `None` if it is in flight.
+    /// The limits that have no capacity for an item. `None` if it is in flight.
     pub(crate) fn needs_of(
         &self,
         queue: &Selector,

@@ -54,7 +54,7 @@ pub struct Overview {
     pub oldest_waiting: Vec<WaitingChannel>,
     /// Queues that have moved to another space, and are not counted here.
     pub moved: Vec<(SpaceNumber, Id)>,
-    /// Locks that somebody holds.
+    /// Locks that a session holds.
     pub locks: u64,
     /// Acquires that wait.
     pub waiting_acquires: u64,

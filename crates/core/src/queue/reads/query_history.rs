@@ -254,7 +254,7 @@ fn matches(query: &Query, entry: &HistoryEntry) -> bool {
         && query.filter.matches(&|key: &str| entry.value(key))
 }
 
-/// The place of an entry. Equal ones are ordered by age, the newest first. `None` if the order excludes the entry.
+/// The position of an entry. Equal ones are ordered by age, the newest first. `None` if the order excludes the entry.
 fn position(query: &Query, entry: &HistoryEntry) -> Option<Position> {
     let id = Id::from_u128(u128::MAX - u128::from(entry.number));
     let position = position_of(&query.order_by, id, |key| entry.value(key));

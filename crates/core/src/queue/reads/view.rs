@@ -75,7 +75,8 @@ pub struct ItemView {
     /// How long its consumer has had it, in ms.
     #[serde(rename = "+7 worked_ms")]
     pub worked_ms: Option<u64>,
-    /// Its place if the most urgent items come first, and then the oldest. The first number is 0 if it goes before all priorities.
+    /// Its position if the most urgent items come first, and then the oldest. The first number is 0 if it goes before all
+    /// priorities.
     #[serde(rename = "+7 turn")]
     pub turn: (u64, u64),
 }

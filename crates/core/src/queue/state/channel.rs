@@ -7,7 +7,7 @@
 //!         │    ▲
 //!         │    │                                   block_channel
 //!         └─► ready ── tried for a consumer ──► a limit or a pause blocks it ──► blocked (set is closed)
-//!              ▲ │                                                                    │ room, or the pause ends
+//!              ▲ │                                                                    │ capacity, or the pause ends
 //!              │ └──► an item is delivered: update_channel                            ▼
 //!              └──────────── few channels in the set: they move ─────────────── blocked (set is open:
 //!                                                                               searched like the ready ones)
@@ -79,7 +79,7 @@ impl Queues {
         }
         let channel = self.channel_row(slot);
         let blocked_by = match (channel.blocked_by, entry) {
-            // The next item has another weight, so there may be room for it.
+            // The next item has another weight, so there may be capacity for it.
             (Some(BlockedBy::Limit { weight, .. }), Some(entry)) if weight != u64::from(entry.weight) => None,
             (blocked_by, Some(_)) => blocked_by,
             (_, None) => None,

@@ -160,7 +160,7 @@ impl Queues {
         self.change_held(ended, cx, |_, held| held.end(ended, has_failed));
     }
 
-    /// A newer item has taken the place of this one. Whoever has waited for the old one waits for the newer one.
+    /// A newer item has replaced this one. An item that waited for the old one waits for the newer one.
     pub(in crate::queue) fn wait_for_newer(&mut self, old: Id, newer: Slot<Item>, cx: &mut Context) {
         let item = self.item_row(newer);
         let (id, has_others) = (item.id, item.waits_for().iter().any(|other| *other != old));

@@ -421,12 +421,12 @@ impl Queues {
         self.histories.add_entry(queue, entry);
     }
 
-    /// An item is cancelled while nobody works on it. It is still stored.
+    /// An item is cancelled while no worker is processing it. It is still stored.
     pub(in crate::queue) fn remember_cancelled(&mut self, slot: Slot<Item>, cx: &mut Context) {
         self.remember_unworked(slot, WorkResult::Cancelled, cx);
     }
 
-    /// An item has ended while nobody works on it. It is still stored.
+    /// An item has ended while no worker is processing it. It is still stored.
     pub(in crate::queue) fn remember_unworked(&mut self, slot: Slot<Item>, result: WorkResult, cx: &mut Context) {
         let is_due = matches!(self.item_row(slot).state, State::Waiting);
         let due_ms = if is_due { self.due_since_ms(slot) } else { cx.now_ms };

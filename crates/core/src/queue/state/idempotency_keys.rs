@@ -5,7 +5,7 @@
 //! many, the identity with the most in it loses its oldest. If all queues together have too many, the identity with the most
 //! loses the oldest of its busiest queue. So neither a busy queue nor a busy identity pushes out the keys of others.
 //!
-//! The keys of a [`Period`] stay until it has ended. So they have room of their own, and are refused if there is none.
+//! The keys of a [`Period`] stay until it has ended. So they have capacity of their own, and are refused if there is none.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -41,7 +41,7 @@ impl IdempotencyKeys {
         self.rows.by_key(&(queue, name.into())).filter(|row| row.expires_ms > now_ms).map(|row| &row.enqueued)
     }
 
-    /// Refuses another key of a period if there is no room. If one were forgotten too early, its item would be added twice.
+    /// Refuses another key of a period if there is no capacity. If one were forgotten too early, its item would be added twice.
     pub(in crate::queue) fn check_capacity_for_period(&self, queue: Revision) -> Result<(), Error> {
         let of_queue = self.ages.of_periods_by_queue.get(&queue).copied().unwrap_or(0);
         if of_queue < limits::ONCE_PER_KEYS_OF_QUEUE && self.ages.of_periods < limits::ONCE_PER_KEYS {
@@ -105,11 +105,11 @@ impl IdempotencyKeys {
 struct KeyAges {
     all: BTreeSet<Age>,
     bytes: usize,
-    /// The keys of each queue, given by the revision at which it was created. Its identities share the room.
+    /// The keys of each queue, given by the revision at which it was created. Its identities share the capacity.
     by_queue: Rooms<Revision, Option<IdentityNumber>>,
-    /// The keys of each identity. Its queues share the room.
+    /// The keys of each identity. Its queues share the capacity.
     by_identity: Rooms<Option<IdentityNumber>, Revision>,
-    /// How many keys of periods there are, and how many of them each queue has. They are in no room.
+    /// How many keys of periods there are, and how many of them each queue has. They do not count toward a shared capacity.
     of_periods: usize,
     of_periods_by_queue: BTreeMap<Revision, usize>,
 }

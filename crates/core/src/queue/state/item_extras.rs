@@ -1,4 +1,4 @@
-//! What not all items have: somebody who added them, failures of earlier data, a cancelled or renewed delivery, or a time at
+//! What not all items have: the caller that added them, failures of earlier data, a cancelled or renewed delivery, or a time at
 //! which they became due.
 //!
 //! This is kept beside the row of the item, because most items have none of it.
@@ -28,7 +28,7 @@ pub(crate) struct ItemExtra {
     pub(in crate::queue) due_ms: Option<u64>,
     /// When it was delivered. `None` if the lease has not been renewed since, because then it says this, too.
     pub(in crate::queue) started_ms: Option<u64>,
-    /// Until when its consumer has to give it back, because others need the room that it has borrowed.
+    /// Until when its consumer has to give it back, because others need the capacity that it has borrowed.
     #[serde(rename = "+6 give_back_ms")]
     pub(in crate::queue) give_back_ms: Option<u64>,
 }
@@ -108,7 +108,7 @@ impl Queues {
         self.extra(slot).due_ms.unwrap_or_else(|| self.item_row(slot).enqueued_ms)
     }
 
-    /// When its consumer got this item. `None` if nobody has it.
+    /// When its consumer got this item. `None` if no worker has it.
     pub(in crate::queue) fn started_ms(&self, slot: Slot<Item>) -> Option<u64> {
         let State::InFlight(lease) = &self.item_row(slot).state else { return None };
         Some(self.extra(slot).started_ms.unwrap_or_else(|| lease.started_ms()))
@@ -122,7 +122,7 @@ impl Queues {
         }
     }
 
-    /// The lease of a delivery is about to be renewed, and then no longer says when it began.
+    /// The lease of a delivery is about to be renewed, and then no longer says when it started.
     pub(in crate::queue) fn note_start(&mut self, slot: Slot<Item>, cx: &Context) {
         if cx.has(Feature::QueueHistory)
             && let State::InFlight(lease) = &self.item_row(slot).state

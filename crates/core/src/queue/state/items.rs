@@ -45,7 +45,7 @@ pub use willow_model::words::Position;
 pub(in crate::queue) struct Wishes {
     /// Delay in ms, instead of the backoff.
     pub(in crate::queue) delay_ms: Option<u64>,
-    /// The place in the channel, instead of the item's `retry_position`.
+    /// The position in the channel, instead of the item's `retry_position`.
     pub(in crate::queue) position: Option<Position>,
     /// It is never tried again.
     pub(in crate::queue) gives_up: bool,
@@ -279,7 +279,7 @@ impl Queues {
         nacked
     }
 
-    /// Puts an item back to its old place, without counting the attempt. Its delivery has been ended.
+    /// Puts an item back to its old position, without counting the attempt. Its delivery has been ended.
     pub(in crate::queue) fn return_item(
         &mut self,
         slot: Slot<Item>,
@@ -355,7 +355,7 @@ impl Queues {
         settled
     }
 
-    /// The newer item that waits in the place of this one is due at least as early as this one would be, and has at least
+    /// The newer item that waits instead of this one is due at least as early as this one would be, and has at least
     /// its priority. Its backoff continues after so many failures.
     fn hand_over(&mut self, slot: Slot<Item>, delay_ms: u64, failures: u32, cx: &mut Context) {
         if !cx.has(Feature::UpdateKeepsUrgency) {
@@ -409,7 +409,7 @@ impl Queues {
         item.options.updatable && state.waiting.newest().max(state.delayed.newest()) > Some(item.revision)
     }
 
-    /// Delivers the next item of a channel, for which room was claimed. The caller then calls
+    /// Delivers the next item of a channel, for which capacity was claimed. The caller then calls
     /// [`Queues::update_channel`].
     pub(in crate::queue) fn deliver_next_item(
         &mut self,

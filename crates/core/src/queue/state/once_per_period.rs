@@ -5,8 +5,8 @@
 //!                                                                        │ and of the channel
 //!             the first one adds the item, and all others get this item as the answer, until the period has ended
 //! ```
-//! The machine does not know the calendar, so the caller of the command says when the period begins and ends. The item is
-//! remembered like one with an idempotency key of a caller, but longer, and nobody can push it out of memory.
+//! The machine does not know the calendar, so the caller of the command says when the period starts and ends. The item is
+//! remembered like one with an idempotency key of a caller, but longer, and cannot be evicted from memory.
 
 use willow_model::Id;
 

@@ -1,4 +1,4 @@
-//! The place of an item among those of its channel, as a number: smaller ones come first.
+//! The position of an item among those of its channel, as a number: smaller ones come first.
 //!
 //! ```text
 //!  moved to the front of the queue │ put at the front of the channel │ put at the back

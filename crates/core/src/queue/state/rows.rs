@@ -42,7 +42,7 @@ pub(crate) struct QueueRow {
     pub(in crate::queue) moved_to: Option<SpaceNumber>,
     pub(in crate::queue) pauses: Vec<PauseRow>,
     pub(in crate::queue) purges: Vec<PurgeRow>,
-    /// Buckets that have room for items of a weight. The sets that they block are still to be opened, in this queue and
+    /// Buckets that have capacity for items of a weight. The sets that they block are still to be opened, in this queue and
     /// in those after it.
     pub(in crate::queue) buckets_with_room: Vec<(Id, u64)>,
     /// Set while the queue is searched for all waiting consumers, one after the other.
@@ -182,7 +182,7 @@ pub(in crate::queue) struct LimitHistory {
     pub(in crate::queue) bucket: Id,
     /// How often this was another bucket than before.
     pub(in crate::queue) changes: u32,
-    /// The channel's claim, if it waits in the lines of the Limiter.
+    /// The channel's claim, if it waits in the wait queues of the Limiter.
     pub(in crate::queue) waiter: Option<WaiterId>,
 }
 
@@ -197,7 +197,7 @@ pub(in crate::queue) struct Meta {
 /// Why a channel that has items to deliver is not tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(in crate::queue) enum BlockedBy {
-    /// The bucket has no room for the weight of its next item.
+    /// The bucket has no capacity for the weight of its next item.
     Limit { bucket: Id, weight: u64 },
     /// The pause with this id.
     Pause(Revision),
@@ -219,10 +219,10 @@ pub(in crate::queue) struct ChannelState {
     pub(in crate::queue) counter: Option<KeyValues>,
 }
 
-/// A place in the queue, the oldest first. Two numbers, because items that were moved to the front come before all others.
+/// A position in the queue, the oldest first. Two numbers, because items that were moved to the front come before all others.
 pub(in crate::queue) type Place = (u64, u64);
 
-/// A place in the order of priorities, the most urgent first.
+/// A position in the order of priorities, the most urgent first.
 pub(in crate::queue) type Turn = (u64, u64);
 
 /// What the orders of a pool depend on. It is a copy from the next item and the channel, so that the channel can be
@@ -230,7 +230,7 @@ pub(in crate::queue) type Turn = (u64, u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queue) struct PoolEntry {
     pub(in crate::queue) priority: i32,
-    /// Place of the next item in the queue.
+    /// Position of the next item in the queue.
     pub(in crate::queue) place: Place,
     /// The channel's last delivery.
     pub(in crate::queue) delivered: Revision,
@@ -275,7 +275,7 @@ pub(crate) struct Item {
     /// The row of its channel.
     pub(in crate::queue) channel: Slot<Channel>,
     pub(in crate::queue) attempts: u32,
-    /// Its place in the order of enqueuing: revision of its creation, or of its redrive.
+    /// Its position in the order of enqueuing: revision of its creation, or of its redrive.
     pub(in crate::queue) sequence: Revision,
     /// See [`ItemEntry`].
     pub(in crate::queue) position: i64,
@@ -320,7 +320,7 @@ pub(in crate::queue) struct Lease {
 }
 
 impl Lease {
-    /// When it began. Only true until it is renewed: see [`super::item_extras`].
+    /// When it started. Only true until it is renewed: see [`super::item_extras`].
     pub(in crate::queue) const fn started_ms(&self) -> u64 {
         self.expires_ms.saturating_sub(self.lease_ms)
     }
@@ -350,12 +350,12 @@ impl Item {
         if is_before_priorities(self.position) { i32::MAX } else { self.options.priority }
     }
 
-    /// Its place among all waiting items of the queue.
+    /// Its position among all waiting items of the queue.
     pub(in crate::queue) fn place(&self) -> Place {
         if self.is_in_front() { (0, self.sequence.0) } else { (self.sequence.0, 0) }
     }
 
-    /// Its place if the most urgent items come first, and then the oldest.
+    /// Its position if the most urgent items come first, and then the oldest.
     pub(in crate::queue) fn turn(&self) -> Turn {
         let (first, second) = self.place();
         if is_before_priorities(self.position) { (0, second) } else { (inverse(self.options.priority), first) }

@@ -4,7 +4,7 @@
 //!  the source "orders":  1  2  3  4 │ 5  6          the queue remembers: orders ► 4
 //!                                   └ the next ones that are added; 1 to 4 are not added again
 //! ```
-//! This lasts as long as the queue. So the producer can stop at any moment, come back after days, and begin with the last
+//! This lasts as long as the queue. So the producer can stop at any moment, come back after days, and start with the last
 //! items that it is not sure about.
 //!
 //! A producer that never skips an item needs no more than that. One that does, because a channel is full or an item is bad, gives
@@ -137,7 +137,7 @@ impl Queues {
         Ok(enqueued)
     }
 
-    /// `None` for a new source, if the queue has room for one.
+    /// `None` for a new source, if the queue has capacity for one.
     pub(in crate::queue) fn last_position(&self, queue: Slot<QueueRow>, name: &str) -> Result<Option<u64>, Error> {
         let sources = &self.queue_row(queue).sources;
         match sources.get(name) {

@@ -8,7 +8,7 @@ use willow_query::{Count, OrderBy, Plan, Position, Query};
 use super::{Part, PartEnd, PartOf, Placed};
 use crate::{Listing, SpaceNumber, limits, read::collections::Collection};
 
-/// A place in the order over all spaces. Resources in different spaces can have the same values and the same id. Then the
+/// A position in the order over all spaces. Resources in different spaces can have the same values and the same id. Then the
 /// number of the space decides.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
@@ -23,13 +23,13 @@ impl Place {
         self.position.compare(&other.position, order_by).then(self.space.cmp(&other.space))
     }
 
-    /// The last position in a space that does not come after this place.
+    /// The last position in a space that does not come after this position in the order over all spaces.
     fn in_space(&self, space: SpaceNumber) -> Position {
         let Position { values, id } = self.position.clone();
         if space <= self.space {
             return Position { values, id };
         }
-        // A resource with this id comes after this place. No resource has the id 0, because ids are hashes.
+        // A resource with this id comes after this position. No resource has the id 0, because ids are hashes.
         Position { values, id: Id::from_u128(id.to_u128().saturating_sub(1)) }
     }
 }
@@ -42,7 +42,7 @@ pub struct Merge<V> {
     after: Option<Place>,
     /// In order, and none of them after `end`.
     found: Vec<Found<V>>,
-    /// The parts so far have everything up to this place. `None` if they have all matches.
+    /// The parts so far have everything up to this position. `None` if they have all matches.
     end: Option<Place>,
     totals: Totals,
 }
@@ -63,7 +63,7 @@ pub struct Totals {
 }
 
 impl<V> Merge<V> {
-    /// The page of a query after a place.
+    /// The page of a query after a position.
     #[must_use]
     pub fn new(query: Query, after: Option<Place>) -> Self {
         Self { query, after, found: Vec::new(), end: None, totals: Totals::default() }
@@ -118,7 +118,7 @@ impl<V> Merge<V> {
         self.found.iter().take(self.query.page_limit()).take_while(fits).count()
     }
 
-    /// Nothing after this place can be on the page.
+    /// Nothing after this position can be on the page.
     fn until(&self) -> Option<Place> {
         let bytes: usize = self.found.iter().map(|found| found.bytes).sum();
         let is_full = self.found.len() >= self.query.page_limit() || bytes >= limits::PAGE_BYTES;
@@ -129,7 +129,7 @@ impl<V> Merge<V> {
         self.found.last().map(|found| found.place.clone())
     }
 
-    /// The page, after all parts were added, and the place where the next page starts. It has no page token yet.
+    /// The page, after all parts were added, and the position where the next page starts. It has no page token yet.
     #[must_use]
     pub fn finish(self) -> (Listing<(SpaceNumber, V)>, Option<Place>) {
         let item = |Found { place: Place { position, space }, view, bytes }| (space, Placed { position, view, bytes });

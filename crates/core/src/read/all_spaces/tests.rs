@@ -38,7 +38,7 @@ fn key_values(number: u8) -> KeyValues {
     KeyValues::parse(Origin::User, &format!("a={a}{b} c=n{number}{}", "x".repeat(size))).unwrap()
 }
 
-/// Some spaces with counters, and those counters that were there since the beginning.
+/// Some spaces with counters, and those counters that were there since the start.
 #[derive(Default)]
 struct World {
     machine: Machine,
@@ -99,7 +99,7 @@ impl World {
         self.machine.space(space).map(|space| space.read(part).unwrap())
     }
 
-    /// All counters in order that were there since the beginning.
+    /// All counters in order that were there since the start.
     fn expected(&self, query: &Query, matches: Filter) -> Vec<(SpaceNumber, Id)> {
         let counters = self.counters.iter().flat_map(|(space, counters)| counters.iter().map(move |one| (*space, one)));
         let placed =

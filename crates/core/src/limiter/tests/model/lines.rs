@@ -1,4 +1,4 @@
-//! Whether the lines of the Limiter have everybody who waits, and nothing else.
+//! Whether the wait queues of the Limiter contain all waiters, and nothing else.
 
 use super::*;
 

@@ -59,7 +59,7 @@ impl Run {
         assert_eq!(reply.is_ok(), is_kept, "{context}: {reply:?}");
     }
 
-    /// Somebody who came just now got this much. Then nobody waits whom a share entitles to go first.
+    /// A request that came just now got this much. Then no waiter is entitled by a share to go first.
     pub(super) fn check_shares(&self, key_values: &KeyValues, amount: u64, context: &str) {
         for rule in &self.naive.rules {
             let of_rule = |of: &&Standing| of.rule == rule.name && of.override_.is_none();

@@ -159,7 +159,7 @@ impl World {
             Op::Place { channel, priority, delivered, back, tainted, blocked_by } => {
                 self.remove(channel);
                 self.sequence += 1;
-                // Places at the front must be unique, too.
+                // Positions at the front must be unique, too.
                 let place = (if back { 1000 + self.sequence } else { 1000 - self.sequence }, 0);
                 let entry = PoolEntry {
                     priority,

@@ -97,7 +97,7 @@ impl Queues {
         })
     }
 
-    /// A step of a round-robin lookup. The order is by channel id, then by place in the channel. So a round visits
+    /// A step of a round-robin lookup. The order is by channel id, then by position in the channel. So a round visits
     /// every item in the order of pages.
     pub(super) fn items_after(&self, selection: &Selection<'_>, after: Option<Stop>, rows: usize) -> Matches {
         let limit = selection.query.page_limit();

@@ -31,7 +31,7 @@ pub(crate) struct ItemScan {
     ahead: Vec<u32>,
     /// The last item that was read in the next channel.
     within: Option<ItemEntry>,
-    /// Places in the order of the query. The ids are those of items.
+    /// Positions in the order of the query. The ids are those of items.
     places: FirstPositions,
 }
 

@@ -21,12 +21,12 @@ use crate::{
 /// Most channels that are found at once if most of their items may not match.
 const CHANNELS: u32 = 1000;
 
-/// What the places in page tokens are.
+/// What the positions in page tokens are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Places {
-    /// A channel's place in the order of the query, and an item's place in the channel.
+    /// A channel's position in the order of the query, and an item's position in the channel.
     InChannels,
-    /// An item's place in the order of the query.
+    /// An item's position in the order of the query.
     OfItems,
 }
 
@@ -101,7 +101,7 @@ impl<'a> Selection<'a> {
         self.items.queues.value_of_item(item, key, self.at_ms)
     }
 
-    /// The place in the page token, if there is one, and its kind. Also takes the time of the first page from it.
+    /// The position in the page token, if there is one, and its kind. Also takes the time of the first page from it.
     pub(super) fn open_token(&mut self, lookup: Lookup<'_>) -> Result<(Option<Position>, Places), Refusal> {
         let first = if self.must_scan() { Places::OfItems } else { Places::InChannels };
         let Some(token) = &self.query.page_token else { return Ok((None, first)) };
@@ -116,7 +116,7 @@ impl<'a> Selection<'a> {
         Ok((Some(place), places))
     }
 
-    /// The page token for a place.
+    /// The page token for a position.
     pub(super) fn seal(&self, place: &Position, places: Places, lookup: Lookup<'_>) -> String {
         let tokens = self.tokens(places, lookup);
         if self.has_fields() { tokens.seal_with(place, &self.at_ms) } else { tokens.seal(place) }

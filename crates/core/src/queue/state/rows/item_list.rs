@@ -8,7 +8,7 @@ use willow_model::Revision;
 use super::Item;
 use crate::table::Slot;
 
-/// An item and its place: larger priorities come first, then smaller positions.
+/// An item and its position: larger priorities come first, then smaller positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::queue) struct ItemEntry {
     /// `!priority`, so that the largest priority sorts first.

@@ -207,7 +207,7 @@ trait Resource {
             && query.ids.as_ref().is_none_or(|ids| ids.contains(&self.id()))
     }
 
-    /// Its place in the order, without its id. `None` if the order excludes it.
+    /// Its position in the order, without its id. `None` if the order excludes it.
     fn place(&self, query: &Query) -> Option<Position> {
         let keys = query.order_by.iter().map(|order| order.key.as_str());
         let values: BTreeMap<&str, Vec<u8>> = keys.filter_map(|key| Some((key, self.value(key)?.encode()))).collect();
