@@ -1,6 +1,7 @@
 //! House rules that the compiler does not check. They also run as tests.
 
 mod cycles;
+mod imports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
