@@ -33,7 +33,7 @@ impl Arguments {
 }
 
 /// These lanes wait for servers much of the time, so two run at once. `docs` uses what the lanes before it have installed.
-const SIDE_BY_SIDE: [&[Lane]; 2] = [&[Lane::Console, Lane::Clients, Lane::Docs, Lane::Sim], &[Lane::Go, Lane::Deploy]];
+const SIDE_BY_SIDE: [&[Lane]; 2] = [&[Lane::Console, Lane::Clients, Lane::Docs], &[Lane::Go, Lane::Deploy, Lane::Sim]];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {

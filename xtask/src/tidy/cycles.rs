@@ -11,7 +11,10 @@ use std::{
 use super::imports::Crate;
 
 /// The crates whose modules are layered. ARCHITECTURE.md has the layers of the large ones.
-const LAYERED: &[&str] = &["core", "node", "server", "cli"];
+const LAYERED: &[&str] = &[
+    "api", "chaos", "cli", "client", "core", "encoding", "forecast", "harness", "input", "node", "peer", "query",
+    "relay", "server", "storage",
+];
 
 /// For each child of one module, the siblings that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
