@@ -50,15 +50,16 @@ pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Resu
         let data = if row.get("data").is_some() { exact_data(response).map_err(anyhow::Error::from)? } else { None };
         let mut cells = Vec::new();
         for (position, path) in columns.unwrap_or(&[""]).iter().enumerate() {
-            let known = cells.len();
+            let mut found = Vec::new();
             match &data {
-                Some(data) if *path == "data" => cells.push(("data".to_owned(), cells::write_data(data))),
-                _ => flatten(path, if path.is_empty() { Some(&row) } else { at(&row, path) }, &fields, &mut cells),
+                Some(data) if *path == "data" => found.push(Cell::new(path, cells::write_data(data))),
+                _ => flatten(path, if path.is_empty() { Some(&row) } else { at(&row, path) }, &fields, &mut found),
             }
-            for (name, _) in &cells[known..] {
-                if !header.iter().any(|(_, other)| other == name) {
+            for (name, text) in with_unique_names(&found) {
+                if !header.iter().any(|(_, other)| *other == name) {
                     header.push((position, name.clone()));
                 }
+                cells.push((name, text));
             }
         }
         rows.push(cells);
@@ -84,28 +85,52 @@ fn last(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)
 }
 
+/// A value in a row.
+struct Cell {
+    /// The name of its column, unless another cell has the same name.
+    name: String,
+    /// Its position in the response, such as `locks.waiting`.
+    path: String,
+    text: String,
+}
+
+impl Cell {
+    fn new(path: &str, text: String) -> Self {
+        Self { name: last(path).to_owned(), path: path.to_owned(), text }
+    }
+}
+
+/// The column and the text of each cell. Cells with the same name get their paths as columns, so that none hides another.
+fn with_unique_names(cells: &[Cell]) -> Vec<(String, String)> {
+    let is_unique = |cell: &Cell| cells.iter().filter(|other| other.name == cell.name).count() == 1;
+    let column = |cell: &Cell| if is_unique(cell) { cell.name.clone() } else { cell.path.clone() };
+    cells.iter().map(|cell| (column(cell), cell.text.clone())).collect()
+}
+
 /// The cells of a value. A key with the name of one of the `fields` gets a longer one.
-fn flatten(path: &str, value: Option<&Value>, fields: &[&str], cells: &mut Vec<(String, String)>) {
+fn flatten(path: &str, value: Option<&Value>, fields: &[&str], cells: &mut Vec<Cell>) {
     let name = last(path);
     match value {
         None | Some(Value::Null) if IF_PRESENT.contains(&name) => {}
-        None | Some(Value::Null) => cells.push((name.to_owned(), String::new())),
+        None | Some(Value::Null) => cells.push(Cell::new(path, String::new())),
         Some(value) if name == "key_values" => match serde_json::from_value::<KeyValues>(value.clone()) {
-            Ok(keys) => {
-                cells.extend(keys.iter().map(|(key, value)| (cells::write_key(key, fields), cells::write(value))))
-            }
-            Err(_) => cells.push((name.to_owned(), text_of(value))),
+            Ok(keys) => cells.extend(keys.iter().map(|(key, value)| {
+                let name = cells::write_key(key, fields);
+                Cell { path: format!("{path}.{name}"), name, text: cells::write(value) }
+            })),
+            Err(_) => cells.push(Cell::new(path, text_of(value))),
         },
         Some(Value::Object(parts)) if !WHOLE.contains(&name) => {
             for (part, value) in parts {
-                flatten(part, Some(value), fields, cells);
+                let path = if path.is_empty() { part.clone() } else { format!("{path}.{part}") };
+                flatten(&path, Some(value), fields, cells);
             }
         }
         Some(Value::Array(ids)) if name == "after" => {
-            cells.push((name.to_owned(), ids.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ")));
+            cells.push(Cell::new(path, ids.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ")));
         }
-        Some(value) if PAIRS.contains(&name) => cells.push((name.to_owned(), cells::as_text(&pairs(value)))),
-        Some(value) => cells.push((name.to_owned(), text_of(value))),
+        Some(value) if PAIRS.contains(&name) => cells.push(Cell::new(path, cells::as_text(&pairs(value)))),
+        Some(value) => cells.push(Cell::new(path, text_of(value))),
     }
 }
 
@@ -140,5 +165,13 @@ mod tests {
                         7,'=1+1,:u8=4,*,,,waiting,,1500,\n\
                         8,,,,-5,\"a, \"\"b\"\"\",dead,,,\"{\"\"n\"\":1.5}\"";
         assert_eq!(written, expected);
+    }
+
+    #[test]
+    fn values_with_the_same_name_each_get_a_column() {
+        let overview = json!({"locks": {"held": 3, "waiting": 2}, "queues": {"waiting": 34}});
+        assert_eq!(csv(&[&overview], None).unwrap(), "held,locks.waiting,queues.waiting\n3,2,34");
+        let item = json!({"key_values": {"os": "linux", "state": "Ohio"}, "state": "waiting"});
+        assert_eq!(csv(&[&item], None).unwrap(), "os,key_values.state,state\nlinux,Ohio,waiting");
     }
 }
