@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, fmt::Write, sync::LazyLock};
 
-use pulldown_cmark::{Options, Parser};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use serde_json::Value;
 use willow_api::ErrorCode;
 
@@ -46,6 +46,27 @@ fn escape(text: &str) -> String {
 fn markdown(text: &str) -> String {
     let mut out = String::with_capacity(text.len() * 2);
     pulldown_cmark::html::push_html(&mut out, Parser::new_ext(text, Options::empty()));
+    out
+}
+
+/// Converts the page of an error code to HTML. The server has only the other error pages, so a link to another page of the
+/// manual becomes the path of that page.
+fn error_markdown(text: &str) -> String {
+    let mut in_manual = None;
+    let events = Parser::new(text).filter_map(|event| match event {
+        Event::Start(Tag::Link { link_type, dest_url, title, id }) => {
+            if let Some(target) = dest_url.strip_prefix("../") {
+                in_manual = Some(format!(" (docs/{target} in the repository)"));
+                return None;
+            }
+            let dest_url = dest_url.trim_end_matches(".md").to_owned().into();
+            Some(Event::Start(Tag::Link { link_type, dest_url, title, id }))
+        }
+        Event::End(TagEnd::Link) => Some(in_manual.take().map_or(event, |path| Event::Text(path.into()))),
+        event => Some(event),
+    });
+    let mut out = String::with_capacity(text.len() * 2);
+    pulldown_cmark::html::push_html(&mut out, events);
     out
 }
 
@@ -93,7 +114,7 @@ fn error_html(code: ErrorCode) -> String {
     let body = format!(
         "<main><p><a href=\"/docs/errors\">All error codes</a></p><p class=\"facts\">HTTP {} · {retry}</p>{}</main>",
         code.status(),
-        markdown(code.page()),
+        error_markdown(code.page()),
     );
     page("../../", code.as_str(), &body)
 }

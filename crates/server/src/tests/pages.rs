@@ -7,7 +7,7 @@ use super::harness::Harness;
 #[tokio::test]
 async fn pages_are_whole_and_their_links_lead_somewhere_under_any_path() {
     let server = Harness::start().await;
-    for path in ["/", "/docs", "/docs/errors", "/docs/errors/LOCK_HELD"] {
+    for path in ["/", "/docs", "/docs/errors"].into_iter().chain(ErrorCode::ALL.iter().map(|code| code.path())) {
         let reply = server.get(path).await;
         assert_eq!(reply.status.as_u16(), 200, "{path}");
         assert_eq!(reply.header("content-type"), "text/html; charset=utf-8");
