@@ -70,6 +70,6 @@ pub(crate) fn target(sh: &Shell) -> String {
 /// The program that `cargo build` makes.
 pub(crate) fn willow(sh: &Shell) -> anyhow::Result<PathBuf> {
     let willow = sh.current_dir().join(target(sh)).join("debug/willow");
-    anyhow::ensure!(willow.exists(), "{} is missing; run `cargo build` before", willow.display());
+    anyhow::ensure!(willow.exists(), "{} is missing; run `cargo build` first", willow.display());
     Ok(willow)
 }

@@ -50,9 +50,9 @@ enum Task {
         #[command(subcommand)]
         bench: bench::Bench,
     },
-    /// Run a CI over a git history on a server of its own, and with --pods and --nodes also a cluster trace
+    /// Run a CI over a git history on a temporary server, and with --pods and --nodes also a cluster trace
     Demo(demo::Arguments),
-    /// Run schemathesis against a server of its own: no 5xx, and no answer that the OpenAPI document does not describe
+    /// Run schemathesis against a temporary server: no 5xx, and no response that the OpenAPI document does not describe
     FuzzApi {
         /// Examples per operation
         #[arg(long, default_value_t = 50)]
@@ -68,31 +68,31 @@ enum Task {
     Simulate(simulate::Arguments),
     /// Run three real servers under load, kill, pause and disconnect them, and check what their clients saw
     Chaos(chaos::Arguments),
-    /// Run HAProxy, nginx, Apache and Caddy in front of Willow, and look whether callers notice. Run `cargo build` before
+    /// Run HAProxy, nginx, Apache and Caddy in front of Willow, and check that clients are unaffected. Run `cargo build` first
     Proxies(proxies::Arguments),
-    /// Run the recipe of docs/operating/login.md against a real Keycloak, and log in. Needs Java, Maven and curl. Run `cargo build` before
+    /// Run the recipe of docs/operating/login.md against a real Keycloak, and log in. Needs Java, Maven and curl. Run `cargo build` first
     Keycloak(keycloak::Arguments),
     /// Walk through pages for minutes, while a tenth of the resources changes per (simulated) second
     SoakPages,
-    /// Build the console anew, and test it in a browser. Run `cargo build` before
+    /// Rebuild the console, and test it in a browser. Run `cargo build` first
     Console,
-    /// Test the Go modules with real servers, if Go is installed. Run `cargo build` before
+    /// Test the Go modules with real servers, if Go is installed. Run `cargo build` first
     Go,
-    /// Let rollouts wait in line on the original control plane of Kubernetes, and print what happened. Run `cargo build` before
+    /// Run queued rollouts on a real Kubernetes control plane, and print what happened. Run `cargo build` first
     Kubernetes(kubernetes::Arguments),
-    /// Test the Python and the TypeScript client with real servers, as far as the languages are installed. Run `cargo build` before
+    /// Test the Python and the TypeScript client with real servers, if the languages are installed. Run `cargo build` first
     Clients,
-    /// Build the documentation site in target/site/html, and check the links of all pages. Run `cargo build` before
+    /// Build the documentation site in target/site/html, and check the links of all pages. Run `cargo build` first
     Site {
-        /// Also do everything that the pages say, with real servers, in each language that is installed
+        /// Also run the examples of all pages, with real servers, in each language that is installed
         #[arg(long)]
         test: bool,
-        /// Only do what these pages say
+        /// Run only the examples of these pages
         pages: Vec<std::path::PathBuf>,
     },
-    /// Test the Helm chart, the alerts, the dashboard and the runbook, with real servers. Run `cargo build` before
+    /// Test the Helm chart, the alerts, the dashboard and the runbook, with real servers. Run `cargo build` first
     Deploy,
-    /// Let 32 clients use a limit of 100 a minute for ten minutes, on a server of its own
+    /// Let 32 clients use a limit of 100 a minute for ten minutes, on a temporary server
     SoakWindow,
     /// Stop a server for more than a minute while recurring items are due
     SoakOutage,
@@ -105,12 +105,12 @@ enum Task {
     Release(release::Arguments),
     /// Make only the packages of the Python and the TypeScript client, in target/dist
     Packages,
-    /// Install, upgrade and remove the Debian package of a release in an empty Debian. Run `cargo xtask release` before
+    /// Install, upgrade and remove the Debian package of a release in an empty Debian. Run `cargo xtask release` first
     TryPackage {
-        /// The package of the version before
+        /// The package of the previous version
         old: Option<std::path::PathBuf>,
     },
-    /// Upgrade a cluster of an older version node by node, with a way back. Run `cargo build` before
+    /// Upgrade a cluster of an older version node by node, and roll it back. Run `cargo build` first
     TryUpgrade {
         /// The older program
         old: std::path::PathBuf,
@@ -120,7 +120,7 @@ enum Task {
     /// Run one lane in this process
     #[command(hide = true)]
     Lane { lane: test::Lane },
-    /// Check the house rules: dependencies between crates, import cycles, file lengths, dependency list, versions
+    /// Check the repository conventions: dependencies between crates, import cycles, file lengths, dependency list, versions
     Tidy,
 }
 

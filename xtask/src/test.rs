@@ -14,7 +14,7 @@ pub(crate) use lanes::{Lane, PROGRAM_PACKAGES};
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// The lanes to run. By default `format` and `unit`, which need only Rust and a C compiler
-    #[arg(conflicts_with = "all")]
+    #[arg(conflicts_with = "all", value_delimiter = ',')]
     lanes: Vec<Lane>,
     /// Run every lane
     #[arg(long)]

@@ -35,7 +35,7 @@ pub(crate) enum Lane {
     Format,
     /// Clippy, on all code
     Lints,
-    /// The tests of all libraries and the house rules, except the slow tests
+    /// The tests of all libraries and the repository conventions, except the slow tests
     Unit,
     /// Random models, large states and simulated clusters
     Slow,
