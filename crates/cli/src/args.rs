@@ -25,7 +25,10 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     if text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit == "M") {
         return Err("M could be minutes or months; write 5m for minutes, or 5months".to_owned());
     }
-    humantime::parse_duration(text).map_err(|error| format!("{error}; write it like 30s, 5m or 250ms"))
+    humantime::parse_duration(text).map_err(|error| match error {
+        humantime::DurationError::NumberOverflow => "the duration is too long or too precise".to_owned(),
+        _ => "expected a number and a unit; write it like 30s, 5m or 250ms".to_owned(),
+    })
 }
 
 /// The window of a rule.

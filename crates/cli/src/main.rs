@@ -213,15 +213,28 @@ fn parse() -> Args {
             let hint = format!("to choose only some, use --query '{}'", args::as_query(argument));
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
         }
-        if let Some(ContextValue::String(verb)) = error.get(ContextKind::InvalidSubcommand)
-            && verb == "retry"
-            && command.get_name() == "item"
+        if let Some(ContextValue::String(word)) =
+            error.get(ContextKind::InvalidSubcommand).or_else(|| error.get(ContextKind::InvalidArg))
+            && let Some(hint) = hint_for(command.get_name(), word)
         {
-            let hint = "`willow dead-letter retry` retries dead letters; `willow item run-now` skips a retry's backoff";
             error.remove(ContextKind::SuggestedSubcommand);
+            error.remove(ContextKind::SuggestedArg);
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![hint.into()]));
         }
         error.exit()
+    })
+}
+
+/// What to use instead of a subcommand or an option that users know from other systems.
+fn hint_for(command: &str, word: &str) -> Option<&'static str> {
+    Some(match (command, word) {
+        ("item", "retry") => {
+            "`willow dead-letter retry` retries dead letters; `willow item run-now` skips a retry's backoff"
+        }
+        ("schedule", "add" | "create") => "`willow schedule set` creates or replaces a schedule",
+        ("lock", "unlock") => "`willow lock release` releases a lock",
+        ("enqueue", "--retries" | "--max-retries") => "`--max-attempts` counts the first attempt and all retries",
+        _ => return None,
     })
 }
 

@@ -97,8 +97,8 @@ fn plain(message: String, category: Category) -> String {
     let (word, rest) = expected.split_once(' ').unwrap_or((expected, ""));
     let plain = match word {
         "struct" | "map" => "an object",
-        "u8" | "u16" | "u32" | "u64" => "an integer of at least 0, not too large",
-        "i8" | "i16" | "i32" | "i64" => "an integer, not too large",
+        "u8" | "u16" | "u32" | "u64" => "a non-negative integer within range",
+        "i8" | "i16" | "i32" | "i64" => "an integer within range",
         "f32" | "f64" => "a number",
         _ => return message,
     };
@@ -185,7 +185,7 @@ mod tests {
         let cases: [(&[u8], &str); 6] = [
             (b"[]", "invalid type: sequence, expected an object at "),
             (b"{\"locks\": [5]}", "invalid type: integer `5`, expected an object at "),
-            (b"{\"permits\": -1}", "invalid value: integer `-1`, expected an integer of at least 0, not too large at "),
+            (b"{\"permits\": -1}", "invalid value: integer `-1`, expected a non-negative integer within range at "),
             (b"{\"owner\": 1}", "invalid type: integer `1`, expected a string at "),
             (b"{\"mode\": 7}", "the value has the wrong type (expected value at "),
             (b"{\"owner\": \"\\ud800\"}", "unexpected end of hex escape at "),

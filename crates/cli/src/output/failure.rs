@@ -122,7 +122,7 @@ impl Failure {
                     eprintln!("error: {error}\n`willow cluster status` shows whether the cluster has a leader");
                 }
                 Error::Connection(_) => {
-                    eprintln!("error: {error}\nis the server running? `--server URL` names another one");
+                    eprintln!("error: {error}\nis the server running? use `--server URL` to select another server");
                 }
                 error => eprintln!("error: {error}"),
             },

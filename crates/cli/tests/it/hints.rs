@@ -304,6 +304,9 @@ fn names_from_other_systems_lead_to_the_right_command() {
         assert!(willow.ok(&[noun, "list", "q"]).contains("os=linux"), "{noun}");
         willow.says(&[noun, "retry", "q", "os=linux"], false, "`willow dead-letter retry` retries dead letters");
     }
+    willow.says(&["cron", "add", "q"], false, "`willow schedule set`");
+    willow.says(&["lock", "unlock", "a=1"], false, "`willow lock release`");
+    willow.says(&["item", "enqueue", "q", "a=1", "--retries", "3"], false, "`--max-attempts` counts");
     assert_eq!(willow.ok(&["cron", "list", "q"]), willow.ok(&["schedule", "list", "q"]));
     assert_eq!(willow.ok(&["dlq", "list", "q"]), willow.ok(&["dead-letter", "list", "q"]));
 }

@@ -40,7 +40,7 @@ pub(crate) fn zone(
 ) -> Result<Option<Box<core::Zone>>, Failure> {
     match name {
         Some(_) if each.is_none() => {
-            let problem = Problem::new(ErrorCode::InvalidField, "a time zone says when a day, week or month starts");
+            let problem = Problem::new(ErrorCode::InvalidField, "a time zone applies only to a calendar period");
             Err(problem.advise("give `each` a calendar period, such as day or month").at("time_zone").into())
         }
         None => Ok(None),

@@ -86,7 +86,8 @@ pub fn restore_space(
     is_stopped: impl Fn() -> bool,
 ) -> io::Result<RestoredSpace> {
     if !data_dir.join("node.json").exists() {
-        return Err(io::Error::other("this is not the data directory of a node"));
+        let message = format!("{} is not the data directory of a node; check --data-dir", data_dir.display());
+        return Err(io::Error::other(message));
     }
     let folder = Folder(data_dir.join(format!("{FOLDER}{:016x}", rand::random::<u64>())));
     fs::create_dir(&folder.0)?;

@@ -45,17 +45,17 @@ fn info() -> Value {
     json!({
         "title": "Willow",
         "version": env!("CARGO_PKG_VERSION"),
-        "summary": "Locks, concurrency limits and a work queue, all addressed by key values.",
-        "description": "Locks (Locker), concurrency limits (Limiter) and a work queue (Queue). You address all of \
+        "summary": "Locks, concurrency limits, rate limits and a work queue, all addressed by key values.",
+        "description": "Locks, concurrency limits, rate limits and a work queue. You address all of \
             them by sets of key-value pairs instead of names, and find them with one query language.\n\n\
             - `{rule}`, `{override}` and `{queue}` can be an id or a name. All others are ids.\n\
-            - Times are durations in ms, never times of day.\n\
+            - Durations are in milliseconds, in fields that end in `_ms`.\n\
             - Every call that changes something can have a `request_id` (or the header `Idempotency-Key`). If you \
-            repeat the call within ten minutes, you get the recorded answer, and nothing is done twice. Send a random \
+            retry the call within ten minutes, you get the stored response, and nothing is done twice. Send a random \
             name of your client in `Willow-Client`, so that its ids cannot be confused with those of others.\n\
             - Edits can have the header `If-Match` with the revision, which is also the `ETag`.\n\
-            - Unknown fields are refused.\n\
-            - `/v1/spaces/{space}` can stand before every path. `/v1/spaces/team-a/locks` is short for \
+            - Unknown fields are rejected.\n\
+            - `/v1/spaces/{space}` can prefix every path. `/v1/spaces/team-a/locks` is short for \
             `/v1/spaces/team-a/v1/locks`.\n\
             - `/v1/spaces/-` stands for all spaces. Queries of locks, rules, counters and queues accept it, and each \
             result then has the field `space`.\n\

@@ -34,10 +34,10 @@ pub(crate) enum Verb {
         #[command(flatten)]
         keys: KeysArguments,
     },
-    /// Retry dead letters: move them back to their channels, oldest first
+    /// Retry dead letters: move them back to their channels, oldest first. Selects all by default
     #[command(visible_alias = "retry")]
     Redrive(Redrive),
-    /// Delete dead letters
+    /// Delete dead letters. Selects all by default
     Purge(Part),
 }
 

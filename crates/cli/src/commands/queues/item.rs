@@ -187,7 +187,7 @@ pub(crate) struct Enqueue {
     /// What happens if a dependency (--after) fails [default: give-up]
     #[arg(long, value_enum)]
     if_failed: Option<AfterFailure>,
-    /// Time to live: dead-letter the item if it is not completed within this time
+    /// Time to live: dead-letter the item if it is not completed within this time. A running attempt is not interrupted
     #[arg(long, value_parser = duration)]
     expires_in: Option<Duration>,
     /// Wait up to this long for the item to complete, and print its result

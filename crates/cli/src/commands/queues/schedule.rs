@@ -71,7 +71,7 @@ pub(crate) struct Set {
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
-    /// Time to live: dead-letter an item if it is not completed within this time
+    /// Time to live: dead-letter an item if it is not completed within this time. A running attempt is not interrupted
     #[arg(long, value_parser = duration)]
     expires_in: Option<Duration>,
 }
