@@ -36,7 +36,9 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         let host = [format!("{built}/willow-chaos"), "host".into(), "--kill-leader-every".into(), every.clone()];
         around.extend(host);
     }
-    cmd!(sh, "cargo build --profile {profile} {packages...}").run()?;
+    // The demo is built once and not debugged, so incremental caches and debug information would only delay it.
+    let settings = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+    cmd!(sh, "cargo build --profile {profile} {packages...}").envs(settings).run()?;
     let mut ci: Vec<&OsStr> = vec![OsStr::new("--repo"), arguments.repo.as_os_str()];
     if arguments.kill_leader_every.is_some() {
         ci.extend(["--build-ms", OUTLASTS_LEADERS_MS].map(OsStr::new));
