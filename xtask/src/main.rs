@@ -27,6 +27,8 @@ mod tidy;
 mod try_upgrade;
 mod version;
 
+use std::{os::unix::process::CommandExt as _, process::Command};
+
 use clap::{Parser, Subcommand};
 use xshell::Shell;
 
@@ -125,6 +127,7 @@ enum Task {
 }
 
 fn main() -> anyhow::Result<std::process::ExitCode> {
+    drop_package_variables()?;
     let sh = Shell::new()?;
     sh.change_dir(root());
     match Args::parse().task {
@@ -158,6 +161,18 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::Tidy => tidy::run(&root()),
     }?;
     Ok(skip::exit_code())
+}
+
+/// `cargo run` describes this package in the environment, and the build script of `ring` runs again whenever these variables
+/// change. Every switch between a task and a plain `cargo build` would then rebuild the server. Safe Rust cannot remove a variable,
+/// so this replaces the process with one that does not have them.
+fn drop_package_variables() -> std::io::Result<()> {
+    let is_inherited = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    let mut command = Command::new(std::env::current_exe()?);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)) {
+        command.env_remove(name);
+    }
+    if command.get_envs().len() == 0 { Ok(()) } else { Err(command.args(std::env::args_os().skip(1)).exec()) }
 }
 
 /// The repository's root.
