@@ -26,6 +26,10 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// In larger clusters, the other nodes follow without a vote.
 const VOTERS: usize = 5;
+/// The group of the catalogue.
+const CATALOGUE: u64 = 0;
+/// The group with all data.
+const DATA: u64 = 1;
 /// Pause between two checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -198,7 +202,30 @@ impl Cluster {
         self.wait_for("all nodes to vote", |nodes| {
             let here = nodes.iter().filter(|node| node.state == "active" && votes(node)).count();
             here >= self.len().min(VOTERS) && nodes.iter().any(|node| node.role == "leader")
-        })
+        })?;
+        [CATALOGUE, DATA].into_iter().try_for_each(|group| self.wait_until_voters_are_committed(group))
+    }
+
+    /// A new voter is a follower as soon as its promotion starts. Until the promotion is committed, the group still
+    /// needs a majority of its old voters, and so may not survive the loss of one node.
+    fn wait_until_voters_are_committed(&self, group: u64) -> anyhow::Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        // The end of the leader's log when it first had all voters. Another leader may have a shorter log.
+        let mut goal = u64::MAX;
+        loop {
+            let report = (0..self.len()).find_map(|index| self.report_of(index, POLL_TIMEOUT).ok());
+            match report.as_ref().and_then(|report| log_with_voters(report, group, self.len().min(VOTERS))) {
+                Some((last, committed)) => {
+                    goal = goal.min(last);
+                    if committed >= goal {
+                        return Ok(());
+                    }
+                }
+                None => goal = u64::MAX,
+            }
+            ensure!(Instant::now() < deadline, "the voters of group {group} were not committed in time: {report:?}");
+            sleep(POLL_INTERVAL);
+        }
     }
 
     /// Waits until `is` accepts the state of the nodes, as reported by any node that answers.
@@ -244,7 +271,7 @@ impl Cluster {
         let mut error = anyhow::anyhow!("the cluster has no nodes");
         for index in 0..self.len() {
             match self.report_of(index, POLL_TIMEOUT) {
-                Ok(nodes) => return Ok(nodes),
+                Ok(report) => return node_states(&report),
                 Err(failed) => error = failed,
             }
         }
@@ -256,15 +283,13 @@ impl Cluster {
     /// # Errors
     /// If the node does not answer.
     pub fn nodes_seen_by(&self, index: usize) -> anyhow::Result<Vec<NodeState>> {
-        self.report_of(index, TIMEOUT)
+        node_states(&self.report_of(index, TIMEOUT)?)
     }
 
-    fn report_of(&self, index: usize, timeout: Duration) -> anyhow::Result<Vec<NodeState>> {
+    fn report_of(&self, index: usize, timeout: Duration) -> anyhow::Result<Value> {
         let (status, body) = http::get(self.nodes[index].server.address(), "/v1/cluster", timeout)?;
         ensure!(status == 200, "status {status}");
-        let cluster: Value = serde_json::from_slice(&body)?;
-        let nodes = cluster["nodes"].as_array().context("nodes")?;
-        Ok(nodes.iter().map(node_state).collect())
+        Ok(serde_json::from_slice(&body)?)
     }
 
     /// The id of a node. Waits until the catalogue has it.
@@ -323,11 +348,25 @@ fn make_certificate(program: &Path, dir: &Path, name: &str, host: IpAddr) -> any
     Ok(dir.join(name))
 }
 
+/// The last and the committed index of the group's leader, if this many ready nodes are its voters.
+fn log_with_voters(report: &Value, id: u64, wanted: usize) -> Option<(u64, u64)> {
+    let group = report["groups"].as_array()?.iter().find(|group| group["id"] == id)?;
+    let (voters, nodes) = (group["voters"].as_array()?, report["nodes"].as_array()?);
+    let ready = nodes.iter().filter(|node| node["health"] == "ready" && voters.contains(&node["id"])).count();
+    let leader = nodes.iter().find(|node| node["id"] == group["leader"]).filter(|_| ready >= wanted)?;
+    let log = leader["groups"].as_array()?.iter().find(|part| part["group"] == id)?;
+    log["last_index"].as_u64().zip(log["committed_index"].as_u64())
+}
+
+fn node_states(report: &Value) -> anyhow::Result<Vec<NodeState>> {
+    Ok(report["nodes"].as_array().context("nodes")?.iter().map(node_state).collect())
+}
+
 fn node_state(node: &Value) -> NodeState {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let groups = node["groups"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let group = |id: u32| groups.iter().find(|part| part["group"] == id).unwrap_or(&Value::Null);
-    let (catalogue, data) = (group(0), group(1));
+    let group = |id: u64| groups.iter().find(|part| part["group"] == id).unwrap_or(&Value::Null);
+    let (catalogue, data) = (group(CATALOGUE), group(DATA));
     NodeState {
         id: node["id"].as_u64().unwrap_or_default(),
         state: text(&node["state"]),
@@ -336,5 +375,24 @@ fn node_state(node: &Value) -> NodeState {
         catalogue_role: text(&catalogue["role"]),
         client_url: text(&node["client_url"]),
         lag: data["lag"].as_u64().unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_follower_whose_promotion_is_not_finished_is_not_a_voter() {
+        let node = |id: u64, role: &str| {
+            let part = json!({"group": DATA, "role": role, "last_index": 9, "committed_index": 8});
+            json!({"id": id, "health": "ready", "groups": [part]})
+        };
+        let nodes = [node(1, "leader"), node(2, "follower"), node(3, "follower")];
+        let report = |voters: &[u64]| json!({"nodes": nodes, "groups": [{"id": DATA, "leader": 1, "voters": voters}]});
+        assert_eq!(log_with_voters(&report(&[1, 2]), DATA, 3), None);
+        assert_eq!(log_with_voters(&report(&[1, 2, 3]), DATA, 3), Some((9, 8)));
     }
 }
