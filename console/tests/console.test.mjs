@@ -123,6 +123,20 @@ test('a check can have a queue and a rule that does not exist yet', async () => 
   await page.close()
 })
 
+test('two changes in quick succession both reach the address', async () => {
+  const page = await open('#/limits')
+  const fields = [await page.getByLabel('With a new rule for each').elementHandle(), await page.getByLabel('that allows').elementHandle()]
+  const hash = await page.evaluate(([rule, most]) => {
+    for (const [field, value] of [[rule, 'repo=*'], [most, '0']]) {
+      field.value = value
+      field.dispatchEvent(new Event('change', { bubbles: true }))
+    }
+    return location.hash
+  }, fields)
+  assert.equal(hash, '#/limits?rule=repo%3D*&most=0')
+  await page.close()
+})
+
 test('an action is never for more than the list shows', async () => {
   const page = await open('#/queues/builds/items?q=limit 1')
   await page.getByText('waits for').first().waitFor()

@@ -12,6 +12,7 @@ function read() {
     }
   }
   return {
+    hash: location.hash,
     path: path.split('/').filter(Boolean).map(decode),
     params: new URLSearchParams(end < 0 ? '' : hash.slice(end + 1)),
   }
@@ -46,7 +47,9 @@ class Route {
 
   /** A link to this screen with other parameters. */
   with(params: Params): string {
-    return address(this.path, { ...Object.fromEntries(this.#now.params), ...params })
+    // `hashchange` fires later, so after a quick change only the address itself has that change.
+    const now = this.#now.hash === location.hash ? this.#now : read()
+    return address(now.path, { ...Object.fromEntries(now.params), ...params })
   }
 }
 
