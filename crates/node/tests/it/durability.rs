@@ -226,7 +226,13 @@ async fn a_snapshot_frees_space_even_if_the_first_one_fails() {
     }
     world.vfs.fail(Op::Create, ErrorKind::StorageFull, 0, 3);
     world.vfs.set_capacity(Some(world.vfs.used_bytes() + Options::small_inline().segment_bytes / 2));
-    world.pass_until_ready(&node).await;
+    // Each failed snapshot is retried only after a long pause, so time passes in large steps.
+    world
+        .pass_until(|| {
+            world.clock.advance(1_000);
+            node.health() == Health::Ready
+        })
+        .await;
     take_locks(&node, n, n + 5).await;
 }
 
