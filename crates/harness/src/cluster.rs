@@ -213,8 +213,8 @@ impl Cluster {
         // The end of the leader's log when it first had all voters. Another leader may have a shorter log.
         let mut goal = u64::MAX;
         loop {
-            let report = (0..self.len()).find_map(|index| self.report_of(index, POLL_TIMEOUT).ok());
-            match report.as_ref().and_then(|report| log_with_voters(report, group, self.len().min(VOTERS))) {
+            let report = self.report();
+            match report.as_ref().ok().and_then(|report| log_with_voters(report, group, self.len().min(VOTERS))) {
                 Some((last, committed)) => {
                     goal = goal.min(last);
                     if committed >= goal {
@@ -268,10 +268,15 @@ impl Cluster {
     /// # Errors
     /// If no node answers.
     pub fn nodes(&self) -> anyhow::Result<Vec<NodeState>> {
+        node_states(&self.report()?)
+    }
+
+    /// The cluster status from the first node that responds.
+    fn report(&self) -> anyhow::Result<Value> {
         let mut error = anyhow::anyhow!("the cluster has no nodes");
         for index in 0..self.len() {
             match self.report_of(index, POLL_TIMEOUT) {
-                Ok(report) => return node_states(&report),
+                Ok(report) => return Ok(report),
                 Err(failed) => error = failed,
             }
         }
