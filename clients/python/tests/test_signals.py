@@ -188,7 +188,7 @@ async def lifespan(app):
         working = asyncio.create_task(worker.run())
         yield
         await working
-        print("the worker has ended")
+        print("the worker has ended", flush=True)
 
 app = Starlette(lifespan=lifespan)
 """

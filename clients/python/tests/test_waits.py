@@ -11,6 +11,7 @@ import pytest
 from fakes import QUICK, Answer, Clock, Fake, answers, fails, refuses
 
 from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RetryPolicy, ServerError, testing
+from willow_client._event import Event
 from willow_client._retries import Attempts, Failure
 
 DAY = 24 * 60 * 60
@@ -86,6 +87,13 @@ def test_failure_40_a_wait_goes_on_however_long_its_server_is_away(
     lock(Fake(last, *[be_away] * 100, granted))
     assert clock.slept == 500
     assert len(caplog.records) == 1, "somebody must hear of it, but once"
+
+
+def test_a_wait_ends_even_if_its_time_has_passed_before_it_blocks() -> None:
+    """This is rare, so it takes many tries. A pause before a retry or a heartbeat must never become endless."""
+    with Fake(granted).client() as client:
+        runtime = client._core.runtime
+        assert not any(runtime.finish(runtime.wait(Event(), 1e-9)) for _ in range(50_000))
 
 
 def test_a_call_that_reaches_no_server_fails_soon() -> None:
@@ -211,4 +219,5 @@ def test_all_calls_that_can_wait_do_it_in_parts() -> None:
     calls.clear()
     worker = client.worker("builds")(lambda _: None)
     worker.run()
-    assert calls == ["dequeue"] * 3
+    # The worker is stopped during the last call, so it may cancel that.
+    assert [call for call in calls if call != "cancel"] == ["dequeue"] * 3

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import atexit
 import contextlib
-import functools
 import os
-import queue
 import threading
 import time
 from asyncio import CancelledError
@@ -122,14 +120,21 @@ class Threads(Runtime):
                 stream.close()
 
     async def wait(self, event: Event, seconds: float | None) -> bool:
-        # A signal handler can put something into such a queue, even if it interrupts this thread while it waits.
-        woken: queue.SimpleQueue[None] = queue.SimpleQueue()
+        # A signal handler can release a lock, even if it interrupts this thread while it waits. `SimpleQueue` allows
+        # that too, but in Python 3.11 its `get` never returns if the timeout passes just before it blocks.
+        asleep = threading.Lock()
+        asleep.acquire()
+
+        def wake() -> None:
+            # It may be called twice.
+            with contextlib.suppress(RuntimeError):
+                asleep.release()
+
         thread = threading.current_thread()
         cancelled = thread.cancelled if isinstance(thread, Background) else Event()
-        wake = functools.partial(woken.put, None)
-        with event.waking(wake), cancelled.waking(wake), contextlib.suppress(queue.Empty):
+        with event.waking(wake), cancelled.waking(wake):
             if not event.is_set() and not cancelled.is_set():
-                woken.get(timeout=None if seconds is None else min(max(seconds, 0), threading.TIMEOUT_MAX))
+                asleep.acquire(timeout=-1 if seconds is None else min(max(seconds, 0), threading.TIMEOUT_MAX))
         if isinstance(thread, Background) and cancelled.is_set():
             # Only once, so that it can still give something back.
             thread.cancelled = Event()
