@@ -2,7 +2,14 @@
 
 mod lanes;
 
-use std::{fs::File, path::Path, process::Command, thread, time::Instant};
+use std::{
+    fs::File,
+    path::Path,
+    process::Command,
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::ensure;
 use clap::ValueEnum as _;
@@ -34,6 +41,9 @@ impl Arguments {
 
 /// These lanes wait for servers much of the time, so two run at once. `docs` uses what the lanes before it have installed.
 const SIDE_BY_SIDE: [&[Lane]; 2] = [&[Lane::Console, Lane::Clients, Lane::Docs], &[Lane::Go, Lane::Deploy, Lane::Sim]];
+
+/// How often a lane whose output is captured shows where it is. Otherwise, one that hangs would leave no trace.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
@@ -117,11 +127,30 @@ fn run_lane(lane: Lane, folder: Option<&Path>) -> anyhow::Result<Report> {
         let output = File::create(path)?;
         command.stdout(output.try_clone()?).stderr(output);
     }
-    let verdict = Verdict::of(command.status()?.code());
+    let (ended, end) = mpsc::channel();
+    thread::spawn(move || ended.send(command.status()));
+    let status = loop {
+        match (end.recv_timeout(PROGRESS_INTERVAL), &path) {
+            (Err(RecvTimeoutError::Timeout), Some(path)) => {
+                let (output, minutes) = (std::fs::read(path)?, start.elapsed().as_secs() / 60);
+                eprintln!("{name}: running for {minutes} minutes: {}", position(&String::from_utf8_lossy(&output)));
+            }
+            (Err(RecvTimeoutError::Timeout), None) => {}
+            (status, _) => break status??,
+        }
+    };
+    let verdict = Verdict::of(status.code());
     if let Some(path) = &path {
         eprintln!("\n{name}:\n{}", String::from_utf8_lossy(&std::fs::read(path)?));
     }
     Ok(Report { lane, seconds: start.elapsed().as_secs(), verdict })
+}
+
+/// The last command in the output of a lane, and the last line that it has printed.
+fn position(output: &str) -> String {
+    let since_command = output.rfind("\n$ ").map_or(output, |start| &output[start..]);
+    let mut lines = since_command.lines().map(str::trim).filter(|line| !line.is_empty());
+    [lines.next(), lines.next_back()].into_iter().flatten().collect::<Vec<_>>().join(" … ")
 }
 
 /// The path of this program. A lane may have built it again, and Linux then marks the path of the running one.
@@ -156,6 +185,13 @@ mod tests {
         let matrix = workflow.lines().find_map(|line| line.trim().strip_prefix("lanes: ")).expect("a matrix");
         let named: Vec<&str> = matrix.split(|letter: char| !letter.is_alphabetic()).collect();
         assert!(Lane::value_variants().iter().all(|lane| named.contains(&lane.name().as_str())), "{matrix}");
+    }
+
+    #[test]
+    fn progress_names_the_running_command() {
+        assert_eq!(position("$ mypy\nSuccess\n$ pytest\n.... [ 50%]\n..\n\n"), "$ pytest … ..");
+        assert_eq!(position("$ mypy\n"), "$ mypy");
+        assert_eq!(position(""), "");
     }
 
     #[test]
