@@ -27,6 +27,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     }
     humantime::parse_duration(text).map_err(|error| match error {
         humantime::DurationError::NumberOverflow => "the duration is too long or too precise".to_owned(),
+        humantime::DurationError::UnknownUnit { unit, .. } if !unit.is_empty() => {
+            format!("unknown unit {unit:?}; write it like 30s, 5m or 250ms")
+        }
         _ => "expected a number and a unit; write it like 30s, 5m or 250ms".to_owned(),
     })
 }
@@ -415,6 +418,7 @@ mod tests {
         assert!(limit("-1").is_err() && limit("three").is_err());
         assert_eq!(duration("1m 30s").map(ms), Ok(90_000));
         assert!(duration("90").is_err(), "a bare number has no unit");
+        assert!(duration("1h 5mn").unwrap_err().starts_with("unknown unit \"mn\""));
         assert!(duration("5M").unwrap_err().contains("5m for minutes") && duration("1h 5M").is_err());
         assert!(duration("2months").is_ok() && duration("1Month").is_err());
         assert_eq!(["65536", "256KiB", "1 MiB"].map(bytes), [Ok(65_536), Ok(262_144), Ok(1_048_576)]);
