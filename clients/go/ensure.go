@@ -39,9 +39,9 @@ func (q *Queue) Ensure(ctx context.Context, request CreateQueueRequest) (*QueueI
 	})
 }
 
-// Ensure creates the rule if it is missing. If there is one with these key values, this changes the settings in the
-// request, also its name, and keeps the others. So a program can call it whenever it starts. Set Beside if several rules
-// have these key values.
+// Ensure creates the rule if it is missing. If one has this name, or these key values and this window, Ensure changes the
+// settings in the request, also the name, and keeps the others. So a program can call it whenever it starts. A
+// concurrency limit and a rate limit for the same key values are two rules.
 //
 // If the name belongs to a rule with other key values, the error is [ErrAlreadyExists].
 func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, error) {
@@ -54,6 +54,7 @@ func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, er
 		}
 		change := UpdateRuleRequest{
 			Name: request.Name, KeyValues: request.KeyValues, Limit: request.Limit, Mode: request.Mode,
+			Each: request.Each, TimeZone: request.TimeZone,
 		}
 		if request.Per != 0 {
 			change.Per = &request.Per

@@ -45,7 +45,7 @@ func TestARuleIsCreatedOnceAndThenChanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request = willow.CreateRuleRequest{Name: "host-jobs", KeyValues: request.KeyValues, Limit: 2}
+	request = willow.CreateRuleRequest{Name: "host-jobs", KeyValues: request.KeyValues, Limit: 2, Per: 60_000}
 	second, err := rules.Ensure(ctx, request)
 	if err != nil {
 		t.Fatal(err)
@@ -57,5 +57,28 @@ func TestARuleIsCreatedOnceAndThenChanged(t *testing.T) {
 	request.KeyValues = willow.KV{"gpu": willow.Any}
 	if _, err := rules.Ensure(ctx, request); !errors.Is(err, willow.ErrAlreadyExists) {
 		t.Error(err)
+	}
+}
+
+func TestRulesOfDifferentKindsCoexist(t *testing.T) {
+	rules, ctx, tenants := connect(t).Rules(), t.Context(), willow.KV{"tenant": willow.Any}
+	for _, request := range []willow.CreateRuleRequest{
+		{Name: "tokens", KeyValues: tenants, Limit: 60_000, Per: 60_000},
+		{Name: "at-once", KeyValues: tenants, Limit: 3},
+		{Name: "quota", KeyValues: tenants, Limit: 9, Each: willow.CalendarPeriodDay},
+		{Name: "quota", KeyValues: tenants, Limit: 9, Each: willow.CalendarPeriodMonth, TimeZone: "Europe/Berlin"},
+	} {
+		if _, err := rules.Ensure(ctx, request); err != nil {
+			t.Fatal(request.Name, err)
+		}
+	}
+	if rule, err := rules.Get(ctx, "tokens"); err != nil || rule.Limit != 60_000 || rule.Per == nil {
+		t.Error(rule, err)
+	}
+	if rule, err := rules.Get(ctx, "at-once"); err != nil || rule.Limit != 3 || rule.Per != nil {
+		t.Error(rule, err)
+	}
+	if rule, err := rules.Get(ctx, "quota"); err != nil || rule.Each != willow.CalendarPeriodMonth || rule.TimeZone != "Europe/Berlin" {
+		t.Error(rule, err)
 	}
 }

@@ -628,8 +628,8 @@ type CreateRuleRequest struct {
 	// Unique among rules. 1 to 128 bytes; not a UUID.
 	Name string `json:"name"`
 	// The rule applies to counters that have all these keys with the same values. any stands for every value. No other
-	// rule may have the same key values, except with beside. With the key _willow_queue_waiting and the value true, the
-	// rule limits how many items wait, and nothing else.
+	// rule may have both the same key values and the same window. With the key _willow_queue_waiting and the value true,
+	// the rule limits how many items wait, and nothing else.
 	KeyValues KV `json:"key_values"`
 	// The limit of each bucket.
 	Limit Limit `json:"limit"`
@@ -646,8 +646,8 @@ type CreateRuleRequest struct {
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The time zone of each, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
-	// With true, other rules may have the same key values, if they have another window, or none. All of them are
-	// enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+	// Whether other rules may have the same key values, if they have another window, or none. The default is true. All
+	// of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
 	Beside bool `json:"beside,omitzero"`
 }
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from willow_client import ANY, AsyncClient, Client, RefusedError, testing
-from willow_client.types import KeyValues
+from willow_client.types import CreateRuleRequest, KeyValues
 
 SPACES = itertools.count()
 
@@ -46,8 +46,20 @@ def test_a_rule_is_created_and_then_changed(client: Client) -> None:
     with pytest.raises(RefusedError, match="ALREADY_EXISTS"):
         client.rules.ensure(name="jobs", key_values={"host": "g1"}, limit=3)
     assert client.rules.get("jobs")["limit"] == 2
-    renamed = client.rules.ensure(name="gpu-jobs", key_values={"host": ANY}, limit=2)
+    renamed = client.rules.ensure(name="gpu-jobs", key_values={"host": ANY}, limit=2, per_ms=60_000)
     assert (renamed["id"], renamed["name"]) == (first["id"], "gpu-jobs")
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_rate_limit_and_a_concurrency_limit_coexist(client: Client, order: int) -> None:
+    rules: list[CreateRuleRequest] = [
+        {"name": "tokens", "key_values": {"tenant": ANY}, "limit": 60_000, "per_ms": 60_000},
+        {"name": "at-once", "key_values": {"tenant": ANY}, "limit": 3},
+    ]
+    for rule in rules[::order] * 2:
+        client.rules.ensure(**rule)
+    found = {rule["name"]: (rule["limit"], rule.get("per_ms")) for rule in client.rules.find()}
+    assert found == {"tokens": (60_000, 60_000), "at-once": (3, None)}
 
 
 def test_programs_that_start_together_agree(client: Client, server: testing.Server) -> None:

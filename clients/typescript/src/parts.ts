@@ -55,9 +55,11 @@ export class Queues extends api.Queues {
 /** The calls for rules. */
 export class Rules extends api.Rules {
   /**
-   * Creates the rule if it is missing. If there is one with these key values, this changes the settings that you give,
-   * also its name, and keeps the others. So a program can call it whenever it starts. Give `beside` if several rules have
-   * these key values. If the name belongs to a rule with other key values, the error is ALREADY_EXISTS.
+   * Creates the rule if it is missing. If one has this name, or these key values and this window, this changes the
+   * settings that you give, also the name, and keeps the others. So a program can call it whenever it starts. A
+   * concurrency limit and a rate limit for the same key values are two rules.
+   *
+   * If the name belongs to a rule with other key values, the error is ALREADY_EXISTS.
    */
   async ensure(request: t.CreateRuleRequest, options: CallOptions = {}): Promise<t.Rule> {
     const { request_id: _, beside: __, ...settings } = request;

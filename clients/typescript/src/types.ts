@@ -618,8 +618,8 @@ export interface CreateQueueRequest {
 /** Adds a rule: a concurrency limit, or a rate limit if it has a window. */
 export interface CreateRuleRequest {
   /**
-   * With `true`, other rules may have the same key values, if they have another window, or none. All of them are
-   * enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+   * Whether other rules may have the same key values, if they have another window, or none. The default is `true`.
+   * All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
    */
   beside?: boolean;
   /**
@@ -629,8 +629,8 @@ export interface CreateRuleRequest {
   each?: CalendarPeriod;
   /**
    * The rule applies to counters that have all these keys with the same values. `any` stands for every value. No
-   * other rule may have the same key values, except with `beside`. With the key `_willow_queue_waiting` and the value
-   * `true`, the rule limits how many items wait, and nothing else.
+   * other rule may have both the same key values and the same window. With the key `_willow_queue_waiting` and the
+   * value `true`, the rule limits how many items wait, and nothing else.
    */
   key_values: KeyValues;
   /** The limit of each bucket. */

@@ -35,8 +35,19 @@ test("a rule is created once, and then changed", async () => {
   const first = await willow.rules.ensure({ ...rule, mode: "shadow", per_ms: 60_000 });
   const second = await willow.rules.ensure({ ...rule, limit: 2 });
   assert.deepEqual([second.id, second.limit, second.mode, second.per_ms], [first.id, 2, "shadow", 60_000]);
-  assert.equal((await willow.rules.ensure({ ...rule, name: "host-jobs" })).name, "host-jobs");
+  const renamed = await willow.rules.ensure({ ...rule, name: "host-jobs", per_ms: 60_000 });
+  assert.deepEqual([renamed.id, renamed.name], [first.id, "host-jobs"]);
   await assert.rejects(willow.rules.ensure({ name: "host-jobs", key_values: { gpu: any }, limit: 1 }), exists);
+});
+
+test("a rate limit and a concurrency limit coexist", async () => {
+  const key_values = { tenant: any };
+  for (let start = 0; start < 2; start++) {
+    await willow.rules.ensure({ name: "tokens", key_values, limit: 60_000, per_ms: 60_000 });
+    await willow.rules.ensure({ name: "at-once", key_values, limit: 3 });
+  }
+  const [tokens, atOnce] = [await willow.rules.get("tokens"), await willow.rules.get("at-once")];
+  assert.deepEqual([tokens.limit, tokens.per_ms, atOnce.limit, atOnce.per_ms], [60_000, 60_000, 3, undefined]);
 });
 
 test("many programs may start at the same time", async () => {

@@ -124,7 +124,7 @@ pub struct CreateRuleRequest {
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub name: String,
     /// The rule applies to counters that have all these keys with the same values. `any` stands for every value. No other rule may have
-    /// the same key values, except with `beside`. With the key `_willow_queue_waiting` and the value `true`, the rule limits how many
+    /// both the same key values and the same window. With the key `_willow_queue_waiting` and the value `true`, the rule limits how many
     /// items wait, and nothing else.
     #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValuesInput,
@@ -144,8 +144,8 @@ pub struct CreateRuleRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_length = 64))]
     pub time_zone: Option<String>,
-    /// With `true`, other rules may have the same key values, if they have another window, or none. All of them are
-    /// enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+    /// Whether other rules may have the same key values, if they have another window, or none. The default is `true`.
+    /// All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<bool>,
     /// Whether it refuses requests. The default is `enforce`.

@@ -202,8 +202,7 @@ class Rules(Part[R]):
                 values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among rules.
-            beside (bool): With `true`, other rules may have the same key values, if they have another window, or
-                none.
+            beside (bool): Whether other rules may have the same key values, if they have another window, or none.
             each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
             per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
@@ -223,8 +222,7 @@ class Rules(Part[R]):
                 values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among rules.
-            beside (bool): With `true`, other rules may have the same key values, if they have another window, or
-                none.
+            beside (bool): Whether other rules may have the same key values, if they have another window, or none.
             each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
             per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.

@@ -76,7 +76,7 @@ impl Rules {
         let is_same_window =
             (request.per_ms, request.each, &request.time_zone) == (existing.per_ms, existing.each, &existing.time_zone);
         if !is_same_window && request.name != existing.name && request.beside.is_none() {
-            // This is another rule: 4 at once, and 100 a minute.
+            // Older servers let rules with different windows coexist only on request.
             let beside = limiter::CreateRuleRequest { beside: Some(true), ..request.clone() };
             return Box::pin(self.ensure(&beside)).await;
         }

@@ -43,10 +43,17 @@ pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRul
         name: convert::name(request.name)?,
         limit: to::limit(request.limit, request.per_ms, request.each, "")?,
         mode: request.mode.unwrap_or_default(),
-        beside: request.beside.unwrap_or(false),
+        beside: request.beside.unwrap_or(true),
         zone: to::zone(request.each, request.time_zone.as_deref(), app.backend.wall_clock_ms())?,
     };
-    Ok(rule_reply(StatusCode::CREATED, app.propose(create, body.caller).await?))
+    let created = match app.propose(create.clone(), body.caller.clone()).await {
+        // During an upgrade, the log may still be too old for several rules with the same key values.
+        Err(failure) if failure.0.code == ErrorCode::ChangePending && request.beside.is_none() => {
+            app.propose(CreateRule { beside: false, ..create }, body.caller).await
+        }
+        created => created,
+    };
+    Ok(rule_reply(StatusCode::CREATED, created?))
 }
 
 /// The key values of a new rule or override. On the command line, `*` stands for any value. A user who writes this in

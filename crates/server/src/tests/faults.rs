@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use http::Method;
 use serde_json::json;
 use willow_api::ErrorCode;
+use willow_core::{LogVersion, Refusal};
 use willow_node::{BackupError, ClusterError, Health, NodeId, ProposeError, ReadError, SnapshotError, Unavailable};
 
 use super::{
@@ -34,6 +35,18 @@ async fn every_failure_of_a_proposal_has_its_code() {
         assert_eq!(problem.facts.retry_after_ms, retry_after_ms, "{problem}");
         assert_eq!(problem.retryable, code.is_retryable(), "{problem}");
     }
+}
+
+#[tokio::test]
+async fn a_rule_can_be_created_while_the_log_is_too_old_for_rules_with_the_same_keys() {
+    let server = Harness::start().await;
+    let too_old = || ProposeError::Refused(Refusal::NodeTooOld { version: LogVersion::NEWEST });
+    let mut rule = json!({"name": "r", "key_values": {"a": 1}, "limit": 1});
+    server.faults.fail_propose(too_old());
+    server.post("/v1/limiter/rules", &rule).await.ok(201);
+    rule["beside"] = json!(true);
+    server.faults.fail_propose(too_old());
+    server.post("/v1/limiter/rules", &rule).await.problem(ErrorCode::ChangePending);
 }
 
 #[tokio::test]

@@ -206,8 +206,9 @@ async fn a_quota_for_a_month_stands_beside_a_limit_at_once() {
     server.post(RULES, &per_branch(json!(1))).await.ok(201);
     let mut quota = per_branch(json!(2));
     (quota["name"], quota["each"], quota["time_zone"]) = (json!("quota"), json!("month"), json!("Europe/Berlin"));
-    server.post(RULES, &quota).await.problem(ErrorCode::AlreadyExists);
-    quota["beside"] = json!(true);
+    let mut alone = quota.clone();
+    alone["beside"] = json!(false);
+    server.post(RULES, &alone).await.problem(ErrorCode::AlreadyExists);
     let made = server.post(RULES, &quota).await.ok(201);
     assert_eq!(
         [&made["each"], &made["time_zone"], &made["per_ms"]],

@@ -158,12 +158,11 @@ pub(crate) enum Verb {
         /// Whether the rule rejects requests
         #[arg(long, value_enum, default_value = "enforce")]
         mode: Mode,
-        /// If a rule for these key values already exists, update only its name, limit and mode
+        /// If a rule with this name, or with these key values and this window, already exists, update it
         #[arg(long)]
         if_missing: bool,
-        /// With --if-missing: keep an existing rule with these key values unchanged if it has a different window, or
-        /// none
-        #[arg(long, requires = "if_missing")]
+        /// Rules with different windows coexist without this flag
+        #[arg(long, requires = "if_missing", hide = true)]
         beside: bool,
     },
     /// Show one rule
@@ -302,7 +301,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 return output.one(&rules.ensure(&request).await?);
             }
             let made = match rules.create(&request).await {
-                // A different name means that the user wants both.
+                // Older servers let rules with different windows coexist only on request.
                 Err(error) if error.code() == Some(ErrorCode::AlreadyExists) => {
                     rules.create(&CreateRuleRequest { beside: Some(true), ..request }).await
                 }
