@@ -2,12 +2,23 @@
 
 use http::HeaderMap;
 
+/// The bytes of the four fields of version 00.
+const LENGTH: usize = 55;
+
 /// The trace of a call. A header that cannot be read does not count, as the specification demands.
 pub(crate) fn of_call(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all("traceparent").iter();
     match (values.next(), values.next()) {
-        (Some(only), None) => only.to_str().ok().filter(|text| is_valid(text)),
+        (Some(only), None) => only.to_str().ok().map(known_fields).filter(|text| is_valid(text)),
         _ => None,
+    }
+}
+
+/// Later versions may append fields, and readers must ignore these (3.2.4).
+fn known_fields(text: &str) -> &str {
+    match text.split_at_checked(LENGTH) {
+        Some((known, rest)) if !text.starts_with("00") && rest.starts_with('-') => known,
+        _ => text,
     }
 }
 

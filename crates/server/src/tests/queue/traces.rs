@@ -55,8 +55,14 @@ async fn the_header_of_the_call_is_the_trace_of_its_items() {
     let own = json!({"key_values": {"team": "b"}, "traceparent": OTHER});
     send(&format!("{ITEMS}/batch"), &[("traceparent", TRACE)], json!({"items": [own, item("c")]})).await.ok(200);
     send(ITEMS, &[("traceparent", "nonsense")], item("d")).await.ok(201);
+    let later_version = TRACE.replacen("00", "01", 1);
+    send(ITEMS, &[("traceparent", &format!("{later_version}-more"))], item("e")).await.ok(201);
+    send(ITEMS, &[("traceparent", &format!("{TRACE}-more"))], item("f")).await.ok(201);
 
     let items = take(&server).await;
     let traces: Vec<&Value> = items.as_array().unwrap().iter().map(|item| &item["traceparent"]).collect();
-    assert_eq!(traces, [&json!(TRACE), &json!(OTHER), &json!(TRACE), &Value::Null]);
+    assert_eq!(
+        traces,
+        [&json!(TRACE), &json!(OTHER), &json!(TRACE), &Value::Null, &json!(later_version), &Value::Null]
+    );
 }
