@@ -46,6 +46,8 @@ pub struct Table {
     pub columns: Vec<String>,
     /// The lines below the header.
     pub rows: Vec<Row>,
+    /// The lines that are not empty, but are neither the header nor a row: titles, and repetitions of the header.
+    pub skipped: Vec<usize>,
     /// Why this may be no header, with the cure. Only who expects certain columns knows better.
     pub doubt: Option<String>,
 }
@@ -70,8 +72,8 @@ pub fn read(bytes: &[u8], hints: &Hints) -> Result<Table, String> {
         sheet::read(Cursor::new(bytes), hints.sheet.as_deref())?
     } else {
         let (text, encoding) = text::decode_any(bytes, hints.encoding.as_deref())?;
-        let (lines, separator) = separated::read(&text)?;
-        (lines, format!("{encoding}, with {separator} between the columns"))
+        let (lines, columns) = separated::read(&text, hints.header)?;
+        (lines, format!("{encoding}, with {columns}"))
     };
     with_header(lines, hints.header, read_as)
 }
@@ -126,9 +128,8 @@ fn with_header(mut lines: Vec<Row>, header: Option<usize>, read_as: String) -> R
     }
     let lower = |cell: &Cell| name(cell).to_lowercase();
     let is_header = |row: &Row| row.cells.iter().map(lower).eq(names.cells.iter().map(lower));
-    let with_repeats = rows.len();
-    rows.retain(|row| !is_header(row));
-    let repeats = with_repeats - rows.len();
+    let repeated: Vec<Row> = rows.extract_if(.., |row| is_header(row)).collect();
+    let (repeats, skipped) = (repeated.len(), lines.iter().chain(&repeated).map(|row| row.line).collect());
     let read_as = if repeats == 0 { read_as } else { format!("{read_as}, with the header in {} lines", repeats + 1) };
     let doubt = not_a_name(&columns, &rows).filter(|_| header.is_none()).map(|data| {
         format!(
@@ -149,7 +150,7 @@ fn with_header(mut lines: Vec<Row>, header: Option<usize>, read_as: String) -> R
         }
         row.cells.resize(columns.len(), Cell::Empty);
     }
-    Ok(Table { read_as, columns, rows, doubt })
+    Ok(Table { read_as, columns, rows, skipped, doubt })
 }
 
 /// A cell of the header that is the value of an item: a number, a date, an address, or a value that other lines have, too.

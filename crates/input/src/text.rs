@@ -67,7 +67,7 @@ pub fn decode_any(bytes: &[u8], encoding: Option<&str>) -> Result<(String, &'sta
             match decode(bytes) {
                 _ if bytes.starts_with(b"%PDF") => return Err("this is not text".to_owned()),
                 Ok(text) if text.contains('\0') => return Err("this is not text".to_owned()),
-                Ok(text) => return Ok((text, "UTF-8 or UTF-16")),
+                Ok(text) => return Ok((text, if is_utf16(bytes) { "UTF-16" } else { "UTF-8" })),
                 Err(_) => {}
             }
             let lines = || bytes.split(|byte| *byte == b'\n');

@@ -44,9 +44,14 @@ pub(crate) fn write(value: ValueRef<'_>) -> String {
 pub(crate) fn read(cell: &Cell) -> Result<Value, Error> {
     match cell {
         Cell::Empty => Value::string(""),
-        Cell::Typed(typed) => literal(typed).map_or_else(|| text::value(typed), Ok),
+        Cell::Typed(typed) => literal(typed).map_or_else(|| text::value(boolean(typed).unwrap_or(typed)), Ok),
         Cell::Text(text) => literal(text).map_or_else(|| Value::string(text.as_str()), Ok),
     }
+}
+
+/// `true` or `false`, however they are written. Spreadsheets save them in capitals.
+pub(crate) fn boolean(typed: &str) -> Option<&'static str> {
+    ["true", "false"].into_iter().find(|word| word.eq_ignore_ascii_case(typed))
 }
 
 /// The text in a cell, even if it looks like a number.
@@ -93,6 +98,7 @@ pub(crate) fn read_data(cell: &Cell) -> String {
     match cell {
         Cell::Empty => String::new(),
         Cell::Typed(text) if is_json(text) => text.clone(),
+        Cell::Typed(text) if boolean(text).is_some() => text.to_ascii_lowercase(),
         // Spreadsheets have no other place for JSON than text. Their numbers are not text.
         Cell::Text(text) if text.starts_with(['{', '[', '"']) && is_json(text) => text.clone(),
         Cell::Typed(text) | Cell::Text(text) => serde_json::Value::from(text.as_str()).to_string(),

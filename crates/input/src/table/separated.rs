@@ -2,16 +2,58 @@
 
 use csv::{ReaderBuilder, StringRecord};
 
-use super::{Cell, Row};
+use super::{Cell, Row, filled};
 
 const SEPARATORS: [(u8, &str); 4] = [(b',', "a comma"), (b';', "a semicolon"), (b'\t', "a tab"), (b'|', "a bar")];
 
 /// Lines that are compared to find the separator.
 const COMPARED: usize = 100;
 
-/// All lines, and the name of the separator.
-pub(super) fn read(text: &str) -> Result<(Vec<Row>, &'static str), String> {
+/// No text has this character, so it divides no line.
+const NO_SEPARATOR: u8 = 0;
+
+/// All lines, and how they are divided, for people. `header` is the line of the header, if the user has named it.
+pub(super) fn read(text: &str, header: Option<usize>) -> Result<(Vec<Row>, String), String> {
+    if ["<?xml", "<!doctype", "<html", "<table"].iter().any(|start| starts_like(text, start)) {
+        return Err("this is XML or HTML, such as a flat ODS file; save it as XLSX, ODS or CSV".to_owned());
+    }
     let (separator, name) = separator(text);
+    let lines = rows(text, separator)?;
+    if !text.starts_with("sep=") && is_one_column(text, separator, &lines, header)? {
+        return Ok((rows(text, NO_SEPARATOR)?, "one column".to_owned()));
+    }
+    let is_divided = lines.iter().any(|row| row.cells.len() > 1);
+    Ok((lines, if is_divided { format!("{name} between the columns") } else { "one column".to_owned() }))
+}
+
+fn starts_like(text: &str, start: &str) -> bool {
+    text.trim_start().get(..start.len()).is_some_and(|text| text.eq_ignore_ascii_case(start))
+}
+
+/// Whether the separator is only punctuation in a list, as in `Miller, Inc.`. Otherwise, the lines without it are titles.
+fn is_one_column(text: &str, separator: u8, lines: &[Row], header: Option<usize>) -> Result<bool, String> {
+    let lines: Vec<&Row> = lines.iter().filter(|row| filled(row) > 0).collect();
+    let Some(divided) = lines.iter().find(|row| filled(row) > 1) else { return Ok(false) };
+    let is_whole = |row: &&&Row| row.cells.len() == 1;
+    if let Some(header) = header {
+        return Ok(lines.iter().filter(is_whole).any(|row| row.line == header));
+    }
+    if !is_whole(&&lines[0]) || lines.iter().filter(is_whole).count() * 2 <= lines.len() {
+        return Ok(false);
+    }
+    let is_punctuation =
+        b",;".contains(&separator) && text.split(char::from(separator)).skip(1).all(|rest| rest.starts_with(' '));
+    if is_punctuation {
+        return Ok(true);
+    }
+    Err(format!(
+        "line {1} has several columns, but most lines have one; use --header {0} if this is a list with one column, or --header \
+         {1} if the lines above are a title",
+        lines[0].line, divided.line
+    ))
+}
+
+fn rows(text: &str, separator: u8) -> Result<Vec<Row>, String> {
     // Excel writes the separator into the first line, for itself.
     let skipped = if text.starts_with("sep=") { text.find('\n').map_or(text.len(), |end| end + 1) } else { 0 };
     check_quotes(text, separator)?;
@@ -26,7 +68,7 @@ pub(super) fn read(text: &str) -> Result<(Vec<Row>, &'static str), String> {
         counted = start;
         lines.push(Row { line, cells: record.iter().map(cell).collect() });
     }
-    Ok((lines, name))
+    Ok(lines)
 }
 
 /// The one that divides the most lines into the same number of cells.

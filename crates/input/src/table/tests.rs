@@ -62,6 +62,30 @@ fn titles_and_gaps_do_not_matter() {
 }
 
 #[test]
+fn skipped_lines_are_named() {
+    let table = read(b"Plan\n\napp,region,size\nshop,eu,1\napp,region,size\nblog,us,2\n", &Hints::default()).unwrap();
+    assert_eq!(table.skipped, [1, 5]);
+}
+
+#[test]
+fn punctuation_in_a_list_with_one_column_is_no_separator() {
+    for name in ["Smith, Jones and Partners", "Smith; Jones"] {
+        let text = format!("customer\nAcme\n{name}\n{name} 2\nUmbrella\n");
+        assert_eq!(read_text(&text), Ok(format!("customer\n2: Acme\n3: {name}\n4: {name} 2\n5: Umbrella")));
+    }
+    let unclear = "customer\nAcme\nA;B\nUmbrella\n";
+    assert!(
+        read_text(unclear).unwrap_err().contains("use --header 1 if this is a list with one column, or --header 3")
+    );
+    let with_header =
+        |line| shown(&read(unclear.as_bytes(), &Hints { header: Some(line), ..Hints::default() }).unwrap());
+    assert_eq!(with_header(1), "customer\n2: Acme\n3: A;B\n4: Umbrella");
+    assert_eq!(with_header(3), "A B\n4: Umbrella ·");
+    let titled = "Plan\nDecember\napp, region\nshop, eu\n";
+    assert_eq!(read_text(titled).as_deref(), Ok("app region\n4: shop eu"));
+}
+
+#[test]
 fn data_in_the_place_of_the_header_are_noticed() {
     let doubt = |text: &str| read(text.as_bytes(), &Hints::default()).unwrap().doubt;
     for (text, value) in [
@@ -106,6 +130,7 @@ fn what_is_unclear_is_refused_with_the_line() {
         ("a,b\n1,\"2\n3,4\n5,6\n", "line 2: a cell starts with a quote that is not closed"),
         ("a,b\n1,\"5 inch\n2,a\n4,\"6 inch\n", "line 2: a cell starts with a quote and continues"),
         ("a,b\n", "there is nothing below the header in line 1"),
+        ("<?xml version=\"1.0\"?>\n<office:document>\n", "this is XML or HTML"),
         ("a\0b", "this is not text"),
     ] {
         let error = read_text(text).unwrap_err();

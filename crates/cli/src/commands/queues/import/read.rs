@@ -88,20 +88,18 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
         && (text.trim_start().starts_with(['{', '['])
             || text.lines().any(|line| line.starts_with('{') && is_json(line)))
     {
-        return Ok(Read {
-            items: of_json(&text, Some(choice))?,
-            read_as: format!("JSON in {encoding}"),
-            notes: vec![],
-            source: Source::default(),
-        });
+        let (items, notes) = of_json(&text, Some(choice))?;
+        return Ok(Read { items, read_as: format!("JSON in {encoding}"), notes, source: Source::default() });
     }
-    let table = table::read(bytes, hints)?;
+    let mut table = table::read(bytes, hints)?;
+    let mut notes: Vec<String> = skipped(&table.skipped).into_iter().collect();
     if choice.is_empty() && exported::is_list(&table.columns) {
         let item = |row: &Row| at_line(row.line, exported::item(&table.columns, row));
         let items = table.rows.iter().map(item).collect::<Result<_, _>>()?;
         let read_as = format!("an exported list in {}", table.read_as);
-        return Ok(Read { items, read_as, notes: vec![], source: Source::default() });
+        return Ok(Read { items, read_as, notes, source: Source::default() });
     }
+    notes.extend(choice.adopt_spelling(&mut table.columns));
     if let Some(doubt) = table.doubt {
         return Err(doubt);
     }
@@ -113,7 +111,23 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
     }
     let columns = |is: fn(&Choice, &String) -> bool| table.columns.iter().filter(move |name| is(choice, name)).cloned();
     let source = Source { keys: columns(Choice::is_key).collect(), data: columns(Choice::is_data).collect() };
-    Ok(Read { items: found, notes: choice.doubts(&table), read_as: table.read_as, source })
+    notes.extend(choice.doubts(&table));
+    Ok(Read { items: found, notes, read_as: table.read_as, source })
+}
+
+/// Names the lines of a table that have become no items.
+fn skipped(lines: &[usize]) -> Option<String> {
+    let names: Vec<String> = lines.iter().map(usize::to_string).collect();
+    let noun = if lines.len() == 1 { "line" } else { "lines" };
+    let cure = "--header sets the line of the header";
+    (!lines.is_empty()).then(|| format!("skipped {noun} {} as a title or a repeated header; {cure}", names.join(", ")))
+}
+
+/// Says that the items in these lines lack a key. `what` is in its place.
+fn lacks_key(name: &str, what: &str, lines: &[usize]) -> Option<String> {
+    let (first, others) = lines.split_first()?;
+    let more = if others.is_empty() { String::new() } else { format!(", and in {} more", others.len()) };
+    Some(format!("{name:?} is {what} in line {first}{more}; such an item lacks the key"))
 }
 
 /// Items in the format of the API.
@@ -122,7 +136,7 @@ pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<Found>, String> {
     if !text.trim().is_empty() && !text.trim_start().starts_with(['{', '[']) {
         return Err("this is not JSON; `willow item import` reads tables, too".to_owned());
     }
-    of_json(&text, None)
+    Ok(of_json(&text, None)?.0)
 }
 
 fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<Found, String> {
@@ -137,17 +151,22 @@ fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<Found
     item.map_err(|error| format!("line {line}: {error}"))
 }
 
-/// Without a choice, all objects must be items as the API has them.
-fn of_json(text: &str, choice: Option<&Choice>) -> Result<Vec<Found>, String> {
+/// Without a choice, all objects must be items as the API has them. Also returns what may be a mistake.
+fn of_json(text: &str, choice: Option<&Choice>) -> Result<(Vec<Found>, Vec<String>), String> {
     // Old programs end lines like this.
     let text = if text.contains('\n') { Cow::Borrowed(text) } else { Cow::Owned(text.replace('\r', "\n")) };
     let objects = objects(&text)?;
-    let mut columns = BTreeSet::new();
+    let (mut columns, mut null_keys) = (BTreeSet::new(), BTreeMap::<String, Vec<usize>>::new());
     let mut found = Vec::with_capacity(objects.len());
     for (line, object) in objects {
         let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(object).map_err(|error| reason(&error));
         let fields = fields.map_err(|error| format!("line {line}: {error}"))?;
         columns.extend(fields.keys().cloned());
+        if let Some(choice) = choice.filter(|_| !fields.contains_key("key_values")) {
+            for (name, _) in fields.iter().filter(|(name, value)| value.get() == "null" && choice.is_key(name)) {
+                null_keys.entry(name.clone()).or_default().push(line);
+            }
+        }
         found.push(at_line(line, item_of(object, fields, choice))?);
     }
     match choice {
@@ -157,7 +176,7 @@ fn of_json(text: &str, choice: Option<&Choice>) -> Result<Vec<Found>, String> {
         }
         _ => {}
     }
-    Ok(found)
+    Ok((found, null_keys.iter().filter_map(|(name, lines)| lacks_key(name, "null", lines)).collect()))
 }
 
 /// The objects in JSON lines, in an array, or one after the other, each with its line.
@@ -208,7 +227,8 @@ fn item_of(
     if !is_listed {
         return serde_json::from_str(object).map(|item| (Before::default(), item)).map_err(|error| reason(&error));
     }
-    if !fields.contains_key("data") && fields.get("data_bytes").is_some_and(|bytes| bytes.get() != "0") {
+    let has_data = fields.contains_key("data") || fields.contains_key("data_base64");
+    if !has_data && fields.get("data_bytes").is_some_and(|bytes| bytes.get() != "0") {
         return Err(exported::WITHOUT_DATA.to_owned());
     }
     let due_in_ms = fields.get("due_in_ms").and_then(|due| due.get().parse().ok());
@@ -237,6 +257,22 @@ impl Choice {
         }
     }
 
+    /// Renames columns that differ only in case from the chosen ones, such as `TENANT` for `--keys tenant`, and says so.
+    fn adopt_spelling(&self, columns: &mut [String]) -> Vec<String> {
+        let chosen = || self.keys.iter().chain(&self.data).chain(&self.text);
+        let mut notes = Vec::new();
+        for name in chosen() {
+            let mut alike = columns.iter_mut().filter(|column| column.to_lowercase() == name.to_lowercase());
+            if let (Some(column), None) = (alike.next(), alike.next())
+                && !chosen().any(|name| name == column)
+            {
+                notes.push(format!("the column {column:?} is read as {name:?}"));
+                column.clone_from(name);
+            }
+        }
+        notes
+    }
+
     fn is_key(&self, name: &String) -> bool {
         if self.keys.is_empty() { !self.data.contains(name) } else { self.keys.contains(name) }
     }
@@ -262,13 +298,9 @@ impl Choice {
                 let cure = format!("with --text {}, the whole column is text", word(name));
                 notes.push(format!("{name:?}: {number} is a number, and {text} is text; {cure}"));
             }
-            let mut gaps = table.rows.iter().filter(|row| row.cells[at] == Cell::Empty);
-            if let (Some(first), true) = (gaps.next(), self.keys.contains(name)) {
-                let more = match gaps.count() {
-                    0 => String::new(),
-                    more => format!(", and in {more} more"),
-                };
-                notes.push(format!("{name:?} is empty in line {}{more}; such an item lacks the key", first.line));
+            if self.keys.contains(name) {
+                let gaps = table.rows.iter().filter(|row| row.cells[at] == Cell::Empty).map(|row| row.line);
+                notes.extend(lacks_key(name, "empty", &gaps.collect::<Vec<_>>()));
             }
         }
         notes
@@ -278,9 +310,10 @@ impl Choice {
     fn item<'a>(&self, fields: impl Iterator<Item = (&'a str, Field<'a>)>) -> Result<NewItem, String> {
         let mut keys = KeyValues::builder(Origin::User);
         let (mut has_keys, mut data) = (false, BTreeMap::new());
-        for (name, field) in fields.filter(|(_, field)| !field.is_empty()) {
+        for (name, field) in fields.filter(|(_, field)| !matches!(field, Field::Cell(Cell::Empty))) {
             let name = name.to_owned();
-            if self.is_key(&name) {
+            // Data can be null, but a key cannot.
+            if self.is_key(&name) && !matches!(field, Field::Json(value) if value.get() == "null") {
                 let value =
                     field.value(self.text.contains(&name)).map_err(|error| format!("the column {name:?}: {error}"))?;
                 keys.push(cells::read_key(&name), value).map_err(|error| error.to_string())?;
@@ -307,13 +340,6 @@ impl Choice {
 }
 
 impl Field<'_> {
-    fn is_empty(&self) -> bool {
-        match self {
-            Self::Cell(cell) => **cell == Cell::Empty,
-            Self::Json(value) => value.get() == "null",
-        }
-    }
-
     fn value(&self, is_text: bool) -> Result<Value, String> {
         match self {
             Self::Cell(Cell::Empty) => Err("it is empty".to_owned()),
@@ -333,11 +359,8 @@ impl Field<'_> {
             Self::Cell(Cell::Typed(text)) if is_text => {
                 serde_json::to_string(&cells::read_text(text)).map_err(|error| error.to_string())?
             }
-            Self::Cell(Cell::Typed(typed))
-                if text::number(typed).is_some() || ["true", "false"].contains(&&**typed) =>
-            {
-                typed.clone()
-            }
+            Self::Cell(Cell::Typed(typed)) if text::number(typed).is_some() => typed.clone(),
+            Self::Cell(Cell::Typed(typed)) if cells::boolean(typed).is_some() => typed.to_ascii_lowercase(),
             Self::Cell(Cell::Typed(typed)) if typed.starts_with(['{', '[', '"']) && is_json(typed) => typed.clone(),
             Self::Cell(Cell::Typed(text) | Cell::Text(text)) => {
                 serde_json::to_string(text).map_err(|error| error.to_string())?

@@ -1,3 +1,4 @@
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use proptest::prelude::*;
 use serde_json::json;
 use willow_api::item::{IfFailed, Item};
@@ -47,6 +48,34 @@ fn what_may_be_a_mistake_is_noted() {
     assert_eq!(as_text.notes, [gap]);
     let first = as_text.items[0].item.key_values.check(Origin::User).unwrap();
     assert_eq!(first.to_string(), "suite=unit version=\"3.9\"");
+}
+
+fn notes(file: &str, keys: &[&str]) -> Vec<String> {
+    let choice = Choice { keys: keys.iter().map(|name| (*name).to_owned()).collect(), ..Choice::default() };
+    items(file.as_bytes(), &choice, &Hints::default()).unwrap().notes
+}
+
+#[test]
+fn capitals_from_spreadsheets_mean_the_same() {
+    let table = "Plan,,\nTENANT,urgent,paid\nacme,TRUE,FALSE\nacme,true,false\n";
+    let wanted = [3, 4].map(|line| format!(r#"{line}: tenant=acme urgent=true {{"paid":false}}"#));
+    assert_eq!(read(table, &["tenant", "urgent"], &[]).unwrap(), wanted);
+    assert_eq!(
+        notes(table, &["tenant"]),
+        [
+            "skipped line 1 as a title or a repeated header; --header sets the line of the header",
+            r#"the column "TENANT" is read as "tenant""#
+        ]
+    );
+    assert!(read("Id,ID\na,b\n", &["id"], &[]).unwrap_err().contains("there is no column \"id\""));
+}
+
+#[test]
+fn null_stays_in_the_data_and_is_noted_for_a_key() {
+    let file = r#"{"tenant":"acme","parent":null}"#;
+    assert_eq!(read(file, &["tenant"], &[]).unwrap(), [r#"1: tenant=acme {"parent":null}"#]);
+    assert_eq!(notes(file, &["tenant"]), [""; 0]);
+    assert_eq!(notes(file, &[]), [r#""parent" is null in line 1; such an item lacks the key"#]);
 }
 
 #[test]
@@ -113,6 +142,7 @@ fn data() -> impl Strategy<Value = RawJson> {
     let known = [
         "null",
         "true",
+        "\"TRUE\"",
         "-5",
         "1.10",
         "1000000000000000000001",
@@ -129,15 +159,19 @@ fn data() -> impl Strategy<Value = RawJson> {
 fn listed() -> impl Strategy<Value = Item> {
     let others = prop::collection::vec(testing::id(), 0..3);
     let fields = (testing::id(), testing::user_key_values(), prop::option::of(data()), any::<i32>());
-    (fields, prop::option::of(0..1_000_000_u64), others).prop_map(|((id, key_values, data, priority), due_in_ms, after)| {
+    let bytes = prop::option::of(prop::collection::vec(any::<u8>(), 1..8));
+    (fields, prop::option::of(0..1_000_000_u64), others, bytes).prop_map(|((id, key_values, data, priority), due_in_ms, after, bytes)| {
+        let bytes = bytes.filter(|_| data.is_none());
+        let data_bytes = bytes.as_ref().map_or(0, Vec::len);
+        let data_base64 = bytes.map(|bytes| BASE64.encode(bytes));
         let item = json!({
             "id": id, "channel": id, "key_values": key_values, "state": "waiting", "content_type": "application/json",
-            "data_bytes": 0, "revision": 21, "updatable": false, "attempts": 0, "max_attempts": 5, "priority": priority,
+            "data_bytes": data_bytes, "revision": 21, "updatable": false, "attempts": 0, "max_attempts": 5, "priority": priority,
             "backoff": {"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1}, "retry_position": "back",
             "lease_ms": 30000, "weight": 1, "age_ms": 1200, "after": after
         });
         let if_failed = (!after.is_empty() && priority > 0).then_some(IfFailed::Continue);
-        Item { data, due_in_ms, if_failed, ..serde_json::from_value(item).expect("an item") }
+        Item { data, data_base64, due_in_ms, if_failed, ..serde_json::from_value(item).expect("an item") }
     })
 }
 
@@ -153,6 +187,7 @@ proptest! {
                 prop_assert_eq!(*id, Some(old.id));
                 prop_assert_eq!(&item.key_values.check(Origin::User).unwrap(), &old.key_values, "{}", file);
                 prop_assert_eq!(&item.data, &old.data, "{}", file);
+                prop_assert_eq!(&item.data_base64, &old.data_base64, "{}", file);
                 prop_assert_eq!((item.priority, item.delay_ms), (Some(old.priority), old.due_in_ms));
                 prop_assert_eq!(item.if_failed, old.if_failed);
                 prop_assert_eq!(&item.after, &exported::earlier(old.after.clone()));
