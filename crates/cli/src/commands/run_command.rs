@@ -38,7 +38,7 @@ use crate::{
     args::{self, duration, groups::Also, lock_mode::Mode, owner},
     connection::TRACEPARENT,
     exec::{
-        job::{Change, Job},
+        job::{Change, End, Job},
         signals::{PASSED_ON, Signals},
         supervisor::{self, Deadline},
     },
@@ -341,7 +341,7 @@ pub(crate) async fn run(
         }
     };
     let is_held = watch(&mut job, async || signals.next().await, held.lease(), held.noun(), lease).await;
-    let (status, had_terminal) = job.reap().await.map_err(anyhow::Error::from)?;
+    let End { status, had_terminal, .. } = job.reap().await.map_err(anyhow::Error::from)?;
     if !is_held {
         return Err(Failure::Lost(held.noun()));
     }

@@ -45,7 +45,7 @@ mod tests {
         assert_eq!(format!("{}: 3 tests failed", ExitCode(1)).parse(), Ok(ExitCode(1)));
         assert_eq!((codes("65"), codes("1-255")), (Ok(65..=65), Ok(1..=255)));
         assert!(codes("0").is_err() && codes("9-3").is_err() && codes("any").is_err());
-        for other in ["exit code 0", "exit code 300: no", "terminated by a signal", "the exit code 3", ""] {
+        for other in ["exit code 0", "exit code 300: no", "terminated by SIGKILL", "the exit code 3", ""] {
             assert_eq!(other.parse::<ExitCode>(), Err(()), "{other}");
         }
     }

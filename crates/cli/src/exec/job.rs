@@ -57,6 +57,16 @@ pub(crate) enum Change {
     Ending,
 }
 
+/// How a command has ended.
+pub(crate) struct End {
+    pub(crate) status: ExitStatus,
+    pub(crate) had_terminal: bool,
+    /// False if the program does not exist, or cannot be executed.
+    pub(crate) has_started: bool,
+    /// Whether another program has sent SIGTERM to all processes, as systemd does when it stops a service.
+    pub(crate) are_all_terminated: bool,
+}
+
 impl Job {
     /// Starts a command that was made by `supervisor::of`.
     pub(crate) async fn start(command: Command, deadline: Deadline) -> io::Result<Self> {
@@ -172,13 +182,16 @@ impl Job {
         self.signal(Signal::CONT);
     }
 
-    /// The status of a command that has ended, and whether it had the terminal. Ends everything that is left of it.
-    pub(crate) async fn reap(mut self) -> io::Result<(ExitStatus, bool)> {
+    /// Ends everything that is left of a command that has ended.
+    pub(crate) async fn reap(mut self) -> io::Result<End> {
         let had_terminal = self.take_terminal_back();
         self.channel.send(Order::Finish);
+        let (mut has_started, mut are_all_terminated) = (true, false);
         let status = loop {
             match self.channel.receive().await {
                 Some(Event::Finished(status)) => break status,
+                Some(Event::NotExecuted) => has_started = false,
+                Some(Event::AllTerminated) => are_all_terminated = true,
                 Some(Event::Leftover) => eprintln!(
                     "note: terminating the processes that the command has left running, because its lock, hold or \
                      item is released (start them with `WILLOW_WITHIN= setsid` to keep them)"
@@ -192,7 +205,7 @@ impl Job {
             }
         };
         self.supervisor.wait().await?;
-        Ok((ExitStatus::from_raw(status), had_terminal))
+        Ok(End { status: ExitStatus::from_raw(status), had_terminal, has_started, are_all_terminated })
     }
 
     /// Gives the terminal to the command, if we have it. Returns whether the command has it now.

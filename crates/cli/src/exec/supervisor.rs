@@ -85,6 +85,10 @@ pub(crate) enum Event {
     Ended,
     /// The command has left processes running, and they are ended.
     Leftover,
+    /// The program does not exist, or cannot be executed. An exit code could not tell this, because commands use all of them.
+    NotExecuted,
+    /// The supervisor has got SIGTERM too, as when systemd stops all processes of a service.
+    AllTerminated,
     /// Everything has ended. The number is the status of the command.
     Finished(i32),
 }
@@ -114,14 +118,9 @@ impl Channel {
     /// Makes a connection. The second result is the standard input of the supervisor. `stdin` is that of the command, which comes
     /// by way of the connection.
     pub(crate) fn open(stdin: BorrowedFd<'_>) -> io::Result<(Self, OwnedFd)> {
-        let (ours, theirs) = UnixStream::pair()?;
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let (mut files, stdin) = (SendAncillaryBuffer::new(&mut space), [stdin]);
-        files.push(SendAncillaryMessage::ScmRights(&stdin));
-        sendmsg(&ours, &[IoSlice::new(b"\n")], &mut files, SendFlags::empty())?;
-        ours.set_nonblocking(true)?;
+        let (ours, theirs) = connect(stdin)?;
         let sending = ours.try_clone()?;
-        Ok((Self { received: BufReader::new(net::UnixStream::from_std(ours)?).lines(), sending }, theirs.into()))
+        Ok((Self { received: BufReader::new(net::UnixStream::from_std(ours)?).lines(), sending }, theirs))
     }
 
     /// Sends an order. If the supervisor has exited, it is not needed.
@@ -134,6 +133,17 @@ impl Channel {
     pub(crate) async fn receive(&mut self) -> Option<Event> {
         serde_json::from_str(&self.received.next_line().await.ok()??).ok()
     }
+}
+
+/// A connection with a child, which gets the second result as its standard input, and `stdin` as the first message.
+fn connect(stdin: BorrowedFd<'_>) -> io::Result<(UnixStream, OwnedFd)> {
+    let (ours, theirs) = UnixStream::pair()?;
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let (mut files, stdin) = (SendAncillaryBuffer::new(&mut space), [stdin]);
+    files.push(SendAncillaryMessage::ScmRights(&stdin));
+    sendmsg(&ours, &[IoSlice::new(b"\n")], &mut files, SendFlags::empty())?;
+    ours.set_nonblocking(true)?;
+    Ok((ours, theirs.into()))
 }
 
 /// A message as a line.

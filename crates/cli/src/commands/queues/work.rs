@@ -8,16 +8,16 @@
 //! With `--until-empty`, a worker that finds nothing waits as long as a command of another one runs. This command may add
 //! items, or free capacity under a limit.
 //!
-//! Ctrl-C and SIGTERM let running commands finish, and take no new items. The second one stops the commands, and returns
-//! their items. Other signals reach the commands.
+//! Ctrl-C and SIGTERM let running commands finish, and take no new items. The second one, or the end of `--grace`,
+//! stops the commands, and returns their items. Other signals reach the commands.
 
 use std::{
     ffi::OsString,
-    future::pending,
     io::{ErrorKind, PipeWriter},
     ops::RangeInclusive,
+    os::unix::process::ExitStatusExt as _,
     path::Path,
-    process::Stdio,
+    process::{ExitStatus, Stdio},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -30,7 +30,7 @@ use tokio::{
     net::unix::pipe,
     sync::{broadcast, watch},
     task::{JoinSet, LocalSet},
-    time::sleep,
+    time::{sleep, timeout},
 };
 use willow_api::item::{Delivery, DequeueRequest, RawJson, SettleStatus};
 use willow_client::{Client, DeliveryGuard, Error, WorkEnd, Worker};
@@ -43,7 +43,7 @@ use crate::{
     connection::TRACEPARENT,
     exec::{
         exit_code::{ExitCode, codes},
-        job::Job,
+        job::{End, Job},
         signals::{PASSED_ON, Signals},
         stderr_tail::StderrTail,
         supervisor::{self, Deadline},
@@ -55,6 +55,8 @@ use crate::{
 const WAIT: Duration = Duration::from_secs(20);
 /// Some programs send SIGINT and SIGTERM together. This counts as one signal.
 const SAME_SIGNAL: Duration = Duration::from_millis(500);
+/// How long after the grace period a command that ignores SIGTERM is killed.
+const KILL_DELAY: Duration = Duration::from_secs(5);
 /// The pause after a failed call.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How many signals may wait until the commands have got them.
@@ -79,6 +81,10 @@ pub(crate) struct Arguments {
     /// Non-retryable exit codes, such as 65 or 1-255, separated by commas; the item is dead-lettered immediately
     #[arg(long, value_name = "CODES", value_delimiter = ',', value_parser = codes)]
     give_up_on: Vec<RangeInclusive<u8>>,
+    /// Grace period: how long running commands may continue after SIGTERM or Ctrl-C. Then they are stopped, and their
+    /// items are released without counting an attempt [default: unlimited]
+    #[arg(long, value_parser = duration)]
+    grace: Option<Duration>,
     /// Exit when no item is available and no command is running
     #[arg(long)]
     until_empty: bool,
@@ -99,6 +105,8 @@ enum Phase {
     Finishing,
     /// Stop what is running.
     Stopping,
+    /// Kill what is still running.
+    Killing,
 }
 
 /// What all commands share.
@@ -133,7 +141,7 @@ pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<(), Fai
 }
 
 async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
-    let Arguments { queue, which, concurrency, lease, give_up_on, until_empty, consumer, command } = arguments;
+    let Arguments { queue, which, concurrency, lease, give_up_on, grace, until_empty, consumer, command } = arguments;
     let query = read_query(&which.query)?;
     let request = DequeueRequest {
         lease_ms: lease.map(ms),
@@ -164,6 +172,10 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         active,
     };
     let work = Arc::new(work);
+    if let Some(grace) = grace {
+        // It ends with the `LocalSet`.
+        tokio::task::spawn_local(stop_after(grace, phase.clone()));
+    }
     let mut running = JoinSet::new();
     for _ in 0..concurrency {
         let work = Arc::clone(&work);
@@ -181,7 +193,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
                     count.done += done;
                     count.failed += failed;
                     if let Err(error) = result {
-                        phase.send_modify(|phase| *phase = Phase::Finishing.max(*phase));
+                        advance(&phase, Phase::Finishing);
                         failure.get_or_insert(error);
                     }
                 }
@@ -195,7 +207,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         }
     }
     // What was dropped while it waited is told to the server.
-    let _in_time = tokio::time::timeout(PAUSE, client.settled()).await;
+    let _in_time = timeout(PAUSE, client.settled()).await;
     eprintln!("{} done, {} failed", count.done, count.failed);
     failure.map_or(Ok(()), Err)
 }
@@ -209,7 +221,22 @@ fn next_phase(phase: &watch::Sender<Phase>, last_signal: &mut Option<Instant>) {
     if next == Phase::Finishing {
         eprintln!("finishing what is running; a second signal stops it");
     }
-    phase.send_replace(next);
+    advance(phase, next);
+}
+
+fn advance(phase: &watch::Sender<Phase>, to: Phase) {
+    phase.send_modify(|phase| *phase = to.max(*phase));
+}
+
+/// Stops the commands when the worker has been finishing for this long.
+async fn stop_after(grace: Duration, phase: watch::Sender<Phase>) {
+    // The sender is ours, so this cannot fail.
+    drop(phase.subscribe().wait_for(|phase| *phase > Phase::Working).await);
+    sleep(grace).await;
+    eprintln!("the grace period has ended: stopping the commands, and releasing their items");
+    advance(&phase, Phase::Stopping);
+    sleep(KILL_DELAY).await;
+    advance(&phase, Phase::Killing);
 }
 
 impl Work {
@@ -334,22 +361,17 @@ impl Work {
         };
         let stderr = job.stderr().map(StderrTail::of);
         let feeding = tokio::spawn(feed(data_end, data(delivery)));
-        let (mut phase, mut signals, mut is_told) = (self.phase.clone(), self.signals.subscribe(), false);
+        let (mut phase, mut signals, mut heeded) = (self.phase.clone(), self.signals.subscribe(), Phase::Finishing);
         let next_signal = async || {
-            let stop = async {
-                if is_told || phase.wait_for(|phase| *phase == Phase::Stopping).await.is_err() {
-                    pending::<()>().await;
-                }
-            };
-            tokio::select! {
-                () = stop => {}
+            heeded = tokio::select! {
+                Ok(phase) = phase.wait_for(|phase| *phase > heeded) => *phase,
                 Ok(signal) = signals.recv() => return signal,
-            }
-            is_told = true;
-            Signal::TERM
+                else => std::future::pending().await,
+            };
+            if heeded == Phase::Killing { Signal::KILL } else { Signal::TERM }
         };
         let is_ours = run_command::watch(&mut job, next_signal, work.lease(), "item", lease).await;
-        let (status, _) = job.reap().await.map_err(anyhow::Error::from)?;
+        let end = job.reap().await.map_err(anyhow::Error::from)?;
         feeding.abort();
         let stderr = match stderr {
             Some(stderr) => stderr.text(STDERR_BYTES).await,
@@ -361,27 +383,48 @@ impl Work {
             }
             return Ok(None);
         }
-        Ok(Some(match status.code() {
-            Some(0) => output(returned.path())?.map_or(WorkEnd::Done, WorkEnd::DoneWith),
-            _ if *self.phase.borrow() == Phase::Stopping || work.lease().is_wanted_back() => WorkEnd::Returned,
-            Some(code) if [code::NOT_EXECUTABLE, code::NO_SUCH_COMMAND].map(i32::from).contains(&code) => {
-                // No item can succeed, so none should lose its attempts.
-                return Err(Failure::usage(format!("the command {:?} cannot be started", self.command[0])));
+        if end.status.success() {
+            return Ok(Some(output(returned.path())?.map_or(WorkEnd::Done, WorkEnd::DoneWith)));
+        }
+        if !end.has_started {
+            // No item can succeed, so none should lose its attempts.
+            return Err(Failure::usage(format!("the command {:?} cannot be started", self.command[0])));
+        }
+        if work.lease().is_wanted_back() || self.is_interrupted(&end).await {
+            return Ok(Some(WorkEnd::Returned));
+        }
+        if let Some(output) = output(returned.path())? {
+            work.set_output(output);
+        }
+        let exit_code = end.status.code().and_then(|code| u8::try_from(code).ok());
+        let how = exit_code.map_or_else(|| by_signal(end.status), |code| ExitCode(code).to_string());
+        Ok(Some(match exit_code {
+            Some(code) if self.give_up_on.iter().any(|codes| codes.contains(&code)) => {
+                WorkEnd::GivenUp(reason(&how, &stderr))
             }
-            status => {
-                if let Some(output) = output(returned.path())? {
-                    work.set_output(output);
-                }
-                let exit_code = status.and_then(|code| u8::try_from(code).ok());
-                let how = exit_code.map_or_else(|| "terminated by a signal".into(), |code| ExitCode(code).to_string());
-                match exit_code {
-                    Some(code) if self.give_up_on.iter().any(|codes| codes.contains(&code)) => {
-                        WorkEnd::GivenUp(reason(&how, &stderr))
-                    }
-                    _ => WorkEnd::Failed { delay: None, reason: Some(reason(&how, &stderr)) },
-                }
-            }
+            _ => WorkEnd::Failed { delay: None, reason: Some(reason(&how, &stderr)) },
         }))
+    }
+
+    /// Whether a command has failed only because this worker is shutting down. A service manager may signal the commands
+    /// itself, and may do so a moment before it signals the worker.
+    async fn is_interrupted(&self, end: &End) -> bool {
+        // Shells report a signal as 128 + its number.
+        let signal = end.status.signal().or_else(|| end.status.code().map(|code| code - 128));
+        let mut phase = self.phase.clone();
+        if end.are_all_terminated || signal == Some(Signal::TERM.as_raw()) {
+            return timeout(SAME_SIGNAL, phase.wait_for(|phase| *phase > Phase::Working)).await.is_ok();
+        }
+        *phase.borrow() >= Phase::Stopping
+    }
+}
+
+/// Names the signal that has ended a command.
+fn by_signal(status: ExitStatus) -> String {
+    let number = status.signal().unwrap_or_default();
+    match signal_hook::low_level::signal_name(number) {
+        Some(name) => format!("terminated by {name}"),
+        None => format!("terminated by signal {number}"),
     }
 }
 

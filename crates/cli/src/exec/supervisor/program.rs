@@ -12,7 +12,10 @@ use std::{
         },
     },
     process::{Child, Command, ExitCode, ExitStatus},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     thread::sleep,
     time::Duration,
 };
@@ -24,7 +27,7 @@ use rustix::{
     process::{Pid, Signal, WaitId, WaitIdOptions, getppid, waitid},
 };
 
-use super::{Deadline, Event, Order, SUPERVISE, line, this_program};
+use super::{Deadline, Event, Order, SUPERVISE, connect, line, this_program};
 use crate::{
     exec::{
         boot_clock,
@@ -63,28 +66,37 @@ fn become_command(parent: i32, program: OsString, arguments: impl Iterator<Item 
     if os::die_with_parent() && getppid().map(Pid::as_raw_pid) != Some(parent) {
         return Failure::Other(anyhow::anyhow!("the parent process has ended"));
     }
-    let error = Command::new(&program).args(arguments).exec();
+    let (mut supervisor, stdin) = match Parent::take_over() {
+        Ok(taken) => taken,
+        Err(error) => return Failure::Other(error.into()),
+    };
+    // If this succeeds, it closes the connection.
+    let error = Command::new(&program).args(arguments).stdin(stdin).exec();
+    supervisor.send(&Event::NotExecuted);
     Failure::NotStarted(program, error)
 }
 
 fn supervise(command: impl Iterator<Item = OsString>) -> io::Result<()> {
     // `killall willow` must not kill the supervisor.
     os::set_process_name(c"supervisor")?;
-    // `willow` decides which signals reach the command, so this process does nothing at all with them.
+    // `willow` decides which signals reach the command, so this process only reports that it has got SIGTERM.
+    let is_terminated = Arc::<AtomicBool>::default();
     for signal in PASSED_ON.iter().filter(|signal| !willow_client::is_signal_ignored(signal.as_raw())) {
-        signal_hook::flag::register(signal.as_raw(), Arc::default())?;
+        let flag = if *signal == Signal::TERM { Arc::clone(&is_terminated) } else { Arc::default() };
+        signal_hook::flag::register(signal.as_raw(), flag)?;
     }
     let (changes, of_handler) = UnixStream::pair()?;
     changes.set_nonblocking(true)?;
     signal_hook::low_level::pipe::register(Signal::CHILD.as_raw(), of_handler)?;
 
-    let (mut willow, stdin) = Willow::take_over()?;
+    let (mut willow, stdin) = Parent::take_over()?;
     // Without a deadline, nothing may run.
     let Some(Order::End(deadline)) = willow.first_order() else { return Ok(()) };
     os::adopt_orphans();
     let mut program = this_program()?;
     program.arg(END_WITH_PARENT).arg(std::process::id().to_string()).args(command);
-    let child = match program.stdin(stdin).process_group(0).spawn() {
+    let (mut exec_errors, theirs) = connect(stdin.as_fd())?;
+    let child = match program.stdin(theirs).process_group(0).spawn() {
         Ok(child) => child,
         Err(error) => {
             willow.send(&Event::NotStarted(error.raw_os_error().unwrap_or_default()));
@@ -92,7 +104,7 @@ fn supervise(command: impl Iterator<Item = OsString>) -> io::Result<()> {
         }
     };
     // Only the command has its standard input now.
-    drop(program);
+    drop((program, stdin));
     let Some(id) = Pid::from_raw(child.id().cast_signed()) else { return Ok(()) };
     willow.send(&Event::Started(id.as_raw_pid()));
     let mut supervisor = Supervisor { child, id, changes, willow, deadline, is_ending: false };
@@ -103,19 +115,25 @@ fn supervise(command: impl Iterator<Item = OsString>) -> io::Result<()> {
         processes::signal(&processes::descendants(id), Signal::KILL);
     }
     let status = supervisor.finish()?;
+    if let Ok(1..) = exec_errors.read(&mut [0]) {
+        supervisor.willow.send(&Event::NotExecuted);
+    }
+    if is_terminated.load(Ordering::Relaxed) {
+        supervisor.willow.send(&Event::AllTerminated);
+    }
     supervisor.willow.send(&Event::Finished(status.into_raw()));
     Ok(())
 }
 
-/// The connection with `willow`.
-struct Willow {
+/// The connection with the parent process. For the supervisor, that is `willow`.
+struct Parent {
     connection: UnixStream,
     /// What has come of the next order.
     received: Vec<u8>,
     has_gone: bool,
 }
 
-impl Willow {
+impl Parent {
     /// Takes the connection from our standard input. Also returns the standard input for the command.
     fn take_over() -> io::Result<(Self, OwnedFd)> {
         let connection = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -130,8 +148,7 @@ impl Willow {
         // Not every system has `MSG_CMSG_CLOEXEC`. No child can have inherited the file yet.
         fcntl_setfd(&stdin, FdFlags::CLOEXEC)?;
         connection.set_nonblocking(true)?;
-        let willow = Self { connection, received: Vec::new(), has_gone: false };
-        Ok((willow, stdin))
+        Ok((Self { connection, received: Vec::new(), has_gone: false }, stdin))
     }
 
     fn first_order(&mut self) -> Option<Order> {
@@ -166,7 +183,7 @@ impl Willow {
     }
 
     fn send(&mut self, event: &Event) {
-        // If `willow` has exited, it is not needed.
+        // If the parent has exited, it is not needed.
         let _sent = self.connection.write_all(&line(event));
     }
 }
@@ -176,7 +193,7 @@ struct Supervisor {
     id: Pid,
     /// Becomes readable at SIGCHLD.
     changes: UnixStream,
-    willow: Willow,
+    willow: Parent,
     deadline: Deadline,
     /// Whether the deadline has come.
     is_ending: bool,

@@ -244,6 +244,66 @@ async fn a_command_that_cannot_start_costs_no_attempt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_end_of_a_command_ends_the_worker() {
+    let jobs = Jobs::start().await;
+    for (number, script) in ["exit 126", "exit 127", "kill -KILL $$", "kill -TERM $$", "true"].iter().enumerate() {
+        jobs.add(&format!("n={number}"), &format!("\"{script}\"")).await;
+    }
+    let output = jobs.work(&["--until-empty"], &["sh", "-c", "eval eval $(cat)"]).output().expect("it runs");
+    assert!(output.status.success() && errors(&output).contains("1 done, 4 failed"), "{}", errors(&output));
+    let mut reasons: Vec<String> = jobs.items().await.into_iter().filter_map(|item| item.reason).collect();
+    reasons.sort();
+    assert_eq!(reasons, ["exit code 126", "exit code 127", "terminated by SIGKILL", "terminated by SIGTERM"]);
+}
+
+/// Sends SIGTERM to a worker that runs this script. When it has exited, the item must not have lost an attempt. If `signals_all`, the
+/// supervisor and the command get the signal too, as under systemd.
+async fn redeploy(options: &[&str], script: &str, signals_all: bool) {
+    let jobs = Jobs::start().await;
+    jobs.add("a=1", "1").await;
+    let ids = jobs.server.dir().join("ids");
+    let mut work = jobs.started(options, &format!("echo $PPID $$ > '{}'; {script}", ids.display()));
+    signal(&work, Signal::TERM);
+    if signals_all {
+        // The worker has noticed the signal when it says so.
+        BufReader::new(work.stderr.as_mut().expect("piped")).read_line(&mut String::new()).expect("a line");
+    }
+    for id in std::fs::read_to_string(ids).expect("a file").split_whitespace().filter(|_| signals_all) {
+        kill_process(Pid::from_raw(id.parse().expect("a number")).expect("an id"), Signal::TERM).expect("it runs");
+    }
+    let output = work.wait_with_output().expect("it runs");
+    assert!(output.status.success() && errors(&output).contains("0 done, 0 failed"), "{script}: {}", errors(&output));
+    let items = jobs.items().await;
+    assert!(matches!(&items[..], [item] if item.state == ItemState::Waiting && item.attempts == 0), "{items:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_to_all_processes_costs_no_attempt() {
+    redeploy(&[], "echo started; exec sleep 1000", true).await;
+    redeploy(&[], "trap 'exit 1' TERM; echo started; while true; do sleep 0.02; done", true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_the_grace_period_costs_no_attempt() {
+    redeploy(&["--grace", "100ms"], "echo started; exec sleep 1000", false).await;
+    redeploy(&["--grace", "100ms"], "trap '' TERM; echo started; exec sleep 1000", false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_during_a_shutdown_counts() {
+    let jobs = Jobs::start().await;
+    jobs.add("a=1", "1").await;
+    let go_on = jobs.server.dir().join("go on");
+    let script = format!("echo started; while ! test -e '{}'; do sleep 0.02; done; exit 3", go_on.display());
+    let mut work = jobs.started(&["--grace", "1h"], &script);
+    signal(&work, Signal::TERM);
+    BufReader::new(work.stderr.as_mut().expect("piped")).read_line(&mut String::new()).expect("a line");
+    std::fs::write(&go_on, "").expect("a file");
+    assert!(work.wait_with_output().expect("it runs").status.success());
+    assert_eq!(jobs.items().await[0].reason.as_deref(), Some("exit code 3"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_was_done_before_an_error_counts() {
     let jobs = Jobs::start().await;
     jobs.add("a=1", "1").await;
