@@ -212,12 +212,16 @@ func (w *Worker) run(ctx context.Context, drain *drainTracker) error {
 	watching, stopWatching := context.WithCancel(working)
 	stages.Go(func() { run.watcher.run(watching) })
 	prefetcher := newPrefetcher(w, run)
-	for range w.concurrency {
+	var startSlot func(first *taken)
+	startSlot = func(first *taken) {
 		slots.Go(func() {
-			if err := w.runSlot(run, prefetcher); err != nil {
+			if err := w.runSlot(run, prefetcher, first, startSlot); err != nil {
 				stop(err)
 			}
 		})
+	}
+	for range w.concurrency {
+		startSlot(nil)
 	}
 	slots.Wait()
 	stopWatching()
@@ -254,12 +258,12 @@ type taken struct {
 }
 
 // runSlot works on one item after the other. It returns nil if the worker was stopped, or why it cannot go on.
-func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher) error {
+// It begins with next, if there is one. If the work ends this goroutine, replace starts another slot.
+func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher, next *taken, replace func(*taken)) error {
 	take := w.take
 	if run.drain != nil {
 		take = w.takeIfAny
 	}
-	var next *taken
 	for {
 		if next == nil {
 			var err error
@@ -275,28 +279,23 @@ func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher) error {
 			w.log.Warn("willow: an item was lost before the work started", "error", err)
 			continue
 		}
-		next = w.finish(run, prefetcher, item)
+		next = w.finish(run, prefetcher, item, replace)
 	}
 }
 
 // finish works on an item, hands in the result, and returns the next item.
-func (w *Worker) finish(run workerRun, prefetcher *prefetcher, item *Item) *taken {
-	hasReturned := false
+func (w *Worker) finish(run workerRun, prefetcher *prefetcher, item *Item, replace func(*taken)) *taken {
+	began, hasReturned := time.Now(), false
 	defer func() {
 		// The function can also end its goroutine, as testing.T.FailNow does.
-		if hasReturned {
-			return
-		}
-		item.lease.stop()
-		if item.lease.isCancelled() {
-			// It counts under the limits until the server hears that its work has ended.
-			w.release(run, item.Delivery)
-		}
-		if run.drain != nil {
-			run.drain.rest()
+		if !hasReturned {
+			failed := Settlement{
+				Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionNack,
+				Reason: "the function has called runtime.Goexit",
+			}
+			replace(prefetcher.exchange(&ending{item, failed}, time.Since(began)))
 		}
 	}()
-	began := time.Now()
 	settlement := w.workOn(run, item)
 	hasReturned = true
 	return prefetcher.exchange(&ending{item, settlement}, time.Since(began))

@@ -235,16 +235,18 @@ func TestAnErrorThatPanicsFailsOnlyItsItem(t *testing.T) {
 	})
 }
 
-func TestWorkThatEndsItsGoroutineKeepsNoItem(t *testing.T) {
-	// The test fails if the lease of the item is renewed for ever.
+func TestWorkThatEndsItsGoroutineFailsAndTheWorkerGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		queue := &fakeQueue{items: 1}
-		_ = queue.run(t, func(context.Context, *Item) error {
-			runtime.Goexit()
+		queue := &fakeQueue{items: 2}
+		err := queue.run(t, func(_ context.Context, item *Item) error {
+			if item.Delivery.Item == "1" {
+				runtime.Goexit()
+			}
 			return nil
 		})
-		if got := queue.results(); len(got) != 0 {
-			t.Errorf("nobody knows how this has ended: %q", got)
+		want := []string{"1 nack the function has called runtime.Goexit", "2 ack "}
+		if got := queue.results(); err != nil || !slices.Equal(got, want) {
+			t.Errorf("%v %q", err, got)
 		}
 	})
 }

@@ -328,11 +328,14 @@ export class Worker<T> {
       if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
       const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
       const givesUp = error instanceof GiveUp || undefined;
-      if (delay === undefined && !givesUp) this.core.warn(`the work on the item ${item.id} has failed`, error);
+      if (delay === undefined && !givesUp) {
+        const about = `queue ${this.queue}, key values ${stringify(item.delivery.key_values)}, attempt ${item.delivery.attempt}`;
+        this.core.warn(`the work on the item ${item.id} has failed (${about})`, error);
+      }
       return {
         ...end,
         action: "nack",
-        reason: shortened(error instanceof Error ? error.message : String(error)),
+        reason: shortened(reasonOf(error)),
         delay_ms: delay,
         give_up: givesUp,
       };
@@ -359,6 +362,19 @@ export class Worker<T> {
     const message = `cannot store the output of the worker of the queue ${this.queue}`;
     if (!this.hasComplained) this.core.warn(message, error);
     this.hasComplained = true;
+  }
+}
+
+/** Returns the type and message of whatever a function has thrown. A plain `Error` needs no type. */
+function reasonOf(thrown: unknown): string {
+  try {
+    if (!(thrown instanceof Error)) return String(thrown);
+    if (thrown instanceof Retry || thrown instanceof GiveUp) return thrown.message;
+    // Most subclasses do not set a name.
+    const type = thrown.name === "Error" ? thrown.constructor.name : thrown.name;
+    return type === "Error" && thrown.message ? String(thrown.message) : [type, thrown.message].filter(Boolean).join(": ");
+  } catch {
+    return "a value that cannot be converted to a string";
   }
 }
 

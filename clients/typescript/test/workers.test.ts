@@ -317,3 +317,16 @@ test("a wrong hint costs one heartbeat, and an older server is asked only once",
   }
   assert.deepEqual([relay.to("/watch").length, warnings], [1, []]);
 });
+
+test("whatever the function throws is a failed attempt with its type", async () => {
+  class QuotaError extends Error {}
+  const thrown = [new TypeError("no subject"), new QuotaError(), new Error("no disk"), "text", Object.create(null)];
+  await queue().enqueueBatch({ items: thrown.map((_, data) => ({ key_values: { a: 1 }, data, max_attempts: 1 })) });
+  const work = (item: Item<number>) => Promise.reject(thrown[item.data]);
+  await willow.worker(name, work).runUntilEmpty();
+  assert.deepEqual(
+    settles().map(({ items }) => items[0].reason),
+    ["TypeError: no subject", "QuotaError", "no disk", "text", "a value that cannot be converted to a string"],
+  );
+  assert(warnings[0]!.endsWith(`has failed (queue ${name}, key values {"a":1}, attempt 1)`), warnings[0]);
+});

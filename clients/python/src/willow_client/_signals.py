@@ -16,6 +16,7 @@ import asyncio
 import contextlib
 import signal
 import threading
+import traceback
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from types import FrameType
@@ -54,6 +55,13 @@ class Handler:
                 raise
             # Many handlers only call `sys.exit`. This can wait until the work has ended.
             self._workers.error = error
+
+
+def is_from_signal_handler(error: BaseException) -> bool:
+    """Returns whether a signal handler has raised an error. It does so in the middle of whatever code runs."""
+    handlers = [Handler.__call__, *map(signal.getsignal, signal.valid_signals())]
+    codes = {getattr(handler, "__code__", None) for handler in handlers}
+    return any(frame.f_code in codes for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 @dataclass(eq=False)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import contextlib
 import inspect
@@ -17,10 +16,11 @@ from ._clock import now
 from ._core import Call, Core, log
 from ._drain import NOT_YET, DrainTracker
 from ._event import Event
+from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason
 from ._leases import CANCELLED, Lease
 from ._prefetch import Prefetcher
 from ._settling import SETTLE_PAUSE, Taken
-from ._signals import WORKERS
+from ._signals import WORKERS, is_from_signal_handler
 from ._tasks import Tasks
 from ._watch import Watch
 from ._within import working_on
@@ -471,23 +471,26 @@ class Run(Part[R]):
                 self._add_output(end, result)
         except Release:
             end["action"] = "release"
-        except asyncio.CancelledError:
-            if not item.is_lost:
+        except BaseException as raised:
+            if isinstance(self._core.runtime, Tasks) and ends_event_loop(raised, item.is_lost):
                 raise
-            end["action"] = "release"
-        except (Exception, SystemExit) as error:
             if item.is_lost:
                 # It was interrupted, which is not a failure.
                 end["action"] = "release"
-                return end
-            end["action"], end["reason"] = "nack", shortened(str(error) or type(error).__name__)
-            if isinstance(error, Retry):
-                end["delay_ms"] = milliseconds(error.seconds)
-            elif isinstance(error, GiveUp):
-                end["give_up"] = True
             else:
-                log.warning("the work on the item %s has failed", item.id, exc_info=error)
+                self._add_failure(end, item, raised.exit if isinstance(raised, ExitOfWork) else raised)
         return end
+
+    def _add_failure(self, end: Settlement, item: Item[R], error: BaseException) -> None:
+        end["action"] = "nack"
+        if isinstance(error, GiveUp):
+            end["reason"], end["give_up"] = shortened(message(error) or "GiveUp"), True
+        elif isinstance(error, Retry) and is_duration(error.seconds):
+            end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
+        else:
+            end["reason"] = shortened(reason(error))
+            about = f"queue {self._queue}, key values {item.key_values}, attempt {item.attempt}"
+            log.warning("the work on the item %s has failed (%s)", item.id, about, exc_info=error)
 
     def _call_function(self, item: Item[R]) -> object:
         with working_on(item):
@@ -496,7 +499,12 @@ class Run(Part[R]):
     async def _await_function(self, item: Item[R]) -> object:
         """This runs in the task of the item."""
         with working_on(item):
-            return await cast(Awaitable[object], self._function(item))
+            try:
+                return await cast(Awaitable[object], self._function(item))
+            except SystemExit as error:
+                if item._is_of_parent or is_from_signal_handler(error):
+                    raise
+                raise ExitOfWork(error) from None
 
     def _add_output(self, end: Settlement, result: object) -> None:
         """Adds what the function has returned, if the server can keep it."""

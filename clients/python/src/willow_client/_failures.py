@@ -1,0 +1,46 @@
+"""What an exception out of the function of a worker means: a failed attempt, or the end of the program."""
+
+import asyncio
+import math
+import os
+import traceback
+
+
+class ExitOfWork(Exception):
+    """Carries a `SystemExit` out of the task of an item. asyncio would stop the event loop for it."""
+
+    def __init__(self, exit: SystemExit) -> None:
+        self.exit = exit
+
+
+def ends_event_loop(error: BaseException, is_lost: bool) -> bool:
+    """Returns whether an error that an async function has raised is meant for the worker, and not only for its item."""
+    if isinstance(error, asyncio.CancelledError):
+        # The function may only have awaited another task that was cancelled.
+        slot = asyncio.current_task()
+        return not is_lost and slot is not None and slot.cancelling() > 0
+    return isinstance(error, KeyboardInterrupt | SystemExit | GeneratorExit)
+
+
+def reason(error: BaseException) -> str:
+    """Returns the type and message of an error, and where it was raised. Equal failures have equal reasons."""
+    text = f"{type(error).__name__}: {message(error)}".removesuffix(": ")
+    frames = list(traceback.walk_tb(error.__traceback__))
+    if not frames:
+        return text
+    frame, line = frames[-1]
+    return f"{text} ({os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name})"
+
+
+def message(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:
+        return "<exception str() failed>"
+
+
+def is_duration(seconds: object) -> bool:
+    try:
+        return math.isfinite(seconds)  # type: ignore[arg-type]
+    except (TypeError, OverflowError):
+        return False
