@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{Read as _, Write as _},
+    io::Read as _,
     net::TcpStream,
     path::Path,
     process::Command,
@@ -123,14 +123,14 @@ fn failure_43_connections_leave_files_for_everything_else() {
     assert!((64..256 - 128).contains(&allowed), "{allowed}");
     let connections: Vec<TcpStream> =
         (0..300).map(|_| TcpStream::connect(server.address()).expect("a connection")).collect();
-    // If many are refused at once, some see only a reset.
     wait_until("the response names the limit", || {
         // The server has 32 spare connections for probes, and frees each after 5 s. These take them all.
         let _spare: Vec<_> = (0..32).map(|_| TcpStream::connect(server.address()).expect("a connection")).collect();
         let mut refused = TcpStream::connect(server.address()).expect("a connection");
         let mut answer = String::new();
-        let asked = refused.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-        let is_read = asked.and_then(|()| refused.read_to_string(&mut answer)).is_ok();
+        // The server responds without a request. If it closed the connection with one unread, we would see only a reset.
+        refused.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let is_read = refused.read_to_string(&mut answer).is_ok();
         is_read && answer.starts_with("HTTP/1.1 503 ") && answer.contains("256 open files")
     });
     create_queue(&mut old, "second");
