@@ -120,7 +120,7 @@ def test_items_can_be_cancelled_or_replaced(client: Client) -> None:
     newer: list[types.EnqueueReply] = []
     added = queue.enqueue(key_values=SITE, data=1, updatable=True)
     work(client, fail_the_first)
-    with pytest.raises(NotDoneError, match="was replaced by a newer one: it is old"):
+    with pytest.raises(NotDoneError, match="was replaced by a newer one: ValueError: it is old"):
         added.result()
     assert queue.result(newer[0]["item"]) == "newer"
 
