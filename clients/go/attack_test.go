@@ -3,6 +3,7 @@ package willow_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"math/rand/v2"
@@ -62,7 +63,6 @@ func TestCancelledDequeuesLoseNoItem(t *testing.T) {
 	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{Defaults: &willow.ItemDefaults{Lease: lease}}); err != nil {
 		t.Fatal(err)
 	}
-	// On a busy machine, the enqueues wait behind many cancellations.
 	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
 	defer cancel()
 	var done, cancelled atomic.Int32
@@ -79,7 +79,8 @@ func TestCancelledDequeuesLoseNoItem(t *testing.T) {
 				reply, err := queue.Dequeue(limited, willow.DequeueRequest{Wait: 1000})
 				stop()
 				if err != nil {
-					cancelled.Add(1)
+					// The client drops cancellations if the server falls far behind. This write waits until it has caught up.
+					_, _ = client.CancelRequest(ctx, fmt.Sprint("never-sent-", cancelled.Add(1)))
 					continue
 				}
 				for _, item := range reply.Items {
