@@ -33,7 +33,7 @@ fn starts_like(text: &str, start: &str) -> bool {
 /// Whether the separator is only punctuation in a list, as in `Miller, Inc.`. Otherwise, the lines without it are titles.
 fn is_one_column(text: &str, separator: u8, lines: &[Row], header: Option<usize>) -> Result<bool, String> {
     let lines: Vec<&Row> = lines.iter().filter(|row| filled(row) > 0).collect();
-    let Some(divided) = lines.iter().find(|row| filled(row) > 1) else { return Ok(false) };
+    let Some(divided) = lines.iter().find(|row| row.cells.len() > 1) else { return Ok(false) };
     let is_whole = |row: &&&Row| row.cells.len() == 1;
     if let Some(header) = header {
         return Ok(lines.iter().filter(is_whole).any(|row| row.line == header));
@@ -41,9 +41,8 @@ fn is_one_column(text: &str, separator: u8, lines: &[Row], header: Option<usize>
     if !is_whole(&&lines[0]) || lines.iter().filter(is_whole).count() * 2 <= lines.len() {
         return Ok(false);
     }
-    let is_punctuation =
-        b",;".contains(&separator) && text.split(char::from(separator)).skip(1).all(|rest| rest.starts_with(' '));
-    if is_punctuation {
+    let ends_phrase = |rest: &str| rest.is_empty() || rest.starts_with([' ', '\r', '\n']);
+    if b",;".contains(&separator) && text.split(char::from(separator)).skip(1).all(ends_phrase) {
         return Ok(true);
     }
     Err(format!(

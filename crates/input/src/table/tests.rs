@@ -73,6 +73,8 @@ fn punctuation_in_a_list_with_one_column_is_no_separator() {
         let text = format!("customer\nAcme\n{name}\n{name} 2\nUmbrella\n");
         assert_eq!(read_text(&text), Ok(format!("customer\n2: Acme\n3: {name}\n4: {name} 2\n5: Umbrella")));
     }
+    let at_the_end = "customer\nAcme&nbsp;\nUmbrella\n";
+    assert_eq!(read_text(at_the_end).as_deref(), Ok("customer\n2: Acme&nbsp;\n3: Umbrella"));
     let unclear = "customer\nAcme\nA;B\nUmbrella\n";
     assert!(
         read_text(unclear).unwrap_err().contains("use --header 1 if this is a list with one column, or --header 3")
