@@ -42,7 +42,9 @@ fn is_one_column(text: &str, separator: u8, lines: &[Row], header: Option<usize>
         return Ok(false);
     }
     let ends_phrase = |rest: &str| rest.is_empty() || rest.starts_with([' ', '\r', '\n']);
-    if b",;".contains(&separator) && text.split(char::from(separator)).skip(1).all(ends_phrase) {
+    // If all undivided lines come first, they may be the title of a small table.
+    let list_continues = lines.iter().filter(is_whole).any(|row| row.line > divided.line);
+    if list_continues && b",;".contains(&separator) && text.split(char::from(separator)).skip(1).all(ends_phrase) {
         return Ok(true);
     }
     Err(format!(

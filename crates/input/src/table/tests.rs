@@ -83,6 +83,8 @@ fn punctuation_in_a_list_with_one_column_is_no_separator() {
         |line| shown(&read(unclear.as_bytes(), &Hints { header: Some(line), ..Hints::default() }).unwrap());
     assert_eq!(with_header(1), "customer\n2: Acme\n3: A;B\n4: Umbrella");
     assert_eq!(with_header(3), "A B\n4: Umbrella ·");
+    let long_title = "Plan\nDecember\nDraft\napp, region\nshop, eu\n";
+    assert!(read_text(long_title).unwrap_err().contains("--header 4 if the lines above are a title"));
     let titled = "Plan\nDecember\napp, region\nshop, eu\n";
     assert_eq!(read_text(titled).as_deref(), Ok("app region\n4: shop eu"));
 }
