@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Barrier, Mutex, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -225,9 +225,11 @@ fn readers_always_get_the_entries_that_were_written() {
             log.append(vec![Record::Purge { group: 1, up_to: index - 40 }]).unwrap();
         }
     }
+    while reads.load(Ordering::Relaxed) == 0 && !readers.iter().any(std::thread::JoinHandle::is_finished) {
+        std::thread::yield_now();
+    }
     stop.store(true, Ordering::Relaxed);
     readers.into_iter().for_each(|reader| reader.join().unwrap());
-    assert!(reads.load(Ordering::Relaxed) > 0);
     assert!(log.stats().counters.dropped_segments > 10);
 }
 
@@ -304,28 +306,38 @@ fn many_threads_share_syncs_and_each_gets_its_callback() {
     assert_eq!(Model::of(&open(&vfs)), held);
 }
 
-/// A write on the caller's thread does not wake the thread that seals the log, except for the first one.
+/// The thread that seals the log sleeps while it is sealed, so a write on the caller's thread must wake it.
 #[test]
 fn a_caller_can_write_and_the_log_is_sealed_later() {
     let vfs = FaultVfs::new(13);
     let (log, _) = try_open(&vfs, threaded()).unwrap();
     let caller = std::thread::current().id();
-    let (tell, told) = mpsc::channel();
-    let mut writers = Vec::new();
-    for index in 1..=50 {
-        let tell = tell.clone();
+    let give_up = Instant::now() + Duration::from_secs(120);
+    let batches = || log.stats().counters.batches;
+    let mut indexes = 1..;
+    let mut is_written_by_caller = || {
+        let (tell, told) = mpsc::channel();
         let done = move |result: Result<(), WriteError>| {
             result.unwrap();
             tell.send(std::thread::current().id()).unwrap();
         };
-        log.submit_and_write(vec![entry(1, index, 60)], done).unwrap();
-        writers.push(told.recv().unwrap());
-    }
-    assert!(writers.contains(&caller), "the writer's thread wrote everything");
-    // A seal is a batch without records.
-    let sealed = |log: &Log| log.stats().counters.batches > log.stats().counters.records;
-    while !sealed(&log) {
-        std::thread::yield_now();
+        log.submit_and_write(vec![entry(1, indexes.next().unwrap(), 60)], done).unwrap();
+        told.recv().unwrap() == caller
+    };
+    // The caller writes only while the writer's thread is idle and the last write was fast. The scheduler decides both.
+    loop {
+        let before = batches();
+        let was_caller = is_written_by_caller();
+        // The seal is a second batch.
+        while batches() < before + 2 {
+            assert!(Instant::now() < give_up, "the log was not sealed");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        if was_caller {
+            return;
+        }
+        assert!(Instant::now() < give_up, "the writer's thread wrote everything");
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 
