@@ -47,17 +47,28 @@ async fn an_item_says_when_it_starts_or_why_this_is_unknown() {
     // These are newer than the forecast that the server keeps.
     server.post("/v1/queues/q/pause", &json!({"query": {"where": {"repo": {"eq": "c"}}}})).await.ok(200);
     let paused = add(&server, json!({"key_values": {"repo": "c"}})).await;
-    let later = add(&server, json!({"key_values": {"repo": "a"}, "delay_ms": 86_400_000})).await;
+    let later = add(&server, json!({"key_values": {"repo": "a"}})).await;
     let gone = "0190163d-8694-739b-aea5-966c26f8ad99";
     let ids = json!({"items": [later, paused, running["item"], gone]});
     let starts = server.post("/v1/queues/q/items/when", &ids).await.ok(200)["items"].clone();
-    let in_ms = starts[0]["estimate"]["earliest_in_ms"].as_u64().unwrap();
-    assert!((82_800_000..=86_400_000).contains(&in_ms), "{starts}");
+    assert_eq!((&starts[0]["ahead"], starts[0]["estimate"].is_object()), (&json!(1), true), "{starts}");
     let reasons = [1, 2, 3].map(|at| starts[at]["unknown"]["reason"].as_str().unwrap().to_owned());
     assert_eq!(reasons, ["paused", "not_waiting", "not_waiting"]);
 
     when(gone).await.problem(ErrorCode::ItemNotFound);
     server.post("/v1/queues/q/items/when", &json!({"items": []})).await.problem(ErrorCode::OutOfBounds);
+}
+
+/// The queue has no history, so the forecast need not simulate the arrivals of a day.
+#[tokio::test]
+async fn a_delayed_item_starts_when_it_is_due() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    let item = add(&server, json!({"key_values": {"repo": "a"}, "delay_ms": 86_400_000})).await;
+    assert!(take(&server).await.is_null());
+    let start = server.get(&format!("/v1/queues/q/items/{item}/when")).await.ok(200);
+    let in_ms = start["estimate"]["earliest_in_ms"].as_u64().unwrap_or_default();
+    assert!((82_800_000..=86_400_000).contains(&in_ms), "{start}");
 }
 
 #[tokio::test]
