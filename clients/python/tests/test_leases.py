@@ -101,6 +101,35 @@ def test_a_block_is_cancelled_soon_after_the_computer_slept(clock: Clock) -> Non
     asyncio.run(main())
 
 
+def test_a_failed_heartbeat_names_the_blocked_event_loop(clock: Clock) -> None:
+    async def main() -> None:
+        server = LockServer(600_000)
+        server.heartbeat = fails(httpx.ReadTimeout)
+        http = httpx.AsyncClient(transport=httpx.MockTransport(server))
+        async with AsyncClient("http://a", http=http) as client:
+            lock = await client.lock({"deploy": "web"})
+            lock._renew_now()
+            while lock._cause is None:
+                # Each iteration takes two seconds.
+                clock.slept += 2
+                await asyncio.sleep(0)
+            with pytest.raises(LeaseLostError, match="event loop was blocked"):
+                lock.check()
+
+    asyncio.run(main())
+
+
+def test_a_lease_that_is_lost_in_an_event_loop_names_the_loop(clock: Clock) -> None:
+    async def main() -> None:
+        http = httpx.AsyncClient(transport=httpx.MockTransport(LockServer(600_000)))
+        async with AsyncClient("http://a", http=http) as client:
+            with pytest.raises(LeaseLostError, match="its event loop was blocked"):
+                async with client.lock({"deploy": "web"}):
+                    clock.slept += 601
+
+    asyncio.run(main())
+
+
 def test_work_is_lost_while_the_computer_sleeps(clock: Clock) -> None:
     delivery = {"item": "i", "lease_token": "1-a", "key_values": {}, "attempt": 1, "expires_in_ms": 600_000}
     settled: list[Any] = []

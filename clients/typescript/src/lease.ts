@@ -196,7 +196,8 @@ export abstract class Lease {
     const message = Lease.isCancelled(this)
       ? "it was cancelled, so stop"
       : "another client may have taken over, so stop immediately";
-    const why = trouble instanceof Error ? trouble.message : "this process or its machine was suspended for too long";
+    const stoodStill = "the event loop was blocked, or this process or its machine was suspended for too long";
+    const why = trouble instanceof Error ? trouble.message : stoodStill;
     return new LeaseLostError(`${message}: ${why}`, { cause: trouble });
   }
 

@@ -39,6 +39,12 @@ POLL_PAUSE = 1.0
 """How often to look at the clock, in seconds. A timer would not count the time during which the computer slept."""
 
 STOOD_STILL = "this program did not renew it in time, because it was suspended. The machine may have slept"
+LOOP_STOOD_STILL = (
+    "this program did not renew it in time, because its event loop was blocked, or the machine slept. Move blocking "
+    "work into asyncio.to_thread"
+)
+SLOW_TURN = 0.1
+"""An iteration of the event loop that takes longer, in seconds, is named as a cause of a failed heartbeat."""
 CLOSED = "the client was closed"
 CANCELLED = "it was cancelled, so stop"
 
@@ -67,7 +73,8 @@ class Lease(Part[R]):
         """When to send the next heartbeat."""
         self._interval = 0.0
         """The time between two heartbeats, in seconds."""
-        self._why = STOOD_STILL
+        self._stood_still = LOOP_STOOD_STILL if core.runtime.has_turns else STOOD_STILL
+        self._why = self._stood_still
         """Why it is lost, if its time ends now."""
         self._is_urgent = False
         """Whether it has to send a heartbeat of its own at once."""
@@ -120,7 +127,7 @@ class Lease(Part[R]):
         self._note_lease(sent, left)
 
     def _note_lease(self, sent: float, left: float) -> None:
-        self._until, self._interval, self._why = sent + left, min(left, PACE) / 3, STOOD_STILL
+        self._until, self._interval, self._why = sent + left, min(left, PACE) / 3, self._stood_still
         self._due = sent + self._interval
 
     def _keep_in_background(self) -> None:
@@ -162,7 +169,7 @@ class Lease(Part[R]):
                 return ""
             sent = now()
             if sent >= self._until:
-                return self._why
+                return await self._with_blocked_loop(self._why)
             if not (sent >= self._due or self._has_news or self._is_urgent) or await heartbeats.renew(self):
                 continue
             self._has_news = self._is_urgent = False
@@ -173,8 +180,17 @@ class Lease(Part[R]):
                 if isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED":
                     self._note_cancelled()
                 if not may_renew_later(error):
-                    return str(error)
+                    return await self._with_blocked_loop(str(error))
                 self._note_failure(error)
+
+    async def _with_blocked_loop(self, why: str) -> str:
+        """Adds that the event loop is blocked, if it is. The server is then probably not at fault."""
+        if not self._core.runtime.has_turns or why == self._stood_still or now() < self._until:
+            return why
+        began = now()
+        await self._core.runtime.let_others_run()
+        took = now() - began
+        return f"{why}; the event loop was blocked for {took:.1f} s at a time" if took > SLOW_TURN else why
 
     def _heartbeat_core(self, sent: float, interval: float) -> Core:
         """Returns the client for a heartbeat. A connection can hang for ever, so there must be time for another one."""
@@ -186,7 +202,7 @@ class Lease(Part[R]):
             self._note_lease(sent, left)
         else:
             # The response was late, so `is_lost` was true for a moment.
-            self._why = STOOD_STILL
+            self._why = self._stood_still
 
     def _note_failure(self, error: Exception) -> None:
         # This allows several tries in the rest of the lease, but does not overload a server in trouble.
@@ -227,7 +243,7 @@ class Lease(Part[R]):
             return lost("it belongs to the process from which this one was forked. Take it again in this process")
         if self._cause or self._stopped.is_set() or now() < self._until:
             return self._cause
-        return lost(STOOD_STILL)
+        return lost(self._stood_still)
 
     @property
     def is_lost(self) -> bool:
