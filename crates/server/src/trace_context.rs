@@ -1,13 +1,15 @@
 //! The trace to which a call or an item belongs, as the header `traceparent` has it (W3C Trace Context, level 1, 3.2).
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
+
+pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
 /// The bytes of the four fields of version 00.
 const LENGTH: usize = 55;
 
 /// The trace of a call. A header that cannot be read does not count, as the specification demands.
 pub(crate) fn of_call(headers: &HeaderMap) -> Option<&str> {
-    let mut values = headers.get_all("traceparent").iter();
+    let mut values = headers.get_all(TRACEPARENT).iter();
     match (values.next(), values.next()) {
         (Some(only), None) => only.to_str().ok().map(known_fields).filter(|text| is_valid(text)),
         _ => None,

@@ -14,6 +14,7 @@ use crate::{
     reply::Failure,
     routes::table,
     space::SpaceName,
+    trace_context::TRACEPARENT,
 };
 
 /// What the calls of a batch inherit from its request.
@@ -30,7 +31,7 @@ impl Batch {
     pub(super) fn new(admit: Admit, space: Option<SpaceName>, outer: &HeaderMap, receipts: Receipts) -> Self {
         let mut headers = HeaderMap::with_capacity(5);
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        for name in [header::AUTHORIZATION, WILLOW_CLIENT] {
+        for name in [header::AUTHORIZATION, WILLOW_CLIENT, TRACEPARENT] {
             headers.extend(outer.get_all(&name).iter().map(|value| (name.clone(), value.clone())));
         }
         Self { admit, space, headers, receipts }
@@ -56,7 +57,7 @@ impl StartCall for Batch {
         }
         // A trace that cannot be read is ignored, as in a header.
         if let Some(Ok(trace)) = traceparent.map(HeaderValue::try_from) {
-            request.headers_mut().insert("traceparent", trace);
+            request.headers_mut().insert(TRACEPARENT, trace);
         }
         Ok(Box::pin(self.admit.inside(request, self.receipts.clone())))
     }

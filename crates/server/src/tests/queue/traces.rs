@@ -58,11 +58,14 @@ async fn the_header_of_the_call_is_the_trace_of_its_items() {
     let later_version = TRACE.replacen("00", "01", 1);
     send(ITEMS, &[("traceparent", &format!("{later_version}-more"))], item("e")).await.ok(201);
     send(ITEMS, &[("traceparent", &format!("{TRACE}-more"))], item("f")).await.ok(201);
+    for call in
+        [json!({"path": ITEMS, "body": item("g")}), json!({"path": ITEMS, "body": item("h"), "traceparent": OTHER})]
+    {
+        send("/v1/calls", &[("traceparent", TRACE)], json!({"calls": [call]})).await.ok(200);
+    }
 
     let items = take(&server).await;
-    let traces: Vec<&Value> = items.as_array().unwrap().iter().map(|item| &item["traceparent"]).collect();
-    assert_eq!(
-        traces,
-        [&json!(TRACE), &json!(OTHER), &json!(TRACE), &Value::Null, &json!(later_version), &Value::Null]
-    );
+    let traces: Vec<_> = items.as_array().unwrap().iter().map(|item| item["traceparent"].as_str()).collect();
+    let (trace, other) = (Some(TRACE), Some(OTHER));
+    assert_eq!(traces, [trace, other, trace, None, Some(later_version.as_str()), None, trace, other]);
 }
