@@ -122,6 +122,8 @@ const (
 	ErrPositionPassed Code = "POSITION_PASSED"
 	// ErrTooManySources: the queue has items of too many sources.
 	ErrTooManySources Code = "TOO_MANY_SOURCES"
+	// ErrIdempotencyKeyReused: the idempotency key was used for another item.
+	ErrIdempotencyKeyReused Code = "IDEMPOTENCY_KEY_REUSED"
 	// ErrItemNotFound: there is no such item.
 	ErrItemNotFound Code = "ITEM_NOT_FOUND"
 	// ErrStaleLease: the lease token is stale.

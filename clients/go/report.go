@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,6 +20,8 @@ const (
 	reportPatience = 100 * time.Millisecond
 	// maxOutput is how many bytes of JSON the work on an item can return.
 	maxOutput = 16 << 10
+	// maxOutputError is how many bytes are kept of the reason for a missing output.
+	maxOutputError = 256
 )
 
 // Report shows people how far the work is, such as 40%, or a link to its log. Call it as often as you like: it never waits,
@@ -106,14 +109,15 @@ func (i *Item) waitForReport(err error) {
 	}
 }
 
-// output returns what the work on an item has returned, as JSON. Without it, the item is still done.
+// output returns what the work on an item has returned, as JSON, or else why it cannot be stored. The item is done
+// in both cases.
 func (w *Worker) output(item *Item) (output any) {
 	if item.Output == nil {
 		return nil
 	}
 	defer func() {
 		if cause := recover(); cause != nil {
-			w.reportOutput(item, fmt.Errorf("panic: %v", cause))
+			output = w.reportOutput(item, fmt.Errorf("panic: %v", cause))
 		}
 	}()
 	text, err := encode(item.Output)
@@ -122,15 +126,21 @@ func (w *Worker) output(item *Item) (output any) {
 		err = fmt.Errorf("it has %d bytes of JSON, and can have %d; store more elsewhere, and return its address", len(text), maxOutput)
 	}
 	if err != nil {
-		w.reportOutput(item, err)
-		return nil
+		return w.reportOutput(item, err)
 	}
 	return json.RawMessage(text)
 }
 
-// reportOutput says why an output cannot be stored. This is probably so for all items.
-func (w *Worker) reportOutput(item *Item, err error) {
+// An outputError is the output that tells the producer why the real one is missing.
+type outputError struct {
+	Reason string `json:"_willow_result_error"`
+}
+
+// reportOutput says why an output cannot be stored. The log gets this once, because it is probably so for all items.
+func (w *Worker) reportOutput(item *Item, err error) outputError {
 	w.lostOutput.Do(func() {
 		w.log.Warn("willow: an item is done, but without its output", "item", item.Delivery.Item, "error", err)
 	})
+	reason := err.Error()
+	return outputError{strings.ToValidUTF8(reason[:min(len(reason), maxOutputError)], "")}
 }

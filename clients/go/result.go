@@ -46,8 +46,20 @@ func (e *NotDoneError) Error() string {
 	return text
 }
 
+// An OutputError says that an item is done, but that its output was too large, or could not be encoded.
+type OutputError struct {
+	// Why the output was not stored.
+	Reason string
+}
+
+// Error says why there is no output.
+func (e *OutputError) Error() string {
+	return "the item is done, but its result was not stored: " + e.Reason
+}
+
 // Result waits until an item is done, and decodes what its worker has returned ([Item].Output) into a value, as
-// [json.Unmarshal] does. The value can be nil, and stays as it is if there is no output.
+// [json.Unmarshal] does. The value can be nil, and stays as it is if there is no output. If the output could
+// not be stored, the error is an [OutputError].
 //
 //	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 //	defer cancel()
@@ -118,6 +130,9 @@ func (q *Queue) askForResult(ctx context.Context, item ID, wait time.Duration, i
 
 // Decode decodes what the work has returned, as [json.Unmarshal] does.
 func (r *ItemResult) Decode(into any) error {
+	if r.OutputError != "" {
+		return &OutputError{Reason: r.OutputError}
+	}
 	output, err := json.Marshal(r.Output)
 	if err != nil {
 		return err

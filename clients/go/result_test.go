@@ -293,6 +293,10 @@ func TestDoneWorkDoesNotFailBecauseOfItsOutput(t *testing.T) {
 		if err != nil || result.Result != willow.WorkResultDone || (result.Output != nil) != (i == len(items)-1) {
 			t.Error(i, err, result)
 		}
+		var missing *willow.OutputError
+		if err := queue.Result(t.Context(), item, new(any)); errors.As(err, &missing) == (i == len(items)-1) {
+			t.Error(i, err)
+		}
 	}
 	if strings.Count(log.String(), "\n") != 1 || !strings.Contains(log.String(), "without its output") {
 		t.Error(log.String())

@@ -15,8 +15,9 @@ type ending struct {
 
 func (e *ending) size() int {
 	output, _ := e.settlement.Output.(json.RawMessage)
+	missing, _ := e.settlement.Output.(outputError)
 	// JSON may need six bytes for one.
-	return len(output) + 6*len(e.settlement.Reason) + settleItemBytes
+	return len(output) + 6*(len(e.settlement.Reason)+len(missing.Reason)) + settleItemBytes
 }
 
 // settle ends the work on items, and takes up to so many next ones with the same call.
@@ -38,10 +39,12 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 		isRefused := asRefusal(err) != nil && !Retryable(err)
 		if only := &request.Items[0]; isRefused && len(batch) == 1 && (only.Output != nil || only.GiveUp) {
 			// An older server does not know this, or the output is nested too deeply. The work still counts.
-			if only.Output != nil {
-				w.reportOutput(batch[0].item, err)
+			if _, isError := only.Output.(outputError); only.Output == nil || isError {
+				only.Output, only.GiveUp = nil, false
+			} else {
+				only.Output = w.reportOutput(batch[0].item, err)
 			}
-			only.Output, only.GiveUp, request.RequestID = nil, false, newUUID()
+			request.RequestID = newUUID()
 			continue
 		}
 		// As long as a lease lasts, its result still counts when the server is back.

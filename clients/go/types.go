@@ -684,10 +684,13 @@ type DeadLetterActionRequest struct {
 	Query *Search `json:"query,omitzero"`
 	// At most this many, 1 to 1000; 1000 when absent.
 	MaxItems uint32 `json:"max_items,omitzero"`
-	// Changes nothing. The response says how many dead letters this would affect.
+	// Changes nothing. The response says how many dead letters match, including those that a dependency would hold back.
 	DryRun bool `json:"dry_run,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// Only for a redrive. With continue, dead letters start even if a dependency has failed or was cancelled. Otherwise
+	// these stay.
+	IfFailed IfFailed `json:"if_failed,omitzero"`
 }
 
 // Deadlocks is the deadlocks: requests that wait for each other.
@@ -859,6 +862,10 @@ type EnqueueReply struct {
 	Revision uint64 `json:"revision"`
 	// Whether it is new.
 	Status EnqueueStatus `json:"status"`
+	// Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised.
+	MaxWeight *uint64 `json:"max_weight,omitzero"`
+	// With after: the number of unfinished items that it waits for. If this is 0, check the key values in after.
+	WaitsFor *uint32 `json:"waits_for,omitzero"`
 }
 
 // EnqueueRequest adds one item. Options that you leave out come from the queue's defaults.
@@ -878,7 +885,7 @@ type EnqueueRequest struct {
 	// it is due.
 	ExpiresIn Millis `json:"expires_in_ms,omitzero"`
 	// Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
-	// nothing is added. At most 256 bytes.
+	// nothing is added. With other key values or data, the item is refused. At most 256 bytes.
 	IdempotencyKey string `json:"idempotency_key,omitzero"`
 	// Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
 	// has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
@@ -1448,6 +1455,8 @@ type ItemResult struct {
 	Revision *uint64 `json:"revision,omitzero"`
 	// The state of the item, as long as the work has not finished.
 	State ItemState `json:"state,omitzero"`
+	// Why there is no output, although the worker returned one: it was too large, or could not be encoded.
+	OutputError string `json:"output_error,omitzero"`
 }
 
 // ItemSource is the position of an item in the system from which it comes, such as a table or a log. It provides
@@ -1795,7 +1804,7 @@ type NewItem struct {
 	// it is due.
 	ExpiresIn Millis `json:"expires_in_ms,omitzero"`
 	// Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
-	// nothing is added. At most 256 bytes.
+	// nothing is added. With other key values or data, the item is refused. At most 256 bytes.
 	IdempotencyKey string `json:"idempotency_key,omitzero"`
 	// Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
 	// has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
@@ -2334,10 +2343,11 @@ type QueueState string
 
 // The values of QueueState.
 const (
-	QueueStateActive   QueueState = "active"
-	QueueStatePaused   QueueState = "paused"
-	QueueStateDraining QueueState = "draining"
-	QueueStateDeleting QueueState = "deleting"
+	QueueStateActive      QueueState = "active"
+	QueueStatePaused      QueueState = "paused"
+	QueueStateDraining    QueueState = "draining"
+	QueueStateDeleting    QueueState = "deleting"
+	QueueStateUnreachable QueueState = "unreachable"
 )
 
 // QueueTotals are the sums of all queues.
@@ -2503,6 +2513,9 @@ type Rule struct {
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The time zone of each.
 	TimeZone string `json:"time_zone,omitzero"`
+	// Only when a rule is created or changed: the isolated queues of this space that it would apply to. They have their
+	// own rules, so this has no effect on them. At most 100.
+	MissedQueues []string `json:"missed_queues,omitzero"`
 }
 
 // RuleExplanation says whether a rule applies, and why.

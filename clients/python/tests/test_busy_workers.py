@@ -21,6 +21,7 @@ from willow_client import (
     Client,
     Item,
     LeaseLostError,
+    OutputError,
     RefusedError,
     _prefetch,
     _watch,
@@ -90,7 +91,9 @@ def test_a_refused_result_does_not_fail_the_others(relay: Relay, direct: Client)
         too_deep = [too_deep]
     ids = fill(direct, 8)
     assert work_in_step(relay, direct, [too_deep, *range(1, 8)]) == [1] * 8
-    assert [direct.queue("jobs").result(id, 0) for id in ids] == [None, *range(1, 8)]
+    assert [direct.queue("jobs").result(id, 0) for id in ids[1:]] == [*range(1, 8)]
+    with pytest.raises(OutputError, match="nested more than 64 levels"):
+        direct.queue("jobs").result(ids[0], 0)
 
 
 def test_a_lost_answer_to_a_shared_settle_loses_no_item(relay: Relay, direct: Client) -> None:

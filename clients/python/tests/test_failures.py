@@ -68,3 +68,13 @@ def test_a_signal_handler_still_ends_the_program(direct: Client, server: testing
             asyncio.run(main())
     finally:
         signal.signal(signal.SIGUSR1, before)
+
+
+def test_a_long_message_leaves_space_for_the_location(direct: Client) -> None:
+    def work(item: Item) -> None:
+        raise ValueError("ü" * 1000)
+
+    direct.queue("jobs").enqueue(key_values={"a": 1}, max_attempts=1)
+    direct.worker("jobs")(work).run(until_empty=True)
+    [letter] = direct.queue("jobs").dead_letters.find()
+    assert re.fullmatch(r"ValueError: ü+… \(test_failures.py:\d+ in work\)", letter["reason"])

@@ -20,6 +20,7 @@ from willow_client import (
     GiveUp,
     Item,
     NotDoneError,
+    OutputError,
     RefusedError,
     UnfinishedError,
     WillowError,
@@ -86,7 +87,9 @@ def test_work_is_done_even_if_its_output_cannot_be_stored(
 ) -> None:
     added = [client.queue("pages").enqueue(key_values=SITE) for _ in range(3)]
     work(client, lambda _: output)
-    assert [one.result(0) for one in added] == [None] * 3
+    for one in added:
+        with pytest.raises(OutputError, match=r"is done, but its result was not stored: \w"):
+            one.result(0)
     assert len(caplog.records) == 1 and "cannot store the output of the worker" in caplog.text
 
 
@@ -251,7 +254,8 @@ def test_the_reply_is_still_a_dictionary(client: Client) -> None:
     for added in (client.queue("pages").enqueue(key_values=SITE), client.queue("pages").schedules.run(key_values=SITE)):
         plain: dict[str, Any] = dict(added)
         # `Reply` in `_enqueued.py` names the type of each field.
-        assert plain.keys() == types.EnqueueReply.__annotations__.keys() == {"channel", "item", "revision", "status"}
+        assert plain.keys() == {"channel", "item", "revision", "status"}
+        assert types.EnqueueReply.__annotations__.keys() == plain.keys() | {"max_weight", "waits_for"}
         assert added == plain and repr(added) == repr(plain) and json.loads(json.dumps(added)) == plain
         for made in (pickle.loads(pickle.dumps(added)), copy.copy(added), copy.deepcopy(added), added | {}):
             assert made == plain and type(made) is dict
@@ -289,7 +293,8 @@ def test_older_servers_settle_the_item_without_the_rest(caplog: pytest.LogCaptur
 
     with Fake(answer).client() as client:
         client.worker("pages")(function).run(until_empty=True)
-    first, second = settled
+    first, *errors, second = settled
+    assert [list(one["output"]) for one in errors] == [["_willow_result_error"]] * (ends == "returns")
     assert first.pop("id") != second.pop("id")
     new = {"output": 7} if ends == "returns" else {"give_up": True}
     assert first == second | new and len(caplog.records) == (ends == "returns")

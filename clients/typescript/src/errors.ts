@@ -111,6 +111,17 @@ export class NotDoneError extends WillowError {
   }
 }
 
+/** An item is done, but its result was too large, or could not be encoded. */
+export class OutputError extends WillowError {
+  constructor(
+    readonly item: Id,
+    /** Why the result was not stored. */
+    readonly reason: string,
+  ) {
+    super(`the item ${item} is done, but its result was not stored: ${reason}`);
+  }
+}
+
 /**
  * The time is over, but the work on an item has not ended. The message says how far it is. `name` is `"TimeoutError"`, as
  * with `AbortSignal.timeout`.

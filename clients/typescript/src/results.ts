@@ -1,7 +1,7 @@
 // Waits for the end of the work on an item.
 
 import { type CallOptions, type Core, queuedPause, waitPause } from "./core.js";
-import { NotDoneError, UnfinishedError, WillowError } from "./errors.js";
+import { NotDoneError, OutputError, UnfinishedError, WillowError } from "./errors.js";
 import { Moment } from "./moment.js";
 import { type Duration, milliseconds, sleep } from "./time.js";
 import type { EnqueueReply, Id, ItemResult } from "./types.js";
@@ -58,8 +58,9 @@ export async function waitForResult(
   }
 }
 
-function outputOf(item: Id, { result = "done", output, reason }: ItemResult): unknown {
+function outputOf(item: Id, { result = "done", output, output_error, reason }: ItemResult): unknown {
   if (result !== "done") throw new NotDoneError(item, result, reason);
+  if (output_error !== undefined) throw new OutputError(item, output_error);
   return output;
 }
 

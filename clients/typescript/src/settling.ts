@@ -63,8 +63,18 @@ export function fallbacks<E extends Ending>({ complain }: Settling, part: E[], e
   const { output, give_up, ...end } = part[0]!.end;
   if (!isRefused || (output === undefined && !give_up)) return [];
   // The server does not know this, or the output is nested too deeply. The work still counts.
-  if (output !== undefined) complain(error);
-  return [{ ...part[0]!, end }];
+  if (output === undefined || outputErrorField in Object(output)) return [{ ...part[0]!, end }];
+  complain(error);
+  return [{ ...part[0]!, end: { ...part[0]!.end, output: outputError(error) } }];
+}
+
+const outputErrorField = "_willow_result_error";
+
+/** Returns the output that tells the producer why the real one is missing. */
+export function outputError(error: unknown): Record<string, string> {
+  const reason = error instanceof Error ? error.message : "it cannot be encoded as JSON";
+  // Half of a surrogate pair would be refused.
+  return { [outputErrorField]: reason.slice(0, 256).replace(/\p{Surrogate}/gu, "?") };
 }
 
 /** Divides settlements into calls. */

@@ -688,8 +688,16 @@ export interface CreateTokenRequest {
 
 /** Moves dead letters back to their channels, or removes them. */
 export interface DeadLetterActionRequest {
-  /** Changes nothing. The response says how many dead letters this would affect. */
+  /**
+   * Changes nothing. The response says how many dead letters match, including those that a dependency would hold
+   * back.
+   */
   dry_run?: boolean;
+  /**
+   * Only for a redrive. With `continue`, dead letters start even if a dependency has failed or was cancelled.
+   * Otherwise these stay.
+   */
+  if_failed?: IfFailed;
   /** At most this many, 1 to 1000; 1000 when absent. */
   max_items?: number;
   /** Selects dead letters. Leave it out for all. */
@@ -918,10 +926,16 @@ export interface EnqueueReply {
   channel: Id;
   /** The item. */
   item: Id;
+  /** Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised. */
+  max_weight?: number;
   /** The item's current revision. */
   revision: number;
   /** Whether it is new. */
   status: EnqueueStatus;
+  /**
+   * With `after`: the number of unfinished items that it waits for. If this is 0, check the key values in `after`.
+   */
+  waits_for?: number;
 }
 
 /** Adds one item. Options that you leave out come from the queue's defaults. */
@@ -952,7 +966,7 @@ export interface EnqueueRequest {
   expires_in_ms?: number;
   /**
    * Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
-   * nothing is added. At most 256 bytes.
+   * nothing is added. With other key values or data, the item is refused. At most 256 bytes.
    */
   idempotency_key?: string;
   /** What happens if a dependency fails. The default is `give_up`. */
@@ -1087,6 +1101,7 @@ export type ErrorCode =
   | "EARLIER_ITEM_REFUSED"
   | "POSITION_PASSED"
   | "TOO_MANY_SOURCES"
+  | "IDEMPOTENCY_KEY_REUSED"
   | "ITEM_NOT_FOUND"
   | "STALE_LEASE"
   | "ITEM_CANCELLED"
@@ -1733,6 +1748,8 @@ export interface ItemResult {
   ended: boolean;
   /** The result that the worker returned. */
   output?: any;
+  /** Why there is no `output`, although the worker returned one: it was too large, or could not be encoded. */
+  output_error?: string;
   /** The progress of the work. */
   progress?: string;
   /** Why the work has failed. */
@@ -2128,7 +2145,7 @@ export interface NewItem {
   expires_in_ms?: number;
   /**
    * Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
-   * nothing is added. At most 256 bytes.
+   * nothing is added. With other key values or data, the item is refused. At most 256 bytes.
    */
   idempotency_key?: string;
   /** What happens if a dependency fails. The default is `give_up`. */
@@ -2712,7 +2729,7 @@ export interface QueueOfCause {
 }
 
 /** The state of a queue. */
-export type QueueState = "active" | "paused" | "draining" | "deleting";
+export type QueueState = "active" | "paused" | "draining" | "deleting" | "unreachable";
 
 /** The sums of all queues. */
 export interface QueueTotals {
@@ -2943,6 +2960,11 @@ export interface Rule {
   key_values: KeyValues;
   /** The limit of each bucket. */
   limit: Limit;
+  /**
+   * Only when a rule is created or changed: the isolated queues of this space that it would apply to. They have their
+   * own rules, so this has no effect on them. At most 100.
+   */
+  missed_queues?: string[];
   /** Whether it refuses requests. */
   mode: RuleMode;
   /** Its name. */

@@ -8,7 +8,7 @@ import { Lease } from "./lease.js";
 import { Moment } from "./moment.js";
 import { processName } from "./names.js";
 import { Prefetcher, type Taken } from "./prefetch.js";
-import { settlePause } from "./settling.js";
+import { outputError, settlePause } from "./settling.js";
 import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "./time.js";
 import type { Delivery, DequeueReply, DequeueRequest, Settlement } from "./types.js";
 import { Watch } from "./watch.js";
@@ -342,7 +342,7 @@ export class Worker<T> {
     }
   }
 
-  /** Returns what the function has returned, if the server can keep it. */
+  /** Returns what the function has returned, or else why the server cannot keep it. */
   private outputOf(result: unknown): unknown {
     if (result === undefined) return undefined;
     try {
@@ -354,7 +354,7 @@ export class Worker<T> {
       return parse(`{"output":${text}}`).output[0];
     } catch (error) {
       this.complain(error);
-      return undefined;
+      return outputError(error);
     }
   }
 

@@ -8,6 +8,7 @@ import {
   GiveUp,
   type Item,
   NotDoneError,
+  OutputError,
   RefusedError,
   UnfinishedError,
   Willow,
@@ -114,7 +115,10 @@ test("work is done even if its output cannot be stored", async () => {
     warnings.length = 0;
     const added = [await queue.enqueue({ key_values }), await queue.enqueue({ key_values })];
     await work(() => output);
-    for (const one of added) assert.equal(await one.result({ timeout: 0 }), undefined);
+    for (const one of added) {
+      if (output === undefined) assert.equal(await one.result({ timeout: 0 }), undefined);
+      else await assert.rejects(one.result({ timeout: 0 }), OutputError);
+    }
     assert.equal(warnings.length, output === undefined ? 0 : 1);
   }
 });
@@ -211,6 +215,7 @@ test("older servers settle the item without the rest", async () => {
     .runUntilEmpty();
   assert.deepEqual(settled, [
     { ...end, action: "ack", output: 7 },
+    { ...end, action: "ack", output: { _willow_result_error: settled[1].output._willow_result_error } },
     { ...end, action: "ack" },
   ]);
 

@@ -87,8 +87,10 @@ test("a result that is refused does not fail the others", async () => {
   };
   await willow.worker(name, work, { concurrency: 4 }).runUntilEmpty();
   assert.equal(settles()[0].items.length, 4);
-  for (const [data, one] of added.entries())
-    assert.deepEqual(await one.result({ timeout: 0 }), data ? { id: one.item, data, attempt: 1 } : undefined);
+  for (const [data, one] of added.entries()) {
+    if (data) assert.deepEqual(await one.result({ timeout: 0 }), { id: one.item, data, attempt: 1 });
+    else await assert.rejects(one.result({ timeout: 0 }), /its result was not stored/);
+  }
   assert.match(warnings.join("\n"), /^cannot store the output of the worker[^\n]*$/);
 });
 

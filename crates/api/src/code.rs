@@ -155,6 +155,7 @@ error_codes! {
     EarlierItemRefused "EARLIER_ITEM_REFUSED" 409 ByCaller "An earlier item of the request was refused";
     PositionPassed "POSITION_PASSED" 409 Never "The source has passed the position of this item";
     TooManySources "TOO_MANY_SOURCES" 409 Never "The queue has items of too many sources";
+    IdempotencyKeyReused "IDEMPOTENCY_KEY_REUSED" 409 Never "The idempotency key was used for another item";
     ItemNotFound "ITEM_NOT_FOUND" 404 Never "There is no such item";
     StaleLease "STALE_LEASE" 409 Never "The lease token is stale";
     ItemCancelled "ITEM_CANCELLED" 409 Never "The work on the item was cancelled";

@@ -25,7 +25,10 @@ use crate::{
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
 pub use self::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
-pub use crate::order::{OrderBy, RoundRobin};
+pub use crate::{
+    order::{OrderBy, RoundRobin},
+    queue::IfFailed,
+};
 
 /// Adds several items. Each gets its own result. If one is refused, the others are still added, unless it has a
 /// `source`.
@@ -66,6 +69,14 @@ pub struct EnqueueReply {
     pub revision: Revision,
     /// Whether it is new.
     pub status: EnqueueStatus,
+    /// With `after`: the number of unfinished items that it waits for. If this is 0, check the key values in `after`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub waits_for: Option<u32>,
+    /// Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub max_weight: Option<u64>,
 }
 
 /// Whether an item was created or updated, or existed already.

@@ -280,6 +280,10 @@ pub struct Rule {
     pub buckets: u32,
     /// How many requests it would have refused while it was in the mode `shadow`.
     pub shadow_denials: u64,
+    /// Only when a rule is created or changed: the isolated queues of this space that it would apply to. They have their own
+    /// rules, so this has no effect on them. At most 100.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed_queues: Vec<String>,
 }
 
 /// Adds to a counter if every limit allows it.

@@ -251,6 +251,9 @@ pub enum QueueState {
     Draining,
     /// It is gone for callers, and Willow is removing its contents.
     Deleting,
+    /// Only in lists: it is isolated, and its nodes do not respond. Its numbers are unknown, and shown as 0. It is listed even
+    /// if the query has conditions on them.
+    Unreachable,
 }
 
 /// How many items are in each state.
@@ -389,6 +392,17 @@ pub struct RemovedReply {
     pub continuing: bool,
 }
 
+/// What happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum IfFailed {
+    /// It is dead-lettered, too.
+    GiveUp,
+    /// It is delivered anyway, when the other dependencies have finished.
+    Continue,
+}
+
 /// Moves dead letters back to their channels, or removes them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -405,7 +419,11 @@ pub struct DeadLetterActionRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub max_items: Option<u32>,
-    /// Changes nothing. The response says how many dead letters this would affect.
+    /// Only for a redrive. With `continue`, dead letters start even if a dependency has failed or was cancelled. Otherwise
+    /// these stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_failed: Option<IfFailed>,
+    /// Changes nothing. The response says how many dead letters match, including those that a dependency would hold back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header

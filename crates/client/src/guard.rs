@@ -438,6 +438,10 @@ impl DeliveryGuard {
     /// # Errors
     /// See [`Error`]. The work can go on.
     pub async fn report(&self, progress: &str) -> Result<(), Error> {
+        if self.is_cancelled() {
+            // A report would end the delivery, and free its capacity while the work still cleans up.
+            return Ok(());
+        }
         let Delivery { item, lease_token, .. } = self.delivery;
         let settlement = Settlement {
             progress: Some(progress.to_owned()),

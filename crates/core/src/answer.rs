@@ -62,6 +62,8 @@ pub struct Lookup<'a> {
     pub(crate) now_ms: u64,
     /// The latest revision, which shows how recent the answer is.
     pub(crate) revision: Revision,
+    /// The version of the log, for a read that moves a cursor. The first one if the space is read without its machine.
+    pub(crate) version: crate::LogVersion,
     /// Approximate number of rows that this step may read.
     pub(crate) rows: usize,
     /// The round-robin cursors.

@@ -9,6 +9,8 @@
 //! A search may have to read everything that is stored, so it does not go through the log. Only the move of the cursor
 //! is a command. The command contains several matches, so that many callers can use a cursor at the same time.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 
@@ -63,20 +65,47 @@ pub(crate) struct Matches {
     pub(crate) next: Option<Stop>,
 }
 
-/// The position of a cursor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// The position of a cursor. Two are compared without `arrived`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Stop {
     /// This resource. For items, this channel.
     pub(crate) id: Id,
     /// For items: the inverse priority and the position of the last one, because it may be gone next time.
     pub(crate) place: Option<(i32, i64)>,
+    /// For items: when the cursor came to this channel. Later items wait for the next round, so a growing channel cannot keep it.
+    #[serde(rename = "+9 arrived")]
+    pub(crate) arrived: Option<Revision>,
 }
 
 impl Stop {
     pub(crate) const fn at(id: Id) -> Self {
-        Self { id, place: None }
+        Self { id, place: None, arrived: None }
+    }
+
+    pub(crate) const fn within(id: Id, place: (i32, i64)) -> Self {
+        Self { id, place: Some(place), arrived: None }
     }
 }
+
+impl Ord for Stop {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (self.id, self.place).cmp(&(other.id, other.place))
+    }
+}
+
+impl PartialOrd for Stop {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Stop {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Stop {}
 
 /// A stored cursor.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

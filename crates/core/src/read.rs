@@ -304,7 +304,8 @@ impl Reading {
         let now_ms = lookup.now_ms.max(clock_ms);
         let changes = Some((&machine.changes, self.space));
         let (advanced, waits_no_longer) = (self.advanced.take(), self.waits_no_longer);
-        self.state.step(space, Lookup { rows, now_ms, advanced, waits_no_longer, changes, ..lookup })
+        let version = machine.version();
+        self.state.step(space, Lookup { rows, now_ms, version, advanced, waits_no_longer, changes, ..lookup })
     }
 
     /// The time of [`Step::Wait`] is over. The next steps lead to an answer.
@@ -353,6 +354,7 @@ impl Space {
             seed,
             now_ms: self.cx.now_ms,
             revision: self.cx.revision(),
+            version: crate::LogVersion::FIRST,
             rows: limits::READ_ROWS_FIRST,
             cursors: &self.cursors,
             advanced: None,

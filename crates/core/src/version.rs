@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -133,6 +133,24 @@ features! {
     PeopleBySubject = 8,
     /// Queues keep receipts for the items of a source.
     SourceReceipts = 8,
+    /// A dependency counts as met only if it is known to have succeeded, also for a dead letter that is redriven.
+    VerifiedDependencies = 9,
+    /// The history has the first items of a purge, like those of a cancellation.
+    PurgesInHistory = 9,
+    /// A channel in strict order moves to the front as a whole, and a redriven item keeps its position in it.
+    UnbrokenOrder = 9,
+    /// Capacity is reserved for a heavy item, and one that exceeds a limit does not block its channel.
+    HeavyItems = 9,
+    /// Borrowed work is preempted only for an item that a worker would take.
+    PreemptionForWorkers = 9,
+    /// An idempotency key that comes again with other key values or data is refused.
+    IdempotencyFingerprints = 9,
+    /// The history says so if it has no space for a result.
+    DroppedResults = 9,
+    /// The usage of a rate limit is stored with long key values, too.
+    LongBucketValues = 9,
+    /// A round robin over items leaves a channel when it has picked the items that were there on its arrival.
+    FiniteRounds = 9,
 }
 
 /// This build is too old for the log.

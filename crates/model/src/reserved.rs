@@ -22,6 +22,9 @@ pub const QUEUE_WAITING: &str = "_willow_queue_waiting";
 /// their key values.
 pub const RULE_NAME: &str = "_willow_limiter_rule_name";
 
+/// The only field of a JSON object that stands for a result which could not be stored. Its value is the reason.
+pub const RESULT_ERROR: &str = "_willow_result_error";
+
 /// A key that belongs to Willow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReservedKey {

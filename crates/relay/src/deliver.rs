@@ -163,6 +163,7 @@ fn verdict(problem: &Problem) -> Verdict {
         | C::ReservedKey
         | C::InvalidName
         | C::InvalidId
+        | C::IdempotencyKeyReused
         | C::BodyTooLarge
         | C::QueueNotFound => {
             // The advice is for callers of the API.

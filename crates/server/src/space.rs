@@ -26,6 +26,7 @@ use willow_core::{
     queue::{FindHolders, GetChannel, GetItem, Holder, HolderKind},
     space_list::DEFAULT_NAME,
 };
+use willow_model::{KeyValues, ValueRef, reserved};
 use willow_query::Query;
 
 use crate::{
@@ -189,6 +190,23 @@ impl InSpace {
     /// The number of the space.
     pub(crate) fn number(&self) -> SpaceNumber {
         self.number
+    }
+
+    /// The queues of this space that are isolated, each with its own space. The caller has the rights there that it has here.
+    pub(crate) async fn isolated_queues(&self, consistency: Consistency) -> Result<Vec<(Box<str>, Self)>, Failure> {
+        let spaces = self.backend.spaces(consistency).await.map_err(refusal::read_error)?;
+        let isolated = spaces.into_iter().filter_map(|space| {
+            let queue = space.made_for.filter(|queue| queue.space == self.number)?.queue;
+            Some((queue, Self { name: Some(SpaceName(space.name)), number: space.space, ..self.clone() }))
+        });
+        Ok(isolated.collect())
+    }
+
+    /// The space whose rules limit these key values: this one, unless they name an isolated queue.
+    pub(crate) async fn of_rules_for(&self, key_values: &KeyValues) -> Result<Self, Failure> {
+        let Some(ValueRef::String(name)) = key_values.get(reserved::QUEUE_NAME) else { return Ok(self.clone()) };
+        let isolated = self.isolated_queues(Consistency::Stale).await?.into_iter().find(|(queue, _)| **queue == *name);
+        Ok(isolated.map_or_else(|| self.clone(), |(_, space)| space))
     }
 
     /// See [`App::propose`].

@@ -1,8 +1,9 @@
-//! Responses that take more than one read: chains, event streams, forecasts, overviews and metrics.
+//! Responses that take more than one read: chains, event streams, forecasts, lists of queues, overviews and metrics.
 
 pub(crate) mod chains;
 pub(crate) mod follow;
 pub(crate) mod forecasts;
 pub(crate) mod other_values;
 pub(crate) mod overviews;
+pub(crate) mod queue_lists;
 pub(crate) mod scrape;

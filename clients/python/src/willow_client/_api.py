@@ -1003,10 +1003,13 @@ class DeadLetters(Part[R]):
 
     @both
     async def redrive(self, **request: Unpack[t.DeadLetterActionRequest]) -> t.RedriveReply:
-        """Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again.
+        """Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again. A dead letter
+        stays if one of its dependencies is a dead letter, too, or was cancelled. If only such dead letters match, the
+        request is refused.
 
         Arguments:
             dry_run (bool): Changes nothing.
+            if_failed (IfFailed): Only for a redrive.
             max_items (int): At most this many, 1 to 1000; 1000 when absent.
             query (Query | str): Selects dead letters.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
@@ -1031,6 +1034,7 @@ class DeadLetters(Part[R]):
 
         Arguments:
             dry_run (bool): Changes nothing.
+            if_failed (IfFailed): Only for a redrive.
             max_items (int): At most this many, 1 to 1000; 1000 when absent.
             query (Query | str): Selects dead letters.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.

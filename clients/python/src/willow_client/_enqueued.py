@@ -15,7 +15,7 @@ from ._retries import QUEUED_PAUSE, WAIT_PAUSE
 from ._runtime import run
 from ._tasks import Tasks
 from ._threads import Threads
-from .errors import NotDoneError, UnfinishedError, WillowError
+from .errors import NotDoneError, OutputError, UnfinishedError, WillowError
 from .types import EnqueueReply, EnqueueStatus, Id, ItemResult
 
 P = ParamSpec("P")
@@ -40,7 +40,7 @@ class Reply(dict[str, Any], Any):  # type: ignore[misc]
         @overload  # type: ignore[override]
         def __getitem__(self, name: Literal["channel", "item"], /) -> Id: ...
         @overload
-        def __getitem__(self, name: Literal["revision"], /) -> int: ...
+        def __getitem__(self, name: Literal["revision", "max_weight", "waits_for"], /) -> int: ...
         @overload
         def __getitem__(self, name: Literal["status"], /) -> EnqueueStatus: ...
         def __getitem__(self, name: str, /) -> Any: ...
@@ -49,6 +49,8 @@ class Reply(dict[str, Any], Any):  # type: ignore[misc]
         def get(self, name: Literal["channel", "item"], default: object = None, /) -> Id: ...
         @overload
         def get(self, name: Literal["revision"], default: object = None, /) -> int: ...
+        @overload
+        def get(self, name: Literal["max_weight", "waits_for"], default: int | None = None, /) -> int | None: ...
         @overload
         def get(self, name: Literal["status"], default: object = None, /) -> EnqueueStatus: ...
         def get(self, name: str, default: object = None, /) -> Any: ...
@@ -125,6 +127,8 @@ def output(item: Id, ended: ItemResult) -> Any:
     how = ended.get("result", "done")
     if how != "done":
         raise NotDoneError(item, how, ended.get("reason", ""))
+    if "output_error" in ended:
+        raise OutputError(item, ended["output_error"])
     return ended.get("output")
 
 

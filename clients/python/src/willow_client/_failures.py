@@ -5,6 +5,9 @@ import math
 import os
 import traceback
 
+MAX_REASON = 256
+"""How many bytes of an error or of a progress the server keeps."""
+
 
 class ExitOfWork(Exception):
     """Carries a `SystemExit` out of the task of an item. asyncio would stop the event loop for it."""
@@ -29,7 +32,14 @@ def reason(error: BaseException) -> str:
     if not frames:
         return text
     frame, line = frames[-1]
-    return f"{text} ({os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name})"
+    place = f" ({os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name})"
+    return shortened(text, max(MAX_REASON - len(place.encode(errors="replace")), MAX_REASON // 2)) + place
+
+
+def shortened(text: str, max_bytes: int = MAX_REASON) -> str:
+    """Returns as much of a text as the server accepts."""
+    encoded = text.encode(errors="replace")
+    return encoded.decode() if len(encoded) <= max_bytes else encoded[: max_bytes - 3].decode(errors="ignore") + "…"
 
 
 def message(error: BaseException) -> str:

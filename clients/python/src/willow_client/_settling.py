@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from ._clock import now
 from ._core import Core, log
 from ._event import Event
+from ._failures import shortened
 from ._policy import SETTLE_ITEM_BYTES
 from ._retries import is_answer
 from .errors import RefusedError, WillowError, refusal
@@ -26,6 +27,8 @@ SETTLE_PAUSE = 0.5
 """The pause between two tries to settle an item, in seconds."""
 
 NEWER = {"output", "give_up"}
+OUTPUT_ERROR = "_willow_result_error"
+"""The only field of an output that stands for one that cannot be stored."""
 """Parts of a settlement that older servers refuse."""
 
 
@@ -91,6 +94,11 @@ def size(settlement: Settlement) -> int:
     return len(json.dumps(settlement)) + 2 if "output" in settlement or "reason" in settlement else SETTLE_ITEM_BYTES
 
 
+def output_error(error: Exception) -> dict[str, str]:
+    """Returns the output that tells the producer why the real one is missing."""
+    return {OUTPUT_ERROR: shortened(str(error))}
+
+
 def without_newer(
     settlement: Settlement, error: WillowError, complain: Callable[[Exception], None]
 ) -> Settlement | None:
@@ -99,6 +107,8 @@ def without_newer(
     """
     if not isinstance(error, RefusedError) or error.is_retryable or not settlement.keys() & NEWER:
         return None
-    if "output" in settlement:
+    output = settlement.get("output")
+    if "output" in settlement and not (isinstance(output, dict) and OUTPUT_ERROR in output):
         complain(error)
+        return {**settlement, "output": output_error(error)}
     return cast(Settlement, {name: value for name, value in settlement.items() if name not in NEWER})

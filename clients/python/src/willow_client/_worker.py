@@ -16,10 +16,10 @@ from ._clock import now
 from ._core import Call, Core, log
 from ._drain import NOT_YET, DrainTracker
 from ._event import Event
-from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason
+from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason, shortened
 from ._leases import CANCELLED, Lease
 from ._prefetch import Prefetcher
-from ._settling import SETTLE_PAUSE, Taken
+from ._settling import SETTLE_PAUSE, Taken, output_error
 from ._signals import WORKERS, is_from_signal_handler
 from ._tasks import Tasks
 from ._watch import Watch
@@ -35,9 +35,6 @@ FIRST_WAIT_MS = 20_000
 
 MAX_PAUSE = 5.0
 """The longest pause between two tries to reach a server, in seconds."""
-
-MAX_REASON = 256
-"""How many bytes of an error or of a progress the server keeps."""
 
 MAX_OUTPUT = 16 * 1024
 """How many bytes of JSON a function can return for the producer."""
@@ -507,7 +504,7 @@ class Run(Part[R]):
                 raise ExitOfWork(error) from None
 
     def _add_output(self, end: Settlement, result: object) -> None:
-        """Adds what the function has returned, if the server can keep it."""
+        """Adds what the function has returned, or else why the server cannot keep it."""
         try:
             text = json.dumps(result, ensure_ascii=False, allow_nan=False)
             size = len(text.encode())
@@ -517,15 +514,10 @@ class Run(Part[R]):
             end["output"] = json.loads(text)
         except Exception as error:
             self.complain(error)
+            end["output"] = output_error(error)
 
     def complain(self, error: Exception) -> None:
         """Logs once why what the function returns is lost."""
         if not self._has_complained:
             log.warning("cannot store the output of the worker of the queue %s: %s", self._queue, error)
         self._has_complained = True
-
-
-def shortened(text: str) -> str:
-    """Returns as much of a text as the server accepts."""
-    encoded = text.encode(errors="replace")
-    return encoded.decode() if len(encoded) <= MAX_REASON else encoded[: MAX_REASON - 3].decode(errors="ignore") + "…"

@@ -123,6 +123,20 @@ class NotDoneError(WillowError):
         return f"the item {self.item} {how}" + (f": {self.reason}" if self.reason else "")
 
 
+class OutputError(WillowError):
+    """An item is done, but its result was too large, or could not be encoded."""
+
+    def __init__(self, item: Id, reason: str = "") -> None:
+        super().__init__(item, reason)
+        self.item = item
+        self.reason = reason
+        """Why the result was not stored."""
+
+    def __str__(self) -> str:
+        reason = f": {self.reason}" if self.reason else ""
+        return f"the item {self.item} is done, but its result was not stored{reason}"
+
+
 class UnfinishedError(WillowError, TimeoutError):
     """The time is over, but the work on an item has not ended. The text says how far it is."""
 

@@ -853,7 +853,12 @@ class DeadLetterActionRequest(TypedDict):
     """Moves dead letters back to their channels, or removes them."""
 
     dry_run: NotRequired[bool]
-    """Changes nothing. The response says how many dead letters this would affect."""
+    """Changes nothing. The response says how many dead letters match, including those that a dependency would hold back."""
+
+    if_failed: NotRequired[IfFailed]
+    """Only for a redrive. With `continue`, dead letters start even if a dependency has failed or was cancelled.
+    Otherwise these stay.
+    """
 
     max_items: NotRequired[int]
     """At most this many, 1 to 1000; 1000 when absent."""
@@ -1115,11 +1120,17 @@ class EnqueueReply(TypedDict):
     item: Id
     """The item."""
 
+    max_weight: NotRequired[int]
+    """Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised."""
+
     revision: int
     """The item's current revision."""
 
     status: EnqueueStatus
     """Whether it is new."""
+
+    waits_for: NotRequired[int]
+    """With `after`: the number of unfinished items that it waits for. If this is 0, check the key values in `after`."""
 
 
 class EnqueueRequest(TypedDict):
@@ -1155,7 +1166,7 @@ class EnqueueRequest(TypedDict):
 
     idempotency_key: NotRequired[str]
     """Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
-    nothing is added. At most 256 bytes.
+    nothing is added. With other key values or data, the item is refused. At most 256 bytes.
     """
 
     if_failed: NotRequired[IfFailed]
@@ -1297,6 +1308,7 @@ ErrorCode: TypeAlias = Literal[
     "EARLIER_ITEM_REFUSED",
     "POSITION_PASSED",
     "TOO_MANY_SOURCES",
+    "IDEMPOTENCY_KEY_REUSED",
     "ITEM_NOT_FOUND",
     "STALE_LEASE",
     "ITEM_CANCELLED",
@@ -2107,6 +2119,9 @@ class ItemResult(TypedDict):
     output: NotRequired[Any]
     """The result that the worker returned."""
 
+    output_error: NotRequired[str]
+    """Why there is no `output`, although the worker returned one: it was too large, or could not be encoded."""
+
     progress: NotRequired[str]
     """The progress of the work."""
 
@@ -2609,7 +2624,7 @@ class NewItem(TypedDict):
 
     idempotency_key: NotRequired[str]
     """Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
-    nothing is added. At most 256 bytes.
+    nothing is added. With other key values or data, the item is refused. At most 256 bytes.
     """
 
     if_failed: NotRequired[IfFailed]
@@ -3327,7 +3342,7 @@ class QueueOfCause(TypedDict):
     """How many of its items wait for this reason."""
 
 
-QueueState: TypeAlias = Literal["active", "paused", "draining", "deleting"]
+QueueState: TypeAlias = Literal["active", "paused", "draining", "deleting", "unreachable"]
 """The state of a queue."""
 
 
@@ -3600,6 +3615,11 @@ class Rule(TypedDict):
 
     limit: Limit
     """The limit of each bucket."""
+
+    missed_queues: NotRequired[list[str]]
+    """Only when a rule is created or changed: the isolated queues of this space that it would apply to. They have their
+    own rules, so this has no effect on them. At most 100.
+    """
 
     mode: RuleMode
     """Whether it refuses requests."""

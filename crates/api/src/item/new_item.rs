@@ -1,9 +1,10 @@
 //! An item to add, alone or in a batch. Part of [`crate::item`].
 
-use std::str::FromStr;
+use std::{collections::BTreeMap, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use willow_model::reserved::RESULT_ERROR;
 
 use super::source::ItemSource;
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     limiter::{CalendarPeriod, Limit},
     object::present,
     options::with_item_options,
-    queue::{Backoff, ItemDefaults, Position},
+    queue::{Backoff, IfFailed, ItemDefaults, Position},
 };
 
 #[cfg(feature = "schema")]
@@ -21,6 +22,9 @@ use willow_model::limits::IDEMPOTENCY_KEY_BYTES;
 
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
+
+/// A longer reason for a missing result is cut.
+const OUTPUT_ERROR_BYTES: usize = 256;
 
 /// JSON that is passed on exactly as it was written. Two values are equal if their text is.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,6 +38,22 @@ impl RawJson {
     /// When the value cannot be JSON, such as a map with keys that are not strings.
     pub fn of(value: &impl Serialize) -> Result<Self, serde_json::Error> {
         serde_json::value::to_raw_value(value).map(Self)
+    }
+
+    /// What a worker reports in place of a result that cannot be stored. The producer gets the reason as
+    /// [`output_error`](super::ItemResult::output_error).
+    #[must_use]
+    pub fn output_error(reason: &str) -> Self {
+        let reason = &reason[..reason.floor_char_boundary(OUTPUT_ERROR_BYTES)];
+        Self::of(&BTreeMap::from([(RESULT_ERROR, reason)])).expect("a map of texts is JSON")
+    }
+
+    /// The reason, if this is an [`output_error`](Self::output_error).
+    #[must_use]
+    pub fn as_output_error(&self) -> Option<String> {
+        self.get().contains(RESULT_ERROR).then_some(())?;
+        let mut fields: BTreeMap<String, String> = serde_json::from_str(self.get()).ok()?;
+        fields.remove(RESULT_ERROR).filter(|_| fields.is_empty())
     }
 
     /// The JSON text.
@@ -59,7 +79,8 @@ fn idempotency_key() -> Object {
         .max_length(Some(IDEMPOTENCY_KEY_BYTES))
         .description(Some(format!(
             "Deduplication: if you enqueue with the same key again within ten minutes, the response has the first \
-             item, and nothing is added. At most {IDEMPOTENCY_KEY_BYTES} bytes."
+             item, and nothing is added. With other key values or data, the item is refused. At most \
+             {IDEMPOTENCY_KEY_BYTES} bytes."
         )))
         .build()
 }
@@ -78,17 +99,6 @@ pub struct Earlier {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
-}
-
-/// What happens to an item if one of its dependencies fails, that is, is dead-lettered or cancelled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum IfFailed {
-    /// It is dead-lettered, too.
-    GiveUp,
-    /// It is delivered anyway, when the other dependencies have finished.
-    Continue,
 }
 
 /// The fields of an item to add, alone or with those of the whole request.

@@ -37,6 +37,10 @@ pub struct ItemResult {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
     pub output: Option<RawJson>,
+    /// Why there is no `output`, although the worker returned one: it was too large, or could not be encoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub output_error: Option<String>,
     /// Why the work has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]

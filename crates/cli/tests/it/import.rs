@@ -289,21 +289,22 @@ fn the_queue_has_what_the_newest_file_says() {
 }
 
 #[test]
-fn a_key_of_the_user_adds_an_item_only_once() {
+fn a_key_of_the_user_adds_an_item_once_and_refuses_other_data() {
     let server = Server::willow(PROGRAM).expect("the server starts");
     let folder = tempfile::tempdir().expect("a folder");
     for queue in ["imported", "batch"] {
         ok(&server, &["queue", "create", queue]);
-        for data in ["first", "second"] {
+        for data in ["first", "first", "second"] {
             let row = format!(r#"{{"key_values":{{"n":1}},"idempotency_key":"import-1","data":"{data}"}}"#);
             let file = write(folder.path(), "items.jsonl", &row);
             if queue == "imported" {
-                ok(&server, &["item", "import", queue, &file]);
+                let stderr = call(&server, &["item", "import", queue, &file]).2;
+                assert_eq!(stderr.contains("has other key values or data"), data == "second", "{stderr}");
             } else {
                 let mut command = Command::new(PROGRAM);
                 command.args(["--server", &server.url(), "item", "enqueue-batch", queue]);
                 let input = std::fs::File::open(&file).expect("the file");
-                assert!(command.stdin(input).output().expect("it runs").status.success());
+                assert_eq!(command.stdin(input).output().expect("it runs").status.success(), data == "first");
             }
         }
         let listed = ok(&server, &["item", "list", queue, "--data", "--output", "csv"]).0;

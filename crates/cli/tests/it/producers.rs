@@ -95,6 +95,15 @@ fn a_command_reports_how_far_it_is() {
 }
 
 #[test]
+fn a_cancelled_command_that_reports_progress_keeps_its_capacity() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "job=a"]);
+    let clean_up = format!("{PROGRAM} item progress 'cleaning up' && {PROGRAM} item list q -o json");
+    let said = willow.work(&format!("trap '' TERM; ({PROGRAM} item cancel q job=a && {clean_up}) >&2"));
+    assert!(said.contains("\"in_flight\""), "{said}");
+}
+
+#[test]
 fn work_starts_after_a_delay_or_a_dependency() {
     let willow = Willow::start();
     willow.ok(&["item", "enqueue", "q", "build=main"]);
@@ -143,7 +152,7 @@ fn the_result_is_that_of_the_same_key_values() {
     willow.work("exit 65");
     assert_eq!(willow.ok(&["item", "result", "q", "report=sales"]).trim(), "good");
     let (code, _, stderr) = willow.run(&["item", "enqueue", "q", "mail=1", "--after", "report=sales", "region=eu"]);
-    assert!(code == 0 && stderr.contains("has failed before, and is a dead letter"), "{stderr}");
+    assert!(code != 0 && stderr.contains("is a dead letter; redrive it first, or set --if-failed"), "{stderr}");
 }
 
 #[test]
@@ -155,4 +164,68 @@ fn a_result_that_is_not_kept_is_not_a_missing_item() {
     let (code, _, stderr) = said(producer.wait_with_output().expect("it ends"));
     worker.kill().and_then(|()| worker.wait()).expect("it ends");
     assert!(code != 0 && stderr.contains("--history-bytes"), "{stderr}");
+}
+
+#[test]
+fn a_result_that_is_too_large_is_an_error_for_the_producer() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "a=1"]);
+    willow.work("seq 9999 > $WILLOW_OUTPUT");
+    let (code, stdout, stderr) = willow.run(&["item", "result", "q", "a=1"]);
+    assert!(code != 0 && stdout.is_empty() && stderr.contains("its result was not stored: it has"), "{stderr}");
+}
+
+#[test]
+fn a_dead_letter_is_redriven_without_its_dependency_only_on_request() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "build=1"]);
+    willow.ok(&["item", "enqueue", "q", "deploy=1", "--after", "build=1"]);
+    willow.work("exit 65");
+    let (code, _, stderr) = willow.run(&["dead-letter", "redrive", "q", "deploy=1"]);
+    assert!(code != 0 && stderr.contains("is a dead letter; redrive it first, or set --if-failed"), "{stderr}");
+    willow.ok(&["dead-letter", "redrive", "q", "deploy=1", "--if-failed", "continue"]);
+    assert!(willow.work("echo did $WILLOW_KEY_VALUES >&2").contains("did deploy=1"));
+}
+
+#[test]
+fn the_latest_time_also_bounds_the_first_debounce_delay() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "a=1", "--debounce", "5d", "--at-the-latest", "3h"]);
+    let due = |query: &str| willow.ok(&["item", "list", "q", query, "--output", "jsonl"]).lines().count();
+    assert_eq!((due("@due_in_ms > 7200000"), due("@due_in_ms > 10800000")), (1, 0));
+}
+
+#[test]
+fn an_item_that_exceeds_a_limit_is_reported_and_blocks_nothing() {
+    let willow = Willow::start();
+    willow.ok(&["rule", "create", "db", "pool=db", "--limit", "2"]);
+    let (code, _, stderr) = willow.run(&["item", "enqueue", "q", "pool=db", "--weight", "5"]);
+    assert!(code == 0 && stderr.contains("exceeds a limit of 2"), "{stderr}");
+    willow.ok(&["item", "enqueue", "q", "pool=db", "--data", "\"light\""]);
+    assert!(willow.ok(&["item", "dequeue", "q", "--output", "json"]).contains("light"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("heavy.csv");
+    std::fs::write(&file, "pool\ndb\n").expect("a file");
+    let (_, _, stderr) = willow.run(&["item", "import", "q", file.to_str().expect("text"), "--weight", "9"]);
+    assert!(stderr.contains("cannot start until it is raised: 1, the first in line 2"), "{stderr}");
+}
+
+#[test]
+fn buckets_show_long_values() {
+    let willow = Willow::start();
+    willow.ok(&["rule", "create", "running", "sha=*", "--limit", "1"]);
+    willow.ok(&["rule", "create", "hourly", "url=*", "--limit", "1", "--per", "1h"]);
+    willow.ok(&["rule", "create", "stopped", "branch=*", "--limit", "0"]);
+    let (sha, url, branch) = ("a".repeat(64), "b".repeat(4096), "c".repeat(200));
+    willow.ok(&["counter", "increment", &format!("sha={sha}"), "--hold", "1h"]);
+    willow.ok(&["item", "enqueue", "q", &format!("url={url}")]);
+    willow.ok(&["item", "enqueue", "q", &format!("branch={branch}")]);
+    willow.ok(&["item", "dequeue", "q"]);
+    willow.ok(&["item", "cancel", "q", &format!("url={url}")]);
+    let buckets = willow.ok(&["bucket", "list", "--output", "json"]);
+    assert!(buckets.contains(&sha) && buckets.contains(&url), "{buckets}");
+    assert_eq!(willow.ok(&["bucket", "list", &format!("sha = \"{sha}\""), "--output", "jsonl"]).lines().count(), 1);
+    let overview = willow.ok(&["overview", "--output", "json"]);
+    assert!(overview.contains(&sha) && overview.contains(&branch) && !overview.contains('…'), "{overview}");
+    willow.ok(&["overview"]);
 }

@@ -69,8 +69,11 @@ impl Worker {
                 // The work is done all the same.
                 (Err(Error::Refused(problem)), [only]) if only.output.is_some() && !problem.retryable => {
                     let (item, reason) = (only.item, problem.detail);
-                    tracing::warn!(%item, reason, "the item is settled, but its output cannot be stored");
-                    only.output = None;
+                    // A server that refuses the reason, too, is too old for outputs.
+                    if only.output.take().is_some_and(|output| output.as_output_error().is_none()) {
+                        tracing::warn!(%item, reason, "the item is settled, but its output cannot be stored");
+                        only.output = Some(willow_api::item::RawJson::output_error(&reason));
+                    }
                 }
                 (reply, _) => return reply,
             }

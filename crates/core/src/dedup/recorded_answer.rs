@@ -67,7 +67,7 @@ pub(crate) enum RecordedItem {
     Created { after: u64 },
     /// An updated item. `None` means the same item as in the previous update.
     Updated { after: u64, item: Option<Id> },
-    /// A duplicate or refused item.
+    /// A duplicate or refused item, or a result with further details.
     Whole(Result<Enqueued, queue::Error>),
 }
 
@@ -176,7 +176,14 @@ fn delivered(deliveries: &[queue::Delivery]) -> Vec<Delivered> {
 fn items(answers: &[Result<Enqueued, queue::Error>]) -> Vec<RecordedItem> {
     let (mut revision, mut updated) = (0, None);
     let mut item = |answer: &Result<Enqueued, queue::Error>| match answer {
-        Ok(Enqueued { item, revision: now, how: how @ (How::Created | How::Updated), .. }) => {
+        Ok(Enqueued {
+            item,
+            revision: now,
+            how: how @ (How::Created | How::Updated),
+            waits_for: None,
+            max_weight: None,
+            channel: _,
+        }) => {
             let after = now.0.wrapping_sub(std::mem::replace(&mut revision, now.0));
             if *how == How::Created {
                 return RecordedItem::Created { after };
@@ -206,7 +213,7 @@ pub(crate) fn enqueued(recorded: Vec<RecordedItem>, command: &queue::Enqueue) ->
         revision = revision.wrapping_add(after);
         let channel = channel(new);
         let item = item.unwrap_or_else(|| queue::item_id(channel, Revision(revision)));
-        Ok(Enqueued { item, channel, revision: Revision(revision), how })
+        Ok(Enqueued::new(item, channel, Revision(revision), how))
     };
     recorded.into_iter().zip(&command.items).map(answer).collect()
 }

@@ -203,7 +203,10 @@ fn failure_20_batches_are_remembered_compactly() {
         let created = if number < 500 { revision } else { Revision(7) };
         match number {
             100 => Err(queue::Error::Draining),
-            _ => Ok(queue::Enqueued { item: queue::item_id(channel, created), channel, revision, how }),
+            _ => Ok(queue::Enqueued {
+                waits_for: (number == 200).then_some(3),
+                ..queue::Enqueued::new(queue::item_id(channel, created), channel, revision, how)
+            }),
         }
     };
     let answers: Vec<_> = (0..).zip(&command.items).map(answer).collect();

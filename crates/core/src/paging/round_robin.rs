@@ -4,7 +4,7 @@ use willow_query::Query;
 
 use super::{Listing, PageRead, Source};
 use crate::{
-    Refusal,
+    Feature, Refusal,
     answer::{Answered, Lookup, Step},
     cursor::{AdvanceCursor, CursorName, Match, Matches, Stop},
 };
@@ -119,7 +119,14 @@ impl Search {
         let limit = u32::try_from(self.want - self.matches.len()).unwrap_or(u32::MAX);
         // Ordered by id, without a pick.
         let query = Query { filter, key_count, matching, ids, limit, ..Query::default() };
-        self.take(source.matches_after(&query, self.at, lookup.rows));
+        let mut matches = source.matches_after(&query, self.at, lookup.rows);
+        if lookup.version.has(Feature::FiniteRounds) {
+            for stop in matches.found.iter_mut().map(|found| &mut found.stop).filter(|stop| stop.place.is_some()) {
+                let arrived = self.at.filter(|at| at.id == stop.id).and_then(|at| at.arrived);
+                stop.arrived = arrived.or(Some(lookup.revision));
+            }
+        }
+        self.take(matches);
     }
 
     fn take(&mut self, Matches { found, next }: Matches) {

@@ -26,6 +26,7 @@ impl Queues {
             return;
         }
         self.continue_purges(slot, limiter, cx);
+        self.hold_back_behind_released(limiter);
         self.continue_sorting(slot, cx);
         self.continue_serving(slot, limiter, cx);
         self.empty_sets(slot, limiter, cx);

@@ -38,7 +38,7 @@ pub use crate::types::{
         SomeItemOptions, Timing,
     },
     queue::{ChannelView, Counts, LastDue, QueueConfig, QueueView, ScheduleView, Taint, Timetable},
-    queue_error::Error,
+    queue_error::{DependencyProblem, Error},
     queue_outcome::{
         Delivered, Delivery, Enqueued, How, ItemCancelled, LeaseToken, Nacked, Outcome, Redriven, Removed, Rescheduled,
         Resolved, SettleReply, Settled, SourceStatus,
@@ -115,6 +115,7 @@ use crate::{
 use dispatch::background_search::SearchOrders;
 use dispatch::blocked_sets::BlockedSets;
 use dispatch::fair_keys::FairKeys;
+use dispatch::heavy_items::HeavyChannels;
 use dispatch::serve::Offers;
 use dispatch::waiting_claims::WaitingClaims;
 use dispatch::{
@@ -122,6 +123,7 @@ use dispatch::{
     pool::Pools,
 };
 use reads::recent_consumers::RecentRequests;
+use state::dead_letters::DeadLettersByChannel;
 use state::dependencies::Dependents;
 use state::directory::Directory;
 use state::history::Histories;
@@ -166,6 +168,7 @@ pub struct Queues {
 
     // The parts in `dispatch`.
     blocked_sets: BlockedSets,
+    heavy_channels: HeavyChannels,
     offers: Offers,
     waiting_claims: WaitingClaims,
     fair_keys: FairKeys,
@@ -199,6 +202,7 @@ struct QueueState {
     dead_letters_by_age: BTreeSet<(Revision, Slot<DeadLetter>)>,
     /// The same by the identities that have added them.
     dead_letter_capacity: SharedCapacity<Option<IdentityNumber>, (Revision, Slot<DeadLetter>)>,
+    dead_letters_by_channel: DeadLettersByChannel,
     /// Options and content type of the item enqueued last: most are like it and share them.
     last_options: Arc<ItemOptions>,
     last_content_type: Arc<str>,
@@ -219,6 +223,7 @@ impl QueueState {
             dead_letter_index: Index::new(Options::default()),
             dead_letters_by_age: BTreeSet::new(),
             dead_letter_capacity: SharedCapacity::default(),
+            dead_letters_by_channel: DeadLettersByChannel::default(),
             last_options: Arc::new(config.defaults.clone()),
             last_content_type: "".into(),
         }

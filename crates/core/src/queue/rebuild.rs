@@ -6,7 +6,7 @@ use willow_model::Value;
 
 use super::state::{
     channel::metadata_key,
-    rows::{Channel, Item},
+    rows::{BlockedBy, Channel, Item},
 };
 use crate::{
     Context,
@@ -48,6 +48,11 @@ impl Queues {
             state.pools.open(set.blocked_by, set.is_emptying);
         }
         for slot in slots(self.channels.iter()) {
+            if let Channel { blocked_by: Some(BlockedBy::Limit { bucket, .. }), key_values, .. } =
+                self.channel_row(slot)
+            {
+                limiter.note_watcher(*bucket, key_values);
+            }
             self.place_channel(slot, limiter);
         }
         self.offers.forget_channels();

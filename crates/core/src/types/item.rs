@@ -180,7 +180,7 @@ pub struct Period {
 /// What a new item waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct After {
-    /// Items of the same queue. Those that are no longer there have ended.
+    /// Items of the same queue. The history says how those that are no longer there have ended.
     pub others: Vec<Other>,
     /// Whether it is delivered even if one of them fails. Otherwise, it becomes a dead letter then.
     pub ignores_failures: bool,

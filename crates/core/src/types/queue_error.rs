@@ -126,6 +126,37 @@ pub enum Error {
         /// The last position of the source.
         last: u64,
     },
+    /// The idempotency key was used for an item with other key values or data.
+    #[error("the idempotency key was used for item {item}, which has other key values or data, so nothing was added")]
+    IdempotencyKeyReused {
+        /// The item that the key belongs to.
+        item: Id,
+    },
+    /// A dependency is not known to have succeeded, and will not run.
+    #[error("the dependency {name} {problem}")]
+    UnmetDependency {
+        /// An item, or the key values of a channel.
+        name: Box<str>,
+        /// What is wrong with it.
+        problem: DependencyProblem,
+    },
+}
+
+/// Why a dependency cannot be met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum DependencyProblem {
+    /// It is a dead letter, or its channel has one.
+    #[error("is a dead letter")]
+    DeadLetter,
+    /// It was removed before it succeeded.
+    #[error("has failed or was cancelled")]
+    Unsuccessful,
+    /// The queue has no trace of this id.
+    #[error("is neither in this queue nor in its history, so it is not known to have succeeded")]
+    Unknown,
+    /// No channel has exactly these key values, but channels with further ones have unfinished work.
+    #[error("is not a channel, but only a part of the key values of channels with unfinished work")]
+    Partial,
 }
 
 fn backlog_full(denied_by: &[Blocking]) -> String {

@@ -69,6 +69,20 @@ pub struct Enqueued {
     pub revision: Revision,
     /// What happened.
     pub how: How,
+    /// The number of unfinished items that it depends on. `None` if it names no dependencies.
+    #[serde(rename = "+9 waits_for")]
+    pub waits_for: Option<u32>,
+    /// The largest weight that its limits allow, if its own weight is larger.
+    #[serde(rename = "+9 max_weight")]
+    pub max_weight: Option<u64>,
+}
+
+impl Enqueued {
+    /// A result that has nothing to say about dependencies or weight.
+    #[must_use]
+    pub const fn new(item: Id, channel: Id, revision: Revision, how: How) -> Self {
+        Self { item, channel, revision, how, waits_for: None, max_weight: None }
+    }
 }
 
 /// What an enqueue did.

@@ -225,9 +225,7 @@ fn what_people_do_with_many_items_is_there() {
         bench.enqueue(item("a=1", "x"));
         bench.apply(command).unwrap();
     }
-    for command in
-        [Command::from(purge_dead), Redrive { queue: q(), query: None, max_items: 10, corrected: None }.into()]
-    {
+    for command in [Command::from(purge_dead), Redrive::new(q(), None, 10).into()] {
         bench.enqueue(item("b=1", "x"));
         for _ in 0..3 {
             let taken = bench.take_one("b = 1");

@@ -7,6 +7,7 @@ mod failures;
 mod fair;
 mod history;
 mod in_steps;
+mod invariants_model;
 mod lookups;
 mod random_model;
 mod search;

@@ -60,7 +60,7 @@ fn commands_with_them_need_version_2() {
     };
     let enqueue = |key_values: &str| Enqueue { queue: q(), items: vec![item("a=1", ""), item(key_values, "")] };
     let create = |labels: &str| CreateQueue { name: "a".into(), key_values: Some(kv(labels)), config: config() };
-    let retry = |query: &str| queue::Redrive { queue: q(), query: query.parse().ok(), max_items: 1, corrected: None };
+    let retry = |query: &str| queue::Redrive::new(q(), query.parse().ok(), 1);
     let new: [Command; 8] = [
         retry("@reason exists").into(),
         lock("Z=1 _x=1 a=1").into(),

@@ -182,19 +182,25 @@ pub(crate) fn correction(item: Id, request: CorrectItemRequest) -> Result<core::
 
 pub(crate) fn result(found: core::ItemResult) -> ItemResult {
     let (ended, state, result, revision) = (false, None, None, None);
-    let nothing = ItemResult { ended, state, progress: None, result, output: None, reason: None, revision };
+    let nothing =
+        ItemResult { ended, state, progress: None, result, output: None, output_error: None, reason: None, revision };
     match found {
         core::ItemResult::Unfinished { state, progress } => {
             ItemResult { state: Some(state_out(state)), progress: super::owned(progress), ..nothing }
         }
-        core::ItemResult::Ended { result, output, reason, revision } => ItemResult {
-            ended: true,
-            result: Some(result),
-            output: output.as_deref().and_then(as_json),
-            reason: super::owned(reason),
-            revision: Some(revision),
-            ..nothing
-        },
+        core::ItemResult::Ended { result, output, reason, revision } => {
+            let output = output.as_deref().and_then(as_json);
+            let output_error = output.as_ref().and_then(RawJson::as_output_error);
+            ItemResult {
+                ended: true,
+                result: Some(result),
+                output: output.filter(|_| output_error.is_none()),
+                output_error,
+                reason: super::owned(reason),
+                revision: Some(revision),
+                ..nothing
+            }
+        }
     }
 }
 
@@ -390,6 +396,8 @@ pub(crate) fn enqueued(done: &core::Enqueued) -> EnqueueReply {
             core::How::Updated => EnqueueStatus::Updated,
             core::How::Duplicate => EnqueueStatus::Duplicate,
         },
+        waits_for: done.waits_for,
+        max_weight: done.max_weight,
     }
 }
 

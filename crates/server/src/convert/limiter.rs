@@ -84,6 +84,7 @@ pub(crate) fn rule(view: core::RuleView) -> Rule {
         overrides: view.overrides,
         buckets: view.buckets,
         shadow_denials: view.shadow_denials,
+        missed_queues: Vec::new(),
     }
 }
 

@@ -327,6 +327,14 @@ fn queue(error: queue::Error, detail: String) -> Problem {
             .advise("ask what became of it with `POST /v1/queues/{queue}/sources/resolve`"),
         E::EarlierItemRefused => plain(ErrorCode::EarlierItemRefused),
         E::TooManySources => plain(ErrorCode::TooManySources),
+        E::IdempotencyKeyReused { item } => plain(ErrorCode::IdempotencyKeyReused)
+            .advise("give other work another `idempotency_key`")
+            .at("idempotency_key")
+            .with(|facts| facts.item = Some(item)),
+        // Programs know this code for a dependency that is a dead letter.
+        E::UnmetDependency { problem, .. } => {
+            plain(ErrorCode::OutOfBounds).advise(dependency_advice(problem)).at("after")
+        }
         E::NoSuchQueryTaints => Problem::new(ErrorCode::TaintNotFound, "the queue has no taints for this query")
             .advise("list them with `GET /v1/queues/{queue}/taints`"),
         E::TooManyQueryTaints => plain(ErrorCode::TooManyTaints),
@@ -334,6 +342,16 @@ fn queue(error: queue::Error, detail: String) -> Problem {
             facts.denied_by = Some(denied_by.into_iter().map(convert::limiter::blocking).collect());
             facts.retry_after_ms = Some(1000);
         }),
+    }
+}
+
+const fn dependency_advice(problem: queue::DependencyProblem) -> &'static str {
+    use queue::DependencyProblem as P;
+    match problem {
+        P::DeadLetter => "redrive it first, or set `if_failed` to continue",
+        P::Unsuccessful => "to start all the same, set `if_failed` to continue",
+        P::Unknown => "check the id and the queue; if the item has finished, raise the queue's `history_bytes`",
+        P::Partial => "name each channel with all its key values, or name the items",
     }
 }
 

@@ -54,7 +54,7 @@ fn common(endpoint: &Endpoint, operation: &Value) -> Vec<ErrorCode> {
         codes.push(C::InvalidParameter);
     }
     if !is_read {
-        codes.extend([C::RequestIdMismatch, C::RequestIdReused, C::OutOfBounds, C::InvalidField]);
+        codes.extend([C::RequestIdMismatch, C::RequestIdReused, C::WaitCancelled, C::OutOfBounds, C::InvalidField]);
     }
     // A round-robin lookup moves its cursor, so it writes.
     if !matches!(endpoint.effect, Effect::Reads | Effect::Watches) {

@@ -10,6 +10,7 @@ use willow_api::{
     },
 };
 use willow_core::{
+    access::Permission,
     limiter::{
         CreateRule, Decrement, ExplainLimits, GetCounter, HeartbeatHold, Increment, QueryBuckets, QueryCounters,
         QueryHolds, ReleaseHold, SetCounter,
@@ -137,6 +138,7 @@ pub(crate) async fn explain_limits(
         return Err(convert::out_of_bounds("rules", &format!("at most {}", limits::WHAT_IF_RULES)));
     }
     let rules = request.rules.into_iter().enumerate().map(|(at, rule)| to::unsaved(rule, at));
+    let app = app.of_rules_for(&key_values).await?.seen_with(Permission::LimitsRead);
     let explain = ExplainLimits { key_values, amount, rules: rules.collect::<Result<_, _>>()? };
     let unsaved: BTreeSet<Id> = explain.rules.iter().map(CreateRule::id).collect();
     let mut explanation = app.read(explain, params.consistency).await?;

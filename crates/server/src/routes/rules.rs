@@ -8,11 +8,11 @@ use willow_api::{
     queue::DoneReply,
 };
 use willow_core::{
+    access::Permission,
     limiter::{
         CreateOverride, CreateRule, DeleteOverride, DeleteRule, GetOverride, GetRule, OverrideView, QueryOverrides,
         QueryRules, RuleView, UpdateOverride, UpdateRule,
     },
-    space_list::{QueueOfSpace, SpaceRecord},
 };
 use willow_model::{KeyValues, Origin, ValueRef, fields::Fields, reserved};
 
@@ -20,14 +20,25 @@ use super::{ReadParams, paging};
 use crate::{
     access::{Allowed, LimitsManage, LimitsRead},
     caller::Caller,
-    convert::{self, limiter as to, refusal},
+    convert::{self, limiter as to},
     extract::{Args, Body, IfMatch, Named, Parameters},
     reply::{self, Failure, HandlerResult},
     space::{InSpace, InSpaces},
 };
 
-fn rule_reply(status: StatusCode, view: RuleView) -> Response {
-    reply::json_at(status, view.revision, &to::rule(view))
+/// The most isolated queues that a reply names.
+const MISSED_QUEUES: usize = 100;
+
+/// The reply for a rule that was created or changed. It names the isolated queues that the rule misses.
+async fn changed_rule_reply(app: &InSpace, status: StatusCode, view: RuleView) -> Response {
+    let named = view.key_values.get(reserved::QUEUE_NAME).and_then(|queue| queue.as_str());
+    let may_see = !app.seen_with(Permission::QueuesRead).is_restricted();
+    // The change was made, so this must not fail the request.
+    let isolated = app.isolated_queues(Consistency::Stale).await.unwrap_or_default();
+    let missed = isolated.into_iter().map(|(queue, _)| String::from(queue));
+    let missed = missed.filter(|queue| may_see && named.is_none_or(|named| named == queue));
+    let missed_queues = missed.take(MISSED_QUEUES).collect();
+    reply::json_at(status, view.revision, &Rule { missed_queues, ..to::rule(view) })
 }
 
 fn override_reply(status: StatusCode, view: OverrideView) -> Response {
@@ -53,7 +64,7 @@ pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRul
         }
         created => created,
     };
-    Ok(rule_reply(StatusCode::CREATED, created?))
+    Ok(changed_rule_reply(&app, StatusCode::CREATED, created?).await)
 }
 
 /// The key values of a new rule or override. On the command line, `*` stands for any value. A user who writes this in
@@ -69,17 +80,12 @@ fn new_pattern(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
 
 /// Refuses a rule for a queue that is isolated. It would have no effect here.
 async fn check_queue(app: &InSpace, key_values: &KeyValues) -> Result<(), Failure> {
-    let Some(ValueRef::String(queue)) = key_values.get(reserved::QUEUE_NAME) else { return Ok(()) };
-    let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
-    let isolated = QueueOfSpace { space: app.number(), queue: queue.into() };
-    match spaces.iter().find(|space| space.made_for.as_deref() == Some(&isolated)) {
-        None => Ok(()),
-        Some(SpaceRecord { name, .. }) => {
-            let detail =
-                format!("the queue {queue} is isolated; create this rule in its space {name} (--space {name})");
-            Err(Problem::new(ErrorCode::InvalidKeyValues, detail).at("key_values").into())
-        }
-    }
+    let own = app.of_rules_for(key_values).await?;
+    let queue = key_values.get(reserved::QUEUE_NAME).and_then(|queue| queue.as_str());
+    let Some(queue) = queue.filter(|_| own.number() != app.number()) else { return Ok(()) };
+    let name = own.space_name();
+    let detail = format!("the queue {queue} is isolated; create this rule in its space {name} (--space {name})");
+    Err(Problem::new(ErrorCode::InvalidKeyValues, detail).at("key_values").into())
 }
 
 pub(crate) async fn query_rules(
@@ -96,7 +102,8 @@ pub(crate) async fn get_rule(
     Args(Named(rule)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
 ) -> HandlerResult {
-    Ok(rule_reply(StatusCode::OK, app.read(GetRule { rule }, params.consistency).await?))
+    let view = app.read(GetRule { rule }, params.consistency).await?;
+    Ok(reply::json_at(StatusCode::OK, view.revision, &to::rule(view)))
 }
 
 pub(crate) async fn update_rule(
@@ -115,7 +122,7 @@ pub(crate) async fn update_rule(
         if_match,
         zone: to::zone(request.each, request.time_zone.as_deref(), app.backend.wall_clock_ms())?,
     };
-    Ok(rule_reply(StatusCode::OK, app.propose(update, body.caller).await?))
+    Ok(changed_rule_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
 }
 
 pub(crate) async fn delete_rule(

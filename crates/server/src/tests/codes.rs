@@ -202,6 +202,8 @@ fn refusals(seen: &mut Seen) {
     seen.refused(queue::Error::TooManyQueues, C::TooManyQueues);
     seen.refused(queue::Error::TooManySchedules, C::TooManySchedules);
     seen.refused(queue::Error::TooManySources, C::TooManySources);
+    let item = willow_api::Id::from_u128(1);
+    seen.refused(queue::Error::IdempotencyKeyReused { item }, C::IdempotencyKeyReused);
     seen.refused(queue::Error::AlreadyAdded { last: 4 }, C::AlreadyAdded);
     seen.refused(queue::Error::PositionPassed { last: 4 }, C::PositionPassed);
     seen.refused(queue::Error::EarlierItemRefused, C::EarlierItemRefused);

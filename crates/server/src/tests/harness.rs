@@ -83,7 +83,7 @@ impl Harness {
         node.clock = Arc::<ManualClock>::clone(&clock);
         let node = Node::start(node).await.unwrap();
         let (propose, read, health, cluster) = Default::default();
-        let faults = Arc::new(Faults { node, propose, read, health, cluster });
+        let faults = Arc::new(Faults { node, unreachable: std::sync::OnceLock::new(), propose, read, health, cluster });
         let mut config = Config { listen: "127.0.0.1:0".parse().unwrap(), ..Config::default() };
         change(&mut config);
         let server = Server::with_backend(config.clone(), Arc::<Faults>::clone(&faults)).unwrap();
@@ -254,6 +254,8 @@ fn is_in_api(name: &str) -> bool {
 #[derive(Debug)]
 pub(super) struct Faults {
     pub(super) node: Node,
+    /// A space whose reads fail, as if it had no leader.
+    pub(super) unreachable: std::sync::OnceLock<SpaceNumber>,
     propose: Mutex<Option<ProposeError>>,
     read: Mutex<Option<ReadError>>,
     health: Mutex<Option<Health>>,
@@ -312,6 +314,9 @@ impl Backend for Faults {
     fn read(&self, read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
         match self.read.lock().unwrap_or_else(PoisonError::into_inner).take() {
             Some(error) => Box::pin(std::future::ready(Err(error))),
+            None if self.unreachable.get() == Some(&read.space) => {
+                Box::pin(std::future::ready(Err(ReadError::NoLeader)))
+            }
             None => self.node.read_in(read),
         }
     }

@@ -313,3 +313,83 @@ async fn an_answer_over_all_spaces_has_no_gaps() {
     let stale = server.post("/v1/spaces/-/queues/query?consistency=stale", &json!({})).await.ok(200);
     assert_eq!(stale["items"].as_array().unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn queries_metrics_and_explanations_are_the_same_after_isolation() {
+    let server = Harness::start().await;
+    for (queue, items) in [("a", 5), ("b", 2), ("c", 0)] {
+        server.post("/v1/queues", &json!({"name": queue, "key_values": {"team": queue}})).await.ok(201);
+        for _ in 0..items {
+            server.post(&format!("/v1/queues/{queue}/items"), &json!({"key_values": {"team": "t"}})).await.ok(201);
+        }
+    }
+    server.post("/v1/queues/a/pause", &json!({})).await.ok(200);
+    let names = async |text: &str| {
+        let mut query = serde_json::from_str::<Value>(&text.parse::<willow_query::Query>().unwrap().to_json()).unwrap();
+        let mut names = String::new();
+        loop {
+            let page = server.post("/v1/queues/query", &query).await.ok(200);
+            names.extend(page["items"].as_array().unwrap().iter().map(|queue| queue["name"].as_str().unwrap()));
+            let Some(token) = page.get("next_page_token").filter(|token| token.is_string()) else { return names };
+            query["page_token"] = token.clone();
+        }
+    };
+    let check = async || {
+        assert_eq!(names("@waiting > 0 order by team").await, "ab");
+        assert_eq!(names("@waiting = 0").await, "c");
+        assert_eq!(names("order by @waiting desc limit 1").await, "abc");
+        assert_eq!(names(r#"@state = "paused" or team = "c" order by team desc"#).await, "ca");
+        assert_eq!(names(r#"team != "b" and @channels = 1"#).await, "a");
+        server.metric_is("willow_queues", 3).await;
+        server.metric_is(r#"willow_queue_items{state="waiting"}"#, 7).await;
+    };
+    check().await;
+    server.post("/v1/queues/a/isolate", &json!({})).await.ok(202);
+    arrive(&server, "a").await;
+    check().await;
+
+    let mut stop = json!({"name": "stop", "key_values": {"team": {"any": true}}, "limit": 0});
+    assert_eq!(server.post("/v1/limiter/rules", &stop).await.ok(201)["missed_queues"], json!(["a"]));
+    for (queue, is_allowed) in [("a", true), ("b", false)] {
+        let explain = json!({"key_values": {"team": "t", "_willow_queue_name": queue}});
+        assert_eq!(server.post("/v1/limiter/explain", &explain).await.ok(200)["allowed"], is_allowed);
+    }
+    stop["mode"] = json!("shadow");
+    let changed = server.call(http::Method::PUT, "/v1/limiter/rules/stop", &stop).await.ok(200);
+    assert_eq!(changed["missed_queues"], json!(["a"]));
+    let of_b = json!({"name": "b", "key_values": {"_willow_queue_name": "b"}, "limit": 1});
+    assert_eq!(server.post("/v1/limiter/rules", &of_b).await.ok(201).get("missed_queues"), None);
+}
+
+#[tokio::test]
+async fn an_unreachable_queue_fails_neither_a_list_nor_a_scrape() {
+    let server = Harness::start().await;
+    for queue in ["a", "b"] {
+        server.post("/v1/queues", &json!({"name": queue})).await.ok(201);
+    }
+    server.post("/v1/queues/a/isolate", &json!({})).await.ok(202);
+    arrive(&server, "a").await;
+    server.faults.unreachable.set(SpaceNumber(1)).unwrap();
+    let states = async |query: Value| {
+        let page = server.post("/v1/queues/query", &query).await.ok(200);
+        let state = |queue: &Value| format!("{} {}", queue["name"].as_str().unwrap(), queue["state"].as_str().unwrap());
+        let mut states: Vec<String> = page["items"].as_array().unwrap().iter().map(state).collect();
+        states.sort();
+        states
+    };
+    assert_eq!(states(json!({})).await, ["a unreachable", "b active"]);
+    assert_eq!(states(json!({"where": {"_willow_waiting": {"gt": 0}}})).await, ["a unreachable"]);
+    server.metric_is("willow_queue_spaces_unreachable", 1).await;
+    server.metric_is("willow_queues", 1).await;
+}
+
+#[tokio::test]
+async fn an_explanation_for_an_isolated_queue_needs_the_right_to_read_its_space() {
+    let guarded = super::security::access::Guarded::start().await;
+    guarded.post(&guarded.admin, "/v1/queues", json!({"name": "a"})).await.ok(201);
+    guarded.post(&guarded.admin, "/v1/queues/a/isolate", json!({})).await.ok(202);
+    let reader = guarded.add("reader", json!({"allow": ["limits.read"], "space": "default"})).await;
+    let explain = |queue: &str| json!({"key_values": {"_willow_queue_name": queue}});
+    guarded.post(&reader, "/v1/limiter/explain", explain("b")).await.ok(200);
+    guarded.post(&reader, "/v1/limiter/explain", explain("a")).await.problem(ErrorCode::Forbidden);
+}

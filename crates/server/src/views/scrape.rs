@@ -2,29 +2,34 @@
 
 use std::{
     fmt,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use futures_util::{StreamExt as _, stream};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, NoLabelSet, text},
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::{Registry, Unit},
 };
-use willow_api::Consistency;
+use willow_api::{Consistency, ErrorCode};
 use willow_core::{
     SpaceNumber,
-    queue::{Counts, GetOverview, QueryQueues},
+    queue::{Counts, GetOverview, QueryQueues, QueueView},
 };
 use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
 
-use crate::{app::App, os, reply::Failure};
+use crate::{app::App, convert::refusal, os, reply::Failure};
 
 /// The content type of [`scrape`]'s text.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The most pages of 1000 queues in one scrape, so that a scrape does not take too long.
+/// The most pages of 1000 queues of a space in one scrape, so that a scrape does not take too long.
 const QUEUE_PAGES: usize = 10;
+/// How long the spaces of other nodes may take to respond. Prometheus gives a scrape ten seconds.
+const OTHER_NODES: Duration = Duration::from_secs(4);
+/// Spaces that are read at once.
+const MAX_CONCURRENT: usize = 64;
 
 /// All metrics as OpenMetrics text.
 pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
@@ -61,29 +66,61 @@ struct QueueTotals {
     consumers: u64,
     /// How long the next item of any channel has been due, in ms.
     oldest_waiting_ms: u64,
+    /// Spaces that have not responded, and are missing from the other numbers.
+    unreachable_spaces: u64,
 }
 
+impl QueueTotals {
+    fn add(&mut self, other: &Self) {
+        self.queues += other.queues;
+        self.channels += other.channels;
+        self.counts.waiting += other.counts.waiting;
+        self.counts.delayed += other.counts.delayed;
+        self.counts.in_flight += other.counts.in_flight;
+        self.dead += other.dead;
+        self.consumers += other.consumers;
+        self.oldest_waiting_ms = self.oldest_waiting_ms.max(other.oldest_waiting_ms);
+    }
+}
+
+/// The totals of all spaces. An isolated queue counts in its own space.
 async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
+    let mut totals = totals_of_space(app, SpaceNumber::DEFAULT).await?;
+    let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
+    let others: Vec<_> =
+        spaces.into_iter().map(|space| space.space).filter(|space| *space != SpaceNumber::DEFAULT).collect();
+    let deadline = tokio::time::Instant::now() + OTHER_NODES;
+    let read = |space| tokio::time::timeout_at(deadline, totals_of_space(app, space));
+    let mut answers = stream::iter(others).map(read).buffer_unordered(MAX_CONCURRENT);
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(Ok(of_space)) => totals.add(&of_space),
+            // It is being created or deleted.
+            Ok(Err(failure)) if failure.0.code == ErrorCode::SpaceNotFound => {}
+            Ok(Err(_)) | Err(_) => totals.unreachable_spaces += 1,
+        }
+    }
+    Ok(totals)
+}
+
+async fn totals_of_space(app: &App, space: SpaceNumber) -> Result<QueueTotals, Failure> {
     let mut totals = QueueTotals::default();
     let mut query = willow_query::Query { limit: willow_model::limits::PAGE_LIMIT, ..Default::default() };
     for _ in 0..QUEUE_PAGES {
-        let page = app.read(SpaceNumber::DEFAULT, QueryQueues { query: query.clone() }, Consistency::Stale).await?;
-        for queue in page.items {
-            totals.queues += 1;
-            totals.channels += queue.channels;
-            totals.counts.waiting += queue.counts.waiting;
-            totals.counts.delayed += queue.counts.delayed;
-            totals.counts.in_flight += queue.counts.in_flight;
-            totals.dead += queue.dead_letters;
-            totals.consumers += queue.consumers_waiting;
+        let page = app.read(space, QueryQueues { query: query.clone() }, Consistency::Stale).await?;
+        for queue in page.items.into_iter().filter(|queue| queue.moved_to.is_none()) {
+            let QueueView { channels, counts, dead_letters: dead, consumers_waiting: consumers, .. } = queue;
+            totals.add(&QueueTotals { queues: 1, channels, counts, dead, consumers, ..QueueTotals::default() });
         }
         match page.next_page_token {
             Some(token) => query.page_token = Some(token),
             None => break,
         }
     }
-    let overview = app.read(SpaceNumber::DEFAULT, GetOverview { queues: None }, Consistency::Stale).await?;
-    totals.oldest_waiting_ms = overview.oldest_waiting.first().map_or(0, |channel| channel.waits_ms);
+    if totals.counts.waiting > 0 {
+        let overview = app.read(space, GetOverview { queues: None }, Consistency::Stale).await?;
+        totals.oldest_waiting_ms = overview.oldest_waiting.first().map_or(0, |channel| channel.waits_ms);
+    }
     Ok(totals)
 }
 
@@ -143,6 +180,7 @@ impl Collector for Moment {
         out.groups(&report.groups)?;
         let Some(queues) = queues else { return Ok(()) };
         out.gauge("queues", "Queues", queues.queues)?;
+        out.gauge("queue_spaces_unreachable", "Spaces that the metrics of queues lack", queues.unreachable_spaces)?;
         out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
         out.gauge("queue_consumers_waiting", "Workers waiting for an item", queues.consumers)?;
         let oldest = queues.oldest_waiting_ms as f64 / 1e3;

@@ -298,7 +298,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let beside = beside.then_some(true);
             let request = CreateRuleRequest { per_ms, each, time_zone, beside, mode: Some(mode.into()), ..request };
             if if_missing {
-                return output.one(&rules.ensure(&request).await?);
+                return show_changed(&rules.ensure(&request).await?, output);
             }
             let made = match rules.create(&request).await {
                 // Older servers let rules with different windows coexist only on request.
@@ -307,7 +307,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 }
                 made => made,
             };
-            output.one(&made?)
+            show_changed(&made?, output)
         }
         Verb::Get { which } => output.one(&rules.get(&which.rule(client).await?).await?),
         Verb::Update { which, limit, per, time_zone, mode, name, if_match } => {
@@ -320,7 +320,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let request =
                 UpdateRuleRequest { name, key_values: None, limit, per_ms, each, time_zone, mode, request_id: None };
             let revision = if_match.map_or(now.revision, Revision);
-            output.one(&rules.update(&rule, &request, Some(revision)).await?)
+            show_changed(&rules.update(&rule, &request, Some(revision)).await?, output)
         }
         Verb::Delete { which, if_match } => {
             Ok(rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?)
@@ -406,4 +406,13 @@ fn unsaved(text: &str) -> Result<UnsavedRule, Failure> {
     let limit = limit(at).map_err(Failure::usage)?;
     let (per_ms, each) = per.map(window).transpose().map_err(Failure::usage)?.map(Window::parts).unwrap_or_default();
     Ok(UnsavedRule { name: name.to_owned(), key_values: pattern(&pairs)?.into(), limit, per_ms, each, mode: None })
+}
+
+/// Prints a rule that was created or changed, and says which queues it misses.
+fn show_changed(rule: &willow_api::limiter::Rule, output: &Output) -> Result<(), Failure> {
+    if !rule.missed_queues.is_empty() {
+        let queues = rule.missed_queues.join(", ");
+        eprintln!("note: this has no effect on isolated queues: {queues}; change their rules with --space");
+    }
+    output.one(rule)
 }

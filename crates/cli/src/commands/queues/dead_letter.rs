@@ -7,7 +7,11 @@ use willow_client::Client;
 use willow_model::fields;
 use willow_query::Query;
 
-use super::{bulk::report, find_item::find_dead, item::json};
+use super::{
+    bulk::report,
+    find_item::find_dead,
+    item::{AfterFailure, json},
+};
 use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_query};
 use crate::{
     args::{QueryArguments, some_query},
@@ -54,7 +58,7 @@ pub(crate) struct Part {
     /// Maximum number of dead letters
     #[arg(long)]
     max_items: Option<u32>,
-    /// Print how many dead letters would be affected, without changing anything
+    /// Print how many dead letters match, without changing anything
     #[arg(long)]
     dry_run: bool,
 }
@@ -66,6 +70,9 @@ pub(crate) struct Redrive {
     /// Replace the data with this JSON; only for a single dead letter
     #[arg(long, conflicts_with_all = ["query", "max_items", "dry_run"], requires = "item")]
     data: Option<String>,
+    /// With `continue`, also retry dead letters whose dependency has failed or was cancelled
+    #[arg(long, value_enum, conflicts_with = "data")]
+    if_failed: Option<AfterFailure>,
 }
 
 impl Part {
@@ -76,7 +83,7 @@ impl Part {
             let id = find_dead(client, &self.queue, &self.item).await?;
             Some(Query { ids: Some(vec![id]), ..Query::default() }.into())
         };
-        Ok(DeadLetterActionRequest { query, max_items: self.max_items, dry_run: self.dry_run, request_id: None })
+        Ok(DeadLetterActionRequest { query, max_items: self.max_items, dry_run: self.dry_run, ..Default::default() })
     }
 
     /// Says why the query may select no dead letters.
@@ -106,14 +113,16 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let letters = letters(&queue);
             keys.show(async |request| letters.facets(request).await, output).await
         }
-        Verb::Redrive(Redrive { some, data: Some(data) }) => {
+        Verb::Redrive(Redrive { some, data: Some(data), .. }) => {
             let item = find_dead(client, &some.queue, &some.item).await?;
             let request = CorrectItemRequest { data: Some(json(&data)?), ..CorrectItemRequest::default() };
             letters(&some.queue).correct(item, &request).await?;
             report(&value!({ "items": 1 }), 1, (false, false), output)
         }
-        Verb::Redrive(Redrive { some, data: None }) => {
-            let redriven = letters(&some.queue).redrive(&some.request(client).await?).await?;
+        Verb::Redrive(Redrive { some, data: None, if_failed }) => {
+            let request =
+                DeadLetterActionRequest { if_failed: if_failed.map(Into::into), ..some.request(client).await? };
+            let redriven = letters(&some.queue).redrive(&request).await?;
             report(&redriven, redriven.items, (false, some.dry_run), output)?;
             some.note_nothing(client, redriven.items).await?;
             if redriven.more && !some.dry_run {

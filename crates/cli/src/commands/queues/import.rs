@@ -238,7 +238,7 @@ async fn add(
     }
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM])?;
     let (mut done, mut repeated) = (Vec::<Done>::with_capacity(items.len()), Vec::new());
-    let mut copies = Copies::of(&items);
+    let (mut copies, mut too_heavy) = (Copies::of(&items), Vec::new());
     let mut rest = in_order(items).into_iter().peekable();
     while rest.peek().is_some() {
         let Part { items: part, lines, ids } = next_part(&mut rest, &mut copies, &mut done);
@@ -261,18 +261,7 @@ async fn add(
             }
             Err(failure) => {
                 progress.finish_and_clear();
-                let unsure = lines.last().map_or(0, |last| *last);
-                let refusals = [code::USAGE, code::REFUSED, code::NOT_FOUND, code::NOT_ALLOWED];
-                let added = match done.last() {
-                    Some(last) if refusals.contains(&failure.code()) => {
-                        format!("everything up to line {} was added", last.line)
-                    }
-                    Some(last) => {
-                        format!("everything up to line {} was added, and perhaps up to line {unsure}", last.line)
-                    }
-                    None => format!("perhaps everything up to line {unsure} was added"),
-                };
-                eprintln!("{added}; {}", advice.if_stopped);
+                eprintln!("{}; {}", how_far(&done, &lines, &failure), advice.if_stopped);
                 return Err(failure);
             }
         };
@@ -280,6 +269,7 @@ async fn add(
         for (((line, id), result), item) in lines.iter().copied().zip(ids).zip(results).zip(request.items) {
             let result = match result {
                 EnqueueResult::Added(reply) => {
+                    too_heavy.extend(reply.max_weight.map(|_| line));
                     let says_content = item.idempotency_key.as_ref().is_some_and(|key| named.contains(key));
                     if reply.status == EnqueueStatus::Duplicate && says_content {
                         repeated.push((done.len(), reply.item, item));
@@ -297,11 +287,33 @@ async fn add(
         }
     }
     progress.finish_and_clear();
+    note_too_heavy(&too_heavy);
     // Permission to enqueue items does not imply permission to read them.
     for index in present::restore(client, queue, &repeated).await.unwrap_or_default() {
         done[index].status = Some(EnqueueStatus::Updated);
     }
     report(&done, advice, output)
+}
+
+/// Says what was added before the request for these lines failed.
+fn how_far(done: &[Done], lines: &[usize], failure: &Failure) -> String {
+    let unsure = lines.last().map_or(0, |last| *last);
+    let is_refused = [code::USAGE, code::REFUSED, code::NOT_FOUND, code::NOT_ALLOWED].contains(&failure.code());
+    match done.last() {
+        Some(last) if is_refused => format!("everything up to line {} was added", last.line),
+        Some(last) => format!("everything up to line {} was added, and perhaps up to line {unsure}", last.line),
+        None => format!("perhaps everything up to line {unsure} was added"),
+    }
+}
+
+/// Names the lines of items whose weight exceeds a limit.
+fn note_too_heavy(lines: &[usize]) {
+    if let Some(first) = lines.first() {
+        let items = lines.len();
+        eprintln!(
+            "note: items that exceed a limit cannot start until it is raised: {items}, the first in line {first}"
+        );
+    }
 }
 
 fn report(done: &[Done], advice: &Advice, output: &Output) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use willow_api::{
     Id,
     item::{
         CalendarPeriod, DequeueRequest, Earlier, ExtendRequest, IfFailed, ItemState, LeaseRequest, NackRequest,
-        NewItem, RawJson, SettleAction, SettleRequest, Settlement,
+        NewItem, RawJson, SettleAction, SettleRequest, Settlement, WatchRequest,
     },
     keys::LeaseToken,
     queue::{Position, RescheduleTo},
@@ -26,7 +26,7 @@ use super::{
 use crate::commands::{
     NO_FIELDS,
     diagnose::{explain, keys::KeysArguments, lookalikes, watch::watch},
-    find_all, note_unknown_keys, print_query, print_query_as,
+    note_unknown_keys, print_query, print_query_as,
 };
 use crate::{
     args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time},
@@ -56,7 +56,7 @@ pub(crate) enum Verb {
     Cancel(SomeItems),
     /// Move an item, or all that match a query, to the front of the queue
     Front(SomeItems),
-    /// Make a delayed item, or all that match a query, due now; includes items in retry backoff
+    /// Make a delayed item, or all that match a query, due now, even in retry backoff or before its dependencies
     RunNow(SomeItems),
     /// Change the due time or priority of waiting items
     Change(Change),
@@ -179,9 +179,9 @@ pub(crate) struct Enqueue {
     /// Debounce: deliver only the last item of a burst, once its channel has had no new item for this long
     #[arg(long, value_parser = duration, conflicts_with_all = ["delay", "at"])]
     debounce: Option<Duration>,
-    /// Maximum debounce delay, even if new items keep arriving
-    #[arg(long, value_name = "TIME", value_parser = duration, requires = "debounce", default_value = "1h")]
-    at_the_latest: Duration,
+    /// Maximum debounce delay, even if new items keep arriving [default: 1h]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "debounce")]
+    at_the_latest: Option<Duration>,
     #[command(flatten)]
     after: After,
     /// What happens if a dependency (--after) fails [default: give-up]
@@ -375,8 +375,11 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
     let item = new_item(enqueue)?;
     let others = item.after.clone();
     let added = items.enqueue(&item.into_request(None)).await?;
-    if !others.is_empty() {
-        note_missing_others(&queue, added.item, &others).await;
+    if added.waits_for == Some(0) {
+        note_missing_others(&queue, &others).await;
+    }
+    if let Some(limit) = added.max_weight {
+        eprintln!("note: the weight of this item exceeds a limit of {limit}, so it cannot start until that is raised");
     }
     match wait {
         Some(wait) => result::wait(client, (&name, &items), &added, wait, output).await,
@@ -384,24 +387,13 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
     }
 }
 
-/// Says if an item waits for nothing, although it should: a key may be misspelt.
-async fn note_missing_others(queue: &QueueHandle, item: Id, others: &[Earlier]) {
-    // This is only a hint. Permission to enqueue items does not imply permission to read them.
-    if let Ok(item) = queue.items().get(item).await
-        && item.after.is_empty()
-        && item.state != ItemState::Dead
-    {
-        let mut hint = String::new();
-        let (channels, dead_letters) = (queue.channels(), queue.dead_letters());
-        for other in others.iter().filter_map(|other| other.key_values.as_ref()?.check(Origin::User).ok()) {
-            hint += &lookalikes::hint(&other, |query| channels.query_all(query)).await;
-            let failed = find_all(&other, |query| dead_letters.query_all(query), |item| &item.key_values, 1).await;
-            if failed.is_ok_and(|failed| !failed.is_empty()) {
-                hint += &format!("; {other} has failed before, and is a dead letter");
-            }
-        }
-        eprintln!("note: this item has no dependency; what --after names has finished or never existed{hint}");
+/// Says that an item waits for nothing, although it should: a key may be misspelt.
+async fn note_missing_others(queue: &QueueHandle, others: &[Earlier]) {
+    let (mut hint, channels) = (String::new(), queue.channels());
+    for other in others.iter().filter_map(|other| other.key_values.as_ref()?.check(Origin::User).ok()) {
+        hint += &lookalikes::hint(&other, |query| channels.query_all(query)).await;
     }
+    eprintln!("note: this item has no dependency; what --after names has finished or never existed{hint}");
 }
 
 /// Reports how far the work is, for the command that a worker runs.
@@ -413,9 +405,15 @@ async fn progress(client: &Client, text: String) -> Result<(), Failure> {
     let (queue, item) = (variable("WILLOW_QUEUE")?, variable("WILLOW_ITEM")?);
     let lease_token = variable("WILLOW_LEASE_TOKEN")?.parse::<LeaseToken>().map_err(Failure::usage)?;
     let item = item.parse::<Id>().map_err(Failure::usage)?;
+    let items = client.queue(&queue).items();
+    // A report would end a cancelled delivery, and free its capacity while the command still cleans up.
+    let watch = WatchRequest { items: vec![willow_api::item::Delivered { item, lease_token }], wait_ms: None };
+    if items.watch(&watch).await.is_ok_and(|reply| reply.cancelled.contains(&item)) {
+        return Ok(());
+    }
     let settlement = Settlement { progress: Some(text), ..Settlement::new(item, lease_token, SettleAction::Extend) };
     let request = SettleRequest { items: vec![settlement], ..SettleRequest::default() };
-    let reply = match client.queue(&queue).items().settle(&request).await {
+    let reply = match items.settle(&request).await {
         // This must not end the work, which may go on without a server for a while.
         Err(error) if error.retryable() => {
             eprintln!("note: the progress was not reported: {error}");
@@ -429,6 +427,9 @@ async fn progress(client: &Client, text: String) -> Result<(), Failure> {
     }
 }
 
+/// The default of `--at-the-latest`.
+const DEBOUNCE_MAX: Duration = Duration::from_secs(60 * 60);
+
 fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
     if enqueue.time_zone.is_some() && enqueue.at.is_none() && enqueue.once_per.is_none() {
         return Err(Failure::usage("--time-zone requires --at or --once-per"));
@@ -436,10 +437,11 @@ fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
     let mut item = NewItem::new(key_values(&enqueue.key_values)?);
     item.data = enqueue.data.as_deref().map(json).transpose()?;
     item.set_options(enqueue.options.request());
-    item.delay_ms = enqueue.delay.or(enqueue.debounce).map(ms);
+    let debounce = enqueue.debounce.map(|quiet| enqueue.at_the_latest.map_or(quiet, |latest| quiet.min(latest)));
+    item.delay_ms = enqueue.delay.or(debounce).map(ms);
     item.due_at = enqueue.at.map(|at| time::read(&at, enqueue.time_zone.as_deref())).transpose()?;
     if enqueue.debounce.is_some() {
-        (item.updatable, item.postpone_max_ms) = (Some(true), Some(ms(enqueue.at_the_latest)));
+        (item.updatable, item.postpone_max_ms) = (Some(true), Some(ms(enqueue.at_the_latest.unwrap_or(DEBOUNCE_MAX))));
     }
     (item.after, item.if_failed) = (enqueue.after.earlier()?, enqueue.if_failed.map(Into::into));
     item.expires_in_ms = enqueue.expires_in.map(ms);

@@ -91,7 +91,10 @@ fn print(result: &ItemResult, item: Id, output: &Output) -> Result<(), Failure> 
             eprintln!("item {item} is not done: {}", so_far(result));
             Err(Failure::Silent(code::REFUSED))
         }
-        Some(WorkResult::Done) => Ok(()),
+        Some(WorkResult::Done) => result.output_error.as_ref().map_or(Ok(()), |reason| {
+            eprintln!("error: item {item} is done, but its result was not stored: {reason}");
+            Err(Failure::Silent(code::FAILED))
+        }),
         Some(ended) => {
             let how = match ended {
                 WorkResult::Cancelled => "was cancelled",

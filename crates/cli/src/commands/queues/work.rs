@@ -433,8 +433,8 @@ fn reason(how: &str, stderr: &str) -> String {
     if stderr.is_empty() { how.to_owned() } else { format!("{how}: {stderr}") }
 }
 
-/// What the command has returned: JSON as it is, and everything else as a text. `None` if it has written nothing, or more than Willow
-/// keeps.
+/// What the command has returned: JSON as it is, and everything else as a text. `None` if it has written nothing. If it has written
+/// more than Willow keeps, the producer is told so.
 fn output(file: &Path) -> Result<Option<RawJson>, Failure> {
     // The command may have put another file in its place, or removed it.
     let text = String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).into_owned();
@@ -445,10 +445,11 @@ fn output(file: &Path) -> Result<Option<RawJson>, Failure> {
     let json = json.map_err(anyhow::Error::from)?;
     let bytes = json.0.get().len();
     if bytes > OUTPUT_BYTES {
-        eprintln!(
-            "note: the result has {bytes} bytes, and is not kept; write at most {OUTPUT_BYTES}, such as an address"
+        let reason = format!(
+            "it has {bytes} bytes, and the maximum is {OUTPUT_BYTES}; store it elsewhere, and return its location"
         );
-        return Ok(None);
+        eprintln!("note: the result is not stored: {reason}");
+        return Ok(Some(RawJson::output_error(&reason)));
     }
     Ok(Some(json))
 }

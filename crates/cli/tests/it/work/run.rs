@@ -269,8 +269,9 @@ async fn items_that_end_together_share_a_call_and_a_refused_result_spoils_no_oth
     });
     let items = jobs.client.queue("jobs").items();
     for (number, id) in ids.into_iter().enumerate().skip(90).take(20) {
-        let output = items.result(id, Duration::from_secs(60)).await.expect("it has ended").output;
-        assert_eq!(output.map(|output| output.get().to_owned()), (number != 100).then(|| number.to_string()));
+        let result = items.result(id, Duration::from_secs(60)).await.expect("it has ended");
+        assert_eq!(result.output.map(|output| output.get().to_owned()), (number != 100).then(|| number.to_string()));
+        assert_eq!(result.output_error.is_some_and(|reason| reason.contains("16384 bytes")), number == 100);
     }
     jobs.until("all are done", <[_]>::is_empty).await;
     running.stop().await;
@@ -349,6 +350,7 @@ async fn a_cancelled_item_counts_until_its_work_has_stopped() {
     items.cancel(work.delivery().item).await.expect("it is there");
     timeout(Duration::from_secs(60), work.lost()).await.expect("it hears of it");
     assert!(work.is_cancelled());
+    work.report("cleaning up").await.expect("it is ignored");
     assert_eq!(jobs.items().await.iter().map(|item| item.state).collect::<Vec<_>>(), [ItemState::InFlight]);
     drop(work);
     jobs.client.settled().await;

@@ -76,6 +76,27 @@ impl Limiter {
         Ok(())
     }
 
+    /// The smallest limit that does not allow this weight at all. A limit of 0 is left out, because it stops every weight alike.
+    pub(crate) fn exceeded_limit(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Option<u64> {
+        let target = self.target(key_values, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        let in_force = target.limits.iter().filter(|applied| applied.is_in_force);
+        let exceeded =
+            in_force.map(|applied| self.rule_set.terms(applied.limit)).filter(|terms| !terms.could_fit(weight));
+        exceeded.filter_map(|terms| terms.limit.most()).filter(|most| *most > 0).min()
+    }
+
+    /// The watched buckets in which a new claim would count. None if it would be blocked.
+    pub(crate) fn watched_if_admitted(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Vec<BucketId> {
+        let target = self.target(key_values, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        if self.first_blocking(&target, weight, NEWCOMER).is_some() {
+            return Vec::new();
+        }
+        let watched = target.limits.iter().filter_map(|applied| applied.bucket).filter(|slot| self.is_watched(*slot));
+        watched.filter_map(|slot| self.buckets.get(slot).line.as_ref()?.bucket_id).collect()
+    }
+
     /// Takes back the claim of an item that is no longer in flight, then serves those who wait for the capacity.
     pub(crate) fn release_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) {
         let Some(slot) = self.counters.rows.slot(&Counter::id_of(key_values)) else {

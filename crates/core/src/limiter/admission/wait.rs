@@ -149,7 +149,9 @@ impl Limiter {
     ) -> Slot<Bucket> {
         let mut values = Vec::new();
         values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
-        self.buckets.find_or_create(limit, &values)
+        let bucket = self.buckets.find_or_create(limit, &values);
+        self.buckets.note_long_values(bucket, key_values);
+        bucket
     }
 
     /// Takes a waiter out of all its wait queues. This may make capacity available for others: the caller serves them.

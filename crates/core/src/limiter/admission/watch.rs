@@ -12,8 +12,10 @@
 
 use std::collections::BTreeSet;
 
+use willow_model::KeyValues;
+
 use crate::{
-    Context,
+    Context, Feature,
     context::jobs::Job,
     limiter::{
         BucketId, Limiter,
@@ -24,13 +26,15 @@ use crate::{
 
 /// What reporting one watch costs, in rows, together with what the queue does about it.
 const COST_OF_WATCH: usize = 16;
+/// Different weights that are tried again at most when a limit changes.
+const RETRIED_WEIGHTS_MAX: usize = 1000;
 
 /// Something that the queue has to hear of.
 #[derive(Debug)]
 pub(in crate::limiter) enum WatchEvent {
     /// The bucket may have capacity for some of the weights that it is watched for.
     MayHaveCapacity(BucketId),
-    /// The bucket is gone, and the queue watched it for this weight.
+    /// The queue must try its items of this weight again, because the bucket is gone or its limit has changed.
     Gone(BucketId, u64),
 }
 
@@ -140,6 +144,15 @@ impl Limiter {
         id.into_iter().for_each(|id| self.notify_watchers_of(id));
     }
 
+    /// The limit of a bucket has changed. Tells the queue to try its heavy items again, because they may exceed it now, or no longer.
+    pub(in crate::limiter) fn retry_heavy_watches(&mut self, id: BucketId, cx: &mut Context) {
+        let Some(known) = self.known_buckets.get(&id).filter(|_| cx.has(Feature::HeavyItems)) else { return };
+        for weight in known.weights.range(2..).rev().take(RETRIED_WEIGHTS_MAX) {
+            cx.work.spend(COST_OF_WATCH);
+            self.watch_events.push(WatchEvent::Gone(id, *weight));
+        }
+    }
+
     fn notify_watchers_of(&mut self, id: BucketId) {
         if let Some(known) = self.known_buckets.get_mut(&id)
             && !known.weights.is_empty()
@@ -218,6 +231,13 @@ impl Limiter {
                 cx.jobs.add(Job::GoneBucket(row.tag()));
             }
             self.known_buckets.insert(watched.id, KnownBucket { bucket, ..KnownBucket::default() });
+        }
+    }
+
+    /// After a restore: lets a watched bucket show its long values, even if it counts nothing.
+    pub(crate) fn note_watcher(&mut self, bucket: BucketId, key_values: &KeyValues) {
+        if let Some(slot) = self.known_buckets.get(&bucket).and_then(|known| known.bucket) {
+            self.buckets.note_long_values(slot, key_values);
         }
     }
 

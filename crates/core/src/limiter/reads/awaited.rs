@@ -1,5 +1,7 @@
 //! Limits that have no capacity for a request: which ones, and how many callers wait for each.
 
+use willow_model::KeyValues;
+
 use crate::{
     limiter::{
         BlockedItems, BucketId, BucketView, Claim, Limiter,
@@ -20,6 +22,8 @@ const CALLERS_LOOKED_AT: usize = 1000;
 pub(crate) struct BucketOfLimit {
     limit: LimitRef,
     values: Box<[u8]>,
+    /// Key values that count in it, if it may not exist.
+    counter: Option<KeyValues>,
 }
 
 /// A limit that a request waits for.
@@ -45,7 +49,7 @@ impl Limiter {
         let (callers, cost) = line.map_or((0, 0), |line| self.callers_in(line));
         let id = line.and_then(|line| line.bucket_id);
         let awaited = AwaitedLimit {
-            bucket: BucketOfLimit { limit: bucket.limit, values: bucket.values.clone() },
+            bucket: BucketOfLimit { limit: bucket.limit, values: bucket.values.clone(), counter: None },
             id: id.unwrap_or_else(|| self.derive_bucket_id(bucket.limit, &bucket.values)),
             callers,
         };
@@ -69,7 +73,8 @@ impl Limiter {
         let applied = self.first_blocking(&target, claim.weight, claim.waiter.unwrap_or(NEWCOMER))?;
         let mut values = Vec::new();
         values_of(self.rule_set.pattern(applied.limit), &pairs(&claim.counter), &mut values);
-        let bucket = BucketOfLimit { limit: applied.limit, values: values.into() };
+        let bucket =
+            BucketOfLimit { limit: applied.limit, values: values.into(), counter: Some(claim.counter.clone()) };
         Some((self.derive_bucket_id(bucket.limit, &bucket.values), bucket))
     }
 
@@ -81,6 +86,6 @@ impl Limiter {
         now_ms: u64,
     ) -> Option<BucketView> {
         self.rule_set.stage(bucket.limit)?;
-        Some(self.bucket_row_of(bucket.limit, &bucket.values, queues, now_ms).view())
+        Some(self.bucket_row_of(bucket.limit, (&bucket.values, bucket.counter.as_ref()), queues, now_ms).view())
     }
 }

@@ -49,7 +49,7 @@ pub struct BucketView {
     pub override_: Option<Id>,
     /// The override's name.
     pub override_name: Option<Box<str>>,
-    /// The values of the limit's keys. Long values are left out.
+    /// The values of the limit's keys.
     pub key_values: KeyValues,
     /// The amount that the bucket counts now. If the limit has a window, this has started within it.
     pub used: u64,
@@ -77,6 +77,8 @@ pub(in crate::limiter) struct BucketRow<'a> {
     limit: LimitRef,
     terms: Terms,
     values: Cow<'a, [u8]>,
+    /// Key values that contain the values of which `values` has only a hash.
+    long_values: Option<&'a KeyValues>,
     used: u64,
     waiting: u64,
 }
@@ -163,6 +165,7 @@ impl Limiter {
             limit: bucket.limit,
             terms: self.rule_set.terms(bucket.limit),
             values: Cow::Borrowed(&bucket.values),
+            long_values: self.buckets.long_values(slot),
             used: clamp(self.begun(bucket.limit, &bucket.values, now_ms).unwrap_or(bucket.used)),
             waiting: bucket.line.as_ref().map_or(0, |line| line.waiting() as u64),
         })
@@ -172,7 +175,7 @@ impl Limiter {
     pub(in crate::limiter) fn bucket_row_of<'a>(
         &'a self,
         limit: LimitRef,
-        values: &'a [u8],
+        (values, long_values): (&'a [u8], Option<&'a KeyValues>),
         queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> BucketRow<'a> {
@@ -183,6 +186,7 @@ impl Limiter {
             limit,
             terms: self.rule_set.terms(limit),
             values: Cow::Borrowed(values),
+            long_values,
             used: clamp(self.begun(limit, values, now_ms).unwrap_or(0)),
             waiting: 0,
         })
@@ -217,17 +221,22 @@ impl Limiter {
             let is_shown =
                 is_counted_here && self.rule_set.is_in_force(limit) && self.buckets.find(limit, &values).is_none();
             let (terms, values) = (self.rule_set.terms(limit), Cow::Owned(values));
-            is_shown.then_some(BucketRow { limiter: self, queues, limit, terms, values, used, waiting: 0 })
+            let long_values = Some(key_values);
+            is_shown.then_some(BucketRow { limiter: self, queues, limit, terms, values, long_values, used, waiting: 0 })
         };
         limits.into_iter().filter_map(row_of).collect()
     }
 }
 
 impl BucketRow<'_> {
-    /// The values of the limit's keys, without long ones.
+    /// The values of the limit's keys. A long one that is not known is shown as an ellipsis.
     fn pairs(&self) -> impl Iterator<Item = (&[u8], ValueRef<'_>)> {
         let keys = self.limiter.rule_set.pattern(self.limit).byte_pairs().map(|(key, _)| key);
-        keys.zip(split_values(&self.values)).filter_map(|(key, value)| Some((key, ValueRef::decode(value?).ok()?)))
+        keys.zip(split_values(&self.values)).map(|(key, value)| {
+            let long = || self.long_values?.byte_pairs().find(|(other, _)| *other == key).map(|(_, value)| value);
+            let value = value.or_else(long).and_then(|value| ValueRef::decode(value).ok());
+            (key, value.unwrap_or(ValueRef::String("…")))
+        })
     }
 
     /// In percent.

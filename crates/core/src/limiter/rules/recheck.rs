@@ -88,6 +88,7 @@ impl Limiter {
         let of = self.buckets.get(bucket);
         let Some(id) = of.line.as_ref().and_then(|line| line.bucket_id) else { return };
         if self.rule_set.is_in_force(of.limit) && self.derive_bucket_id(of.limit, &of.values) == id {
+            self.retry_heavy_watches(id, cx);
             self.notify_watchers(bucket);
             self.await_capacity_if_needed(bucket, cx);
         } else {

@@ -85,6 +85,8 @@ pub(in crate::limiter) struct Buckets {
     with_line: BTreeMap<BucketKey, Slot<Bucket>>,
     /// How many buckets of each rule, and of each override, count something: by slot.
     counting: [Vec<u32>; 2],
+    /// For buckets that have only the hash of a value: key values that contain it. Only reads use them.
+    long_values: BTreeMap<Slot<Bucket>, KeyValues>,
 }
 
 fn hash(limit: LimitRef, values: &[u8]) -> u32 {
@@ -144,6 +146,18 @@ impl Buckets {
         slot
     }
 
+    /// Notes key values that count in a bucket, so that it can show its long values.
+    pub(in crate::limiter) fn note_long_values(&mut self, slot: Slot<Bucket>, key_values: &KeyValues) {
+        let values = &self.get(slot).values;
+        if values.len() > blake3::OUT_LEN && split_values(values).any(|value| value.is_none()) {
+            self.long_values.entry(slot).or_insert_with(|| key_values.clone());
+        }
+    }
+
+    pub(in crate::limiter) fn long_values(&self, slot: Slot<Bucket>) -> Option<&KeyValues> {
+        self.long_values.get(&slot)
+    }
+
     pub(in crate::limiter) fn add(&mut self, slot: Slot<Bucket>, amount: u64) {
         let bucket = self.get_mut(slot);
         let first = bucket.used == 0 && amount > 0;
@@ -194,6 +208,7 @@ impl Buckets {
         if bucket.used == 0 {
             self.by_values.remove(hash(bucket.limit, &bucket.values), slot.doc());
             self.slots[slot.index()] = None;
+            self.long_values.remove(&slot);
             self.free.push(slot);
         }
     }
@@ -312,8 +327,8 @@ pub(in crate::limiter) fn values_around(rule: &KeyValues, values: &[u8], share: 
     of_rule.flat_map(|(_, part)| part).copied().collect()
 }
 
-/// Whether a bucket shows all these values, because none of them is long.
-pub(in crate::limiter) fn shows(key_values: &KeyValues) -> bool {
+/// Whether none of these values is replaced by its hash.
+pub(in crate::limiter) fn are_short(key_values: &KeyValues) -> bool {
     key_values.byte_pairs().all(|(_, value)| value.len() <= VALUE_BYTES_MAX)
 }
 

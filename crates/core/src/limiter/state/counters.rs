@@ -141,7 +141,9 @@ impl Limiter {
         let mut start = 0;
         let find_or_create = |applied: &AppliedLimit| {
             let values = &target.values[std::mem::replace(&mut start, applied.end)..applied.end];
-            applied.bucket.unwrap_or_else(|| self.buckets.create(applied.limit, values))
+            let bucket = applied.bucket.unwrap_or_else(|| self.buckets.create(applied.limit, values));
+            self.buckets.note_long_values(bucket, &target.key_values);
+            bucket
         };
         target.limits.iter().map(find_or_create).collect()
     }
@@ -211,6 +213,7 @@ impl Limiter {
             values.clear();
             values_of(self.rule_set.pattern(*limit), &pairs, &mut values);
             let bucket = self.buckets.find_or_create(*limit, &values);
+            self.buckets.note_long_values(bucket, &key_values);
             self.buckets.add(bucket, amount);
             bucket
         };

@@ -16,11 +16,14 @@
 use willow_model::{Id, KeyValues, Kind, Revision};
 
 use super::{
-    bucket::{Bucket, bucket_of, pairs, shows, values_of},
+    bucket::{Bucket, are_short, bucket_of, pairs, values_of},
     rows::{BucketStarts, Counter, LimitRef, Rule},
     starts::{Starts, Window},
 };
-use crate::{Context, context::timer::Timer, limiter::Limiter, limits, table::Slot, types::limit::Limit};
+use crate::{Context, Feature, context::timer::Timer, limiter::Limiter, limits, table::Slot, types::limit::Limit};
+
+/// The most bytes of key values that a row stores. Without them, its bucket is listed only while it has a counter or a waiter.
+const STORED_BYTES_MAX: usize = 8 * 1024;
 
 /// Where to find what has started in a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,7 +110,10 @@ impl Limiter {
         let slot = self.starts.slot(&key.id).unwrap_or_else(|| {
             let StartsKey { id, rule, since } = key;
             let due_ms = forgotten_at_ms(at_ms.saturating_add(window.per_ms));
-            let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(shows);
+            let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(|key_values| {
+                are_short(key_values)
+                    || (cx.has(Feature::LongBucketValues) && key_values.as_bytes().len() <= STORED_BYTES_MAX)
+            });
             let (starts, awaited_by) = (Starts::default(), Vec::new());
             let slot = self.starts.insert(BucketStarts { id, rule, since, key_values, starts, awaited_by, due_ms });
             cx.timers.set(due_ms, Timer::Starts(slot.tag()));

@@ -25,22 +25,25 @@ impl Queues {
         &mut self,
         queue: Slot<QueueRow>,
         query: Option<Query>,
-        (left, redrive): (u32, bool),
+        at: PurgePosition,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) -> Result<Purged, Error> {
+        let PurgePosition::DeadLetters { left, redrive, ignores_failures, .. } = at else {
+            return Ok(Purged::default());
+        };
         validate::step("max_items", left)?;
         let query = query.map_or_else(Query::default, selection);
         validate::query(&query)?;
         let is_same = |purge: &PurgeRow| {
             purge.query == query
-                && matches!(purge.at, PurgePosition::DeadLetters { redrive: other, .. } if other == redrive)
+                && matches!(purge.at, PurgePosition::DeadLetters { redrive: other, ignores_failures: ignores, .. }
+                    if (other, ignores) == (redrive, ignores_failures))
         };
         if self.queue_row(queue).purges.iter().any(is_same) {
             // A caller may repeat the request until nothing is left. The first one is still doing the work.
-            return Ok(Purged { items: 0, is_done: true, more: true });
+            return Ok(Purged { items: 0, is_done: true, more: true, blocked: None });
         }
-        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive };
         self.start_purge(queue, query, at, limiter, cx)
     }
 
@@ -55,30 +58,36 @@ impl Queues {
     ) -> Purged {
         let Divided { keys, rest } = divide(&purge.query, cx.version);
         let compiled = self.state(queue).dead_letter_index.compile(&keys);
-        let PurgePosition::DeadLetters { after, left, redrive } = &mut purge.at else { return Purged::default() };
-        let mut items = 0;
+        let PurgePosition::DeadLetters { after, left, redrive, ignores_failures } = &mut purge.at else {
+            return Purged::default();
+        };
+        let (mut items, mut blocked) = (0, None);
         loop {
             let letters = self.dead_letters_after(queue, &compiled, *after, purge.until);
             if letters.is_empty() {
-                return Purged { items, is_done: true, more: false };
+                return Purged { items, is_done: true, more: false, blocked };
             }
             for (died, letter) in letters {
                 if cx.work.left() <= spare {
-                    return Purged { items, is_done: *left == 0, more: true };
+                    return Purged { items, is_done: *left == 0, more: true, blocked };
                 }
                 cx.work.spend(compiled.rows_per_test() + rest.rows_per_test());
                 let now_ms = cx.now_ms;
                 let passes = || rest.matches(&|key: &str| self.value_of_dead_letter(letter, key, now_ms));
                 if self.state(queue).dead_letter_index.matches(letter.doc(), &compiled) && passes() {
                     if *left == 0 || (*redrive && self.is_full(queue)) {
-                        return Purged { items, is_done: true, more: true };
+                        return Purged { items, is_done: true, more: true, blocked };
+                    }
+                    if *redrive && !*ignores_failures && self.check_dependencies_of_dead_letter(letter, cx).is_err() {
+                        (blocked, *after) = (blocked.or(Some(letter)), died);
+                        continue;
                     }
                     cx.work.spend(ROW_CHANGED);
                     let added_by = self.extras.get(self.dead_letter(letter).item.id).added_by;
                     let letter = self.remove_dead_letter(letter);
                     if let Some(letter) = letter.filter(|_| *redrive) {
                         cx.work.spend(ROW_CHANGED);
-                        self.return_dead_letter(letter, added_by, limiter, cx);
+                        self.return_dead_letter(letter, added_by, *ignores_failures, limiter, cx);
                     }
                     items += 1;
                     *left -= 1;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use willow_query::Query;
 
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     ids::Selector,
     limits,
     queue::{
@@ -55,6 +55,9 @@ impl Queues {
         let id = cx.next_revision();
         self.queue_mut(slot).pauses.push(PauseRow { id, kind: command.kind, query });
         self.compile_pauses(slot);
+        if cx.has(Feature::HeavyItems) {
+            self.cancel_paused_claims(slot, cx);
+        }
         Ok(Outcome::Paused.into())
     }
 

@@ -15,7 +15,9 @@ use crate::{
         state::{
             changed_items::note_change,
             pauses::selection,
-            rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry},
+            rows::{
+                Channel, DeadLetter, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry,
+            },
         },
         validate,
     },
@@ -102,6 +104,8 @@ pub(in crate::queue) struct Purged {
     pub(in crate::queue) is_done: bool,
     /// Whether there are, or may be, more matching items.
     pub(in crate::queue) more: bool,
+    /// The first dead letter that could not be redriven, because of a dependency.
+    pub(in crate::queue) blocked: Option<Slot<DeadLetter>>,
 }
 
 impl Queues {
@@ -184,18 +188,19 @@ impl Queues {
         };
         let Divided { keys, rest } = divide(query, cx.version);
         let is_first_step = after.is_none() && within.1.is_none();
-        let remembered = if action == Action::Cancel && is_first_step { REMEMBERED } else { 0 };
+        let is_cancel = action == Action::Cancel || (action == Action::Remove && cx.has(Feature::PurgesInHistory));
+        let remembered = if is_cancel && is_first_step { REMEMBERED } else { 0 };
         let task = Task { action, until: *until, rest: &rest, remembered, spare };
         let compiled = self.state(queue).index.compile(&keys);
         let mut items = 0;
         loop {
             let channels = self.channels_after(queue, &compiled, *after);
             if channels.is_empty() {
-                return Purged { items, is_done: true, more: false };
+                return Purged { items, is_done: true, more: false, blocked: None };
             }
             for channel in channels {
                 if cx.work.left() <= spare {
-                    return Purged { items, is_done: false, more: true };
+                    return Purged { items, is_done: false, more: true, blocked: None };
                 }
                 cx.work.spend(compiled.rows_per_test());
                 let id = self.channel_row(channel).id;
@@ -209,7 +214,7 @@ impl Queues {
                         cx.work.spend(CHANNEL_READ);
                     }
                     if !is_done {
-                        return Purged { items, is_done: false, more: true };
+                        return Purged { items, is_done: false, more: true, blocked: None };
                     }
                 }
                 (*after, *within) = (Some(id), (PurgedList::Delayed, None));

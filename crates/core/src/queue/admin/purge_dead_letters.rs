@@ -1,13 +1,14 @@
 //! Removes dead letters for good.
 
 use serde::{Deserialize, Serialize};
+use willow_model::Revision;
 use willow_query::Query;
 
 use crate::{
     Context, Reply,
     ids::Selector,
     limiter::Limiter,
-    queue::Queues,
+    queue::{Queues, state::rows::PurgePosition},
     types::queue_outcome::{Outcome, Removed},
 };
 
@@ -30,7 +31,9 @@ impl Queues {
         cx: &mut Context,
     ) -> Reply {
         let queue = self.active_queue(&command.queue)?;
-        let purged = self.start_dead_letters(queue, command.query.clone(), (command.max_items, false), limiter, cx)?;
+        let left = command.max_items;
+        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: false, ignores_failures: false };
+        let purged = self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
         Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use willow_model::Id;
+use willow_model::{Id, Revision};
 use willow_query::Query;
 
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     access::identity::IdentityNumber,
     ids::Selector,
     limiter::Limiter,
@@ -16,7 +16,7 @@ use crate::{
         state::{
             dependencies::held_state,
             positions::position_at,
-            rows::{Channel, DeadLetter, Item, QueueRow, State},
+            rows::{Channel, DeadLetter, Item, PurgePosition, QueueRow, State},
         },
         validate,
     },
@@ -27,7 +27,8 @@ use crate::{
     },
 };
 
-/// Moves dead letters back to their channels, oldest first. Their attempts are reset.
+/// Moves dead letters back to their channels, oldest first. Their attempts are reset. Those with a dependency that has not
+/// succeeded and will not run stay. If no others match, the command is refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Redrive {
     /// The queue.
@@ -39,6 +40,17 @@ pub struct Redrive {
     /// Only this one, with other data.
     #[serde(rename = "+5 corrected")]
     pub corrected: Option<Box<Corrected>>,
+    /// Whether they start even if a dependency has failed.
+    #[serde(rename = "+9 ignores_failures")]
+    pub ignores_failures: bool,
+}
+
+impl Redrive {
+    /// Redrives up to so many dead letters that match.
+    #[must_use]
+    pub const fn new(queue: Selector, query: Option<Query>, max_items: u32) -> Self {
+        Self { queue, query, max_items, corrected: None, ignores_failures: false }
+    }
 }
 
 /// Other data for a dead letter.
@@ -61,8 +73,15 @@ impl Queues {
             self.redrive_corrected(queue, corrected, limiter, cx)?;
             return Ok(Outcome::Redriven(Redriven { items: 1, more: false }).into());
         }
-        let purged = self.start_dead_letters(queue, command.query.clone(), (command.max_items, true), limiter, cx)?;
-        Ok(Outcome::Redriven(Redriven { items: purged.items, more: purged.more }).into())
+        let Redrive { max_items: left, ignores_failures, .. } = *command;
+        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: true, ignores_failures };
+        let purged = self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
+        if let Some(letter) = purged.blocked.filter(|_| purged.items == 0 && !purged.more) {
+            self.check_dependencies_of_dead_letter(letter, cx)?;
+        }
+        // A dependency that has died later than its dependent has come back later, too.
+        let more = purged.more || purged.blocked.is_some();
+        Ok(Outcome::Redriven(Redriven { items: purged.items, more }).into())
     }
 
     fn redrive_corrected(
@@ -78,6 +97,7 @@ impl Queues {
         if let Some(max_items) = self.queue_row(queue).config.max_items.filter(|_| self.is_full(queue)) {
             return Err(Error::QueueFull { max_items });
         }
+        self.check_dependencies_of_dead_letter(slot, cx)?;
         let letter = self.dead_letter(slot);
         let newer = self.channels.slot(&letter.channel).filter(|channel| self.is_outdated(*channel, &letter.item));
         if letter.item.options.updatable && newer.is_some() {
@@ -87,7 +107,7 @@ impl Queues {
         if let Some(mut letter) = self.remove_dead_letter(slot) {
             letter.item.revision = cx.next_revision();
             (letter.item.data, letter.item.content_type) = (data.clone(), Arc::from(&**content_type));
-            self.return_dead_letter(letter, added_by, limiter, cx);
+            self.return_dead_letter(letter, added_by, false, limiter, cx);
         }
         Ok(())
     }
@@ -103,6 +123,7 @@ impl Queues {
         &mut self,
         letter: DeadLetter,
         added_by: Option<IdentityNumber>,
+        ignores_failures: bool,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
@@ -116,19 +137,21 @@ impl Queues {
         }
         let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
         let older = older.and_then(|older| self.remove_item(older, cx));
-        let after = self.hold_again(queue, item.after.take());
+        let after = self.hold_again(queue, item.after.take(), ignores_failures);
         let sequence = cx.next_revision();
         let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
+        let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);
         let item = Item {
             channel,
             attempts: 0,
             sequence,
-            position: position_at(Position::Back, sequence),
+            position: if keeps_position { item.position } else { position_at(Position::Back, sequence) },
             enqueued_ms: cx.now_ms,
             expires_ms,
             expired: false,
             state: held_state(State::Waiting, after.is_some(), cx),
             after,
+            is_oversized: false,
             ..item
         };
         let slot = self.insert_item(item, cx);
@@ -141,8 +164,6 @@ impl Queues {
 
     /// Whether the channel has a newer item, in any state.
     fn is_outdated(&self, channel: Slot<Channel>, item: &Item) -> bool {
-        let state = &self.channel_row(channel).state;
-        let newest = [&state.waiting, &state.delayed, &state.in_flight].map(|line| line.newest());
-        newest.into_iter().max().flatten() > Some(item.revision)
+        self.channel_row(channel).newest() > Some(item.revision)
     }
 }

@@ -1,6 +1,6 @@
 //! Changes when work is done: items go to the front of their queue, are due at another time, or get another priority.
 
-use std::sync::Arc;
+use std::{num::NonZeroI64, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
@@ -84,6 +84,15 @@ impl Queues {
         match (to, &item.state) {
             (_, State::InFlight(_)) | (RescheduleTo::Now, State::Waiting) => return false,
             (RescheduleTo::Front, _) if item.is_in_front() => return true,
+            (RescheduleTo::Front, _) if item.options.in_order && cx.has(Feature::UnbrokenOrder) => {
+                let last = NonZeroI64::new(item.position);
+                let channel = self.channel_mut(item.channel);
+                channel.front_until = channel.front_until.max(last);
+                return true;
+            }
+            (RescheduleTo::Now, _) if item.has_failed_dependency() && cx.has(Feature::VerifiedDependencies) => {
+                return false;
+            }
             (RescheduleTo::Front | RescheduleTo::Now, _) => {}
         }
         self.unlink_item(slot, cx);

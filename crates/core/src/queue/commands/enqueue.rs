@@ -14,6 +14,7 @@ use crate::{
         state::{
             dependencies::held_state,
             history::add,
+            idempotency_keys::fingerprint,
             items::{due, earlier, is_due, raise_priority},
             pauses,
             positions::position_at,
@@ -128,11 +129,14 @@ impl Queues {
         // In the first version of the log, callers could choose such a key themselves.
         let period = new.idempotency_key.as_deref().filter(|_| cx.has(Feature::OncePerPeriod)).and_then(Period::of_key);
         let key = match period {
-            Some(period) => Some(period.key_of(id, cx.clock_ms)?),
-            None => new.idempotency_key.clone(),
+            Some(period) => Some((period.key_of(id, cx.clock_ms)?, None)),
+            None => new
+                .idempotency_key
+                .clone()
+                .map(|key| (key, cx.has(Feature::IdempotencyFingerprints).then(|| fingerprint(id, &new.data)))),
         };
         if let Some(key) = &key
-            && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx.now_ms)
+            && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx.now_ms)?
         {
             return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
         }
@@ -144,18 +148,25 @@ impl Queues {
             return Err(Error::Draining);
         }
         let updated = channel.and_then(|channel| self.channel_row(channel).state.updatable);
-        let held = self.hold(queue, new.timing.as_ref().and_then(|timing| timing.after.as_ref()), updated, cx)?;
-        let enqueued = match updated {
+        let after = new.timing.as_ref().and_then(|timing| timing.after.as_ref());
+        let held = self.hold(queue, after, updated, cx)?;
+        if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
+            self.check_deadlock_in_order(updated, held.as_deref(), cx)?;
+        }
+        let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
+        let mut enqueued = match updated {
             Some(slot) => self.update(slot, new, options, held, cx),
             None => {
                 self.check_waiting_items(queue, &new.key_values, limiter, cx)?;
                 self.add(queue, (id, channel), new, options, held, cx)?
             }
         };
-        let slot = self.items.slot(&enqueued.item).map(|slot| self.item_row(slot).channel);
-        if let Some(channel) = slot {
+        if let Some(slot) = self.items.slot(&enqueued.item) {
+            let channel = self.item_row(slot).channel;
+            enqueued.waits_for = has_count.then(|| self.item_row(slot).waits_for().len() as u32);
+            enqueued.max_weight = self.set_aside_if_oversized(slot, limiter, cx);
             self.update_channel(channel, limiter, cx);
-            self.want_back(channel, limiter, cx);
+            self.want_back_if_wanted(channel, limiter, cx);
         }
         if let Some(key) = key {
             self.idempotency_keys.forget_old(cx.now_ms);
@@ -200,7 +211,11 @@ impl Queues {
         item.data = new.data;
         item.content_type = content_type;
         item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
-        item.options = options;
+        if options.in_order && !item.options.in_order && cx.has(Feature::UnbrokenOrder) {
+            // It joins the strict order now, so it must not pass those that are in it.
+            item.position = position_at(Position::Back, revision);
+        }
+        (item.options, item.is_oversized) = (options, false);
         if !is_first_version {
             raise_priority(&mut item.options, priority);
         }
@@ -214,6 +229,7 @@ impl Queues {
             cx.timers.set(at_ms, timer);
         }
         self.link_item(slot, cx);
+        self.note_strict_order(slot, cx);
         if !is_first_version {
             self.change_extra(slot, |extra| {
                 extra.earlier_failures = extra.earlier_failures.saturating_add(failures);
@@ -223,7 +239,7 @@ impl Queues {
         if is_due_now {
             self.note_due(slot, cx);
         }
-        Enqueued { item: id, channel: self.channel_row(channel).id, revision, how: How::Updated }
+        Enqueued::new(id, self.channel_row(channel).id, revision, How::Updated)
     }
 
     fn add(
@@ -268,6 +284,7 @@ impl Queues {
                 // In an older log, snapshots have no field for it.
                 trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
                 after: held,
+                is_oversized: false,
             },
             cx,
         );
@@ -275,7 +292,7 @@ impl Queues {
             self.change_extra(slot, |extra| extra.added_by = cx.identity);
         }
         self.histories.count(queue, cx, |minute| add(&mut minute.enqueued));
-        Ok(Enqueued { item: item_id, channel: id, revision, how: How::Created })
+        Ok(Enqueued::new(item_id, id, revision, How::Created))
     }
 
     fn is_draining(&self, queue: Slot<QueueRow>, id: Id, channel: Option<Slot<Channel>>, new: &NewItem) -> bool {

@@ -197,7 +197,7 @@ pub(in crate::queue) fn cursor_names(queue: [u8; 8], key: &Key, dequeue: &Dequeu
 
 /// The position of a cursor after a turn, with the number of turns that the value still has in a row.
 fn stop_at(turn: Turn, left: u32) -> Stop {
-    Stop { id: Id::from_u128(turn.into()), place: Some((left.cast_signed(), 0)) }
+    Stop::within(Id::from_u128(turn.into()), (left.cast_signed(), 0))
 }
 
 fn last_turn(stop: Stop) -> (Turn, u32) {

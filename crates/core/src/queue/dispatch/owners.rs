@@ -6,9 +6,11 @@
 //!                                                           └──► has one of them work for this consumer? ──► it gets that instead
 //! ```
 //! If the capacity is in use, the claim of this work waits in the wait queue of the Limiter. Borrowed work hears of it when its
-//! lease is renewed.
+//! lease is renewed. A claim waits only for a worker: one that has just tried to take the item, or the one that would have to stop.
 //!
 //! Workers are often as many as a limit allows. Then no claim waits in its wait queue, and only this decides who gets a free slot.
+
+use std::sync::Arc;
 
 use willow_model::{Key, reserved};
 use willow_query::{Filter, Op, Query};
@@ -18,12 +20,12 @@ use super::{
     pick_channel::{Pick, Picker},
 };
 use crate::{
-    Context,
+    Context, Feature,
     ids::Selector,
     limiter::Limiter,
     queue::{
         PauseKind, Queues,
-        state::rows::{Channel, Item, LimitHistory, QueueRow},
+        state::rows::{Channel, Item, QueueRow, State},
     },
     table::Slot,
     types::dequeue::{Dequeue, Order},
@@ -31,6 +33,40 @@ use crate::{
 
 /// What it costs to look for the work of a share, in rows.
 const COST_OF_OWNER: usize = 4;
+
+/// The most that a lease stores of a request, in bytes.
+const REQUEST_BYTES_MAX: usize = 2048;
+
+/// What the leases of this request keep of it: see [`crate::queue::state::rows::Lease::request`].
+pub(super) fn request_for_lease(dequeue: &Dequeue, limiter: &Limiter, cx: &Context) -> Option<Arc<Dequeue>> {
+    if !limiter.has_shares() || !cx.has(Feature::PreemptionForWorkers) {
+        return None;
+    }
+    let anything = anything(dequeue.queue.clone());
+    let request =
+        Dequeue { query: dequeue.query.clone(), tolerations: dequeue.tolerations.clone(), ..anything.clone() };
+    if request == anything {
+        return None;
+    }
+    let bytes = willow_encoding::to_vec(cx.version.layout(), &request).len();
+    // Then nothing is preempted for this worker while it is busy.
+    let nothing = || Dequeue { query: Query { ids: Some(vec![]), ..Query::default() }, ..anything };
+    Some(Arc::new(if bytes <= REQUEST_BYTES_MAX { request } else { nothing() }))
+}
+
+/// The request of a worker that takes every item without taints.
+fn anything(queue: Selector) -> Dequeue {
+    Dequeue {
+        queue,
+        query: Query::default(),
+        order: Order::Priority,
+        tolerations: Vec::new(),
+        max_items: 1,
+        lease_ms: None,
+        wait_ms: 0,
+        consumer: None,
+    }
+}
 
 impl Queues {
     /// The best channel for the consumer among those that go before this one.
@@ -73,8 +109,27 @@ impl Queues {
         self.channel_row(channel).state.pool_entry.map_or(1, |entry| u64::from(entry.weight))
     }
 
-    /// If others use the capacity that is guaranteed to the next item of a channel, its claim waits in the wait queue. So they
-    /// are asked to give the capacity back.
+    /// A channel has a new next item, which no worker has asked for yet. If others use the capacity that is guaranteed to it, the
+    /// first worker that does ask must find it, although a limit blocks the channel.
+    pub(in crate::queue) fn want_back_if_wanted(
+        &mut self,
+        slot: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        if !cx.has(Feature::PreemptionForWorkers) {
+            return self.want_back(slot, limiter, cx);
+        }
+        if limiter.has_shares()
+            && self.channels.get(slot).is_some_and(|channel| channel.blocked_by.is_some())
+            && limiter.is_lent_out(&self.counter_of(slot), self.weight_of(slot), cx.now_ms).is_some()
+        {
+            self.unblock_channel(slot, limiter);
+        }
+    }
+
+    /// A worker wants the next item of a channel. If others use the capacity that is guaranteed to it, its claim waits in the wait
+    /// queue. So they are asked to give the capacity back.
     pub(in crate::queue) fn want_back(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
         if !limiter.has_shares() || self.waiting_claims.is_full() {
             return;
@@ -89,12 +144,12 @@ impl Queues {
         if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
             return;
         }
-        let (counter, weight) = (self.counter_of(slot), self.weight_of(slot));
-        let Some(bucket) = limiter.is_lent_out(&counter, weight, cx.now_ms) else { return };
-        let waiter = limiter.wait_to_claim(&counter, weight, cx);
-        self.waiting_claims.insert(waiter, slot);
-        let changes = history.map_or(0, |history| history.changes);
-        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: Some(waiter) }));
+        if cx.has(Feature::PreemptionForWorkers) && self.pause_of(slot, cx).is_some() {
+            return;
+        }
+        if let Some(bucket) = limiter.is_lent_out(&self.counter_of(slot), self.weight_of(slot), cx.now_ms) {
+            self.join_wait_queue(slot, bucket, limiter, cx);
+        }
     }
 
     /// Until when a consumer has to give an item back, because others need the capacity that it has borrowed.
@@ -117,17 +172,12 @@ impl Queues {
         let (channel, weight) = (self.item_row(slot).channel, u64::from(self.item_row(slot).options.weight));
         // Work that waits, and that no consumer has tried to take, is in no wait queue yet.
         let queue = self.channel_row(channel).queue;
-        let anything = Dequeue {
-            queue: Selector::Id(self.queue_row(queue).id),
-            query: Query::default(),
-            order: Order::Priority,
-            tolerations: Vec::new(),
-            max_items: 1,
-            lease_ms: None,
-            wait_ms: 0,
-            consumer: None,
+        let request = match &self.item_row(slot).state {
+            State::InFlight(lease) => lease.request.clone(),
+            State::Waiting | State::Delayed { .. } => None,
         };
-        if let Some(owner) = self.owner_before(queue, channel, &anything, limiter, cx) {
+        let request = request.unwrap_or_else(|| Arc::new(anything(Selector::Id(self.queue_row(queue).id))));
+        if let Some(owner) = self.owner_before(queue, channel, &request, limiter, cx) {
             self.want_back(owner, limiter, cx);
         }
         let further = || FurtherItems::new(self).by_claim();

@@ -3,10 +3,13 @@
 //! It picks the best channel in the consumer's order and claims capacity under its limits. If a limit or a pause blocks the
 //! channel, it picks the next one. So it ends with items, or when no available channel matches. Each blocked channel
 //! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees
-//! capacity to may go first (`owners.rs`).
+//! capacity to may go first (`owners.rs`), and so may a heavier item (`heavy_items.rs`).
+
+use willow_model::{KeyValues, Revision};
 
 use super::{
     fair_search,
+    owners::request_for_lease,
     pick_channel::{Pick, Picker},
 };
 use crate::{
@@ -94,6 +97,7 @@ impl Queues {
         picker.offered = offered;
         picker.scan = scan.map(|scan| *scan);
         let (mut bytes, mut tries) = (0, 0);
+        let request = request_for_lease(dequeue, limiter, cx);
         while taken.items.len() < dequeue.max_items as usize && bytes < DEQUEUE_BYTES {
             let pick = match only {
                 Some(_) if tries > 0 => Pick::Nothing,
@@ -112,31 +116,18 @@ impl Queues {
             tries += 1;
             let owner = if only.is_none() { self.owner_before(queue, channel, dequeue, limiter, cx) } else { None };
             let channel = owner.unwrap_or(channel);
-            let counter = match self.claim(channel, limiter, cx) {
-                Ok(counter) => counter,
-                Err(blocked_by) => {
-                    cx.work.spend(DENIED);
-                    if let BlockedBy::Limit { bucket, .. } = blocked_by {
-                        self.wait_if_limits_alternate(channel, bucket, limiter, cx);
-                        self.want_back(channel, limiter, cx);
-                    }
-                    self.block_channel(channel, blocked_by, limiter);
-                    picker.blocked(self.channel_row(channel));
-                    continue;
-                }
-            };
+            let Some(counter) = self.try_channel(channel, &dequeue.order, &mut picker, limiter, cx) else { continue };
             cx.work.spend(DELIVERED);
             self.forget_limits(channel);
             self.channel_mut(channel).state.counter = Some(counter);
             let stop = owner.is_none().then(|| picker.stop_after(self.channel_row(channel)));
             let nonce = mix(u128::from(picker.entropy), tries);
-            let Some(item) = self.deliver_next_item(channel, dequeue.lease_ms, dequeue.consumer.clone(), nonce, cx)
-            else {
+            let Some(item) = self.deliver_next_item(channel, dequeue, request.clone(), nonce, cx) else {
                 debug_assert!(false, "a channel in a pool has an item to deliver");
                 break;
             };
             self.update_channel(channel, limiter, cx);
-            self.want_back(channel, limiter, cx);
+            self.want_back_if_wanted(channel, limiter, cx);
             picker.took(channel, self.channels.get(channel), stop);
             taken.items.extend(self.delivery_view(item, cx));
             bytes += taken.items.last().map_or(0, |delivery| delivery.data.len());
@@ -148,20 +139,44 @@ impl Queues {
         taken
     }
 
-    /// Claims capacity for the next item of a channel, or returns what blocks it.
-    fn claim(
-        &self,
-        slot: Slot<Channel>,
+    /// Claims capacity for the next item of a picked channel, and returns its counter. `None` if the consumer must pick again, because
+    /// the channel is blocked or has another next item now.
+    fn try_channel(
+        &mut self,
+        channel: Slot<Channel>,
+        order: &Order,
+        picker: &mut Picker<'_>,
         limiter: &mut Limiter,
         cx: &mut Context,
-    ) -> Result<willow_model::KeyValues, BlockedBy> {
-        let channel = self.channel_row(slot);
-        let QueueState { pauses, index, .. } = self.state(channel.queue);
-        for (id, query) in pauses {
-            cx.work.spend(query.rows_per_test());
-            if index.matches(slot.doc(), query) {
-                return Err(BlockedBy::Pause(*id));
+    ) -> Option<KeyValues> {
+        if self.restore_oversized_item(channel, limiter, cx) {
+            picker.forget_found();
+            return None;
+        }
+        self.reserve_for_heavier(channel, order, limiter, cx);
+        let blocked_by = match self.claim(channel, limiter, cx) {
+            Ok(counter) => return Some(counter),
+            Err(blocked_by) => blocked_by,
+        };
+        cx.work.spend(DENIED);
+        if let BlockedBy::Limit { bucket, .. } = blocked_by {
+            if self.set_aside_next_item(channel, limiter, cx) {
+                picker.forget_found();
+                return None;
             }
+            self.wait_if_limits_alternate(channel, bucket, limiter, cx);
+            self.want_back(channel, limiter, cx);
+        }
+        self.block_channel(channel, blocked_by, limiter);
+        picker.blocked(self.channel_row(channel));
+        None
+    }
+
+    /// Claims capacity for the next item of a channel, or returns what blocks it.
+    fn claim(&self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) -> Result<KeyValues, BlockedBy> {
+        let channel = self.channel_row(slot);
+        if let Some(pause) = self.pause_of(slot, cx) {
+            return Err(BlockedBy::Pause(pause));
         }
         let counter = channel.state.counter.clone().unwrap_or_else(|| self.counter_of(slot));
         let weight = self.weight_of(slot);
@@ -170,6 +185,15 @@ impl Queues {
             Ok(()) => Ok(counter),
             Err(bucket) => Err(BlockedBy::Limit { bucket, weight }),
         }
+    }
+
+    /// The first pause whose query matches the channel.
+    pub(in crate::queue) fn pause_of(&self, slot: Slot<Channel>, cx: &mut Context) -> Option<Revision> {
+        let QueueState { pauses, index, .. } = self.state(self.channel_row(slot).queue);
+        pauses.iter().find_map(|(id, query)| {
+            cx.work.spend(query.rows_per_test());
+            index.matches(slot.doc(), query).then_some(*id)
+        })
     }
 
     /// The cursors that the order moves. The first one that is known says where to start.

@@ -17,8 +17,8 @@ use crate::{
     limiter::Limiter,
     limits,
     queue::{
-        Queues,
-        state::rows::{BlockedBy, Channel, LimitHistory},
+        PauseKind, Queues,
+        state::rows::{BlockedBy, Channel, LimitHistory, QueueRow},
     },
     table::Slot,
 };
@@ -87,13 +87,23 @@ impl Queues {
             return;
         }
         let changes = history.map_or(0, |history| history.changes) + 1;
-        if changes < LIMIT_CHANGES_MIN || self.waiting_claims.is_full() {
-            self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: None }));
-            return;
+        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: None }));
+        if changes >= LIMIT_CHANGES_MIN && !self.waiting_claims.is_full() {
+            self.join_wait_queue(slot, bucket, limiter, cx);
         }
-        let weight = self.weight_of(slot);
-        let waiter = limiter.wait_to_claim(&self.counter_of(slot), weight, cx);
+    }
+
+    /// Lets the claim of a channel that this bucket blocks wait in the wait queues of all its limits.
+    pub(in crate::queue) fn join_wait_queue(
+        &mut self,
+        slot: Slot<Channel>,
+        bucket: Id,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        let waiter = limiter.wait_to_claim(&self.counter_of(slot), self.weight_of(slot), cx);
         self.waiting_claims.insert(waiter, slot);
+        let changes = self.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.changes);
         self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: Some(waiter) }));
     }
 
@@ -115,6 +125,21 @@ impl Queues {
         {
             self.waiting_claims.channels.remove(&waiter);
             self.waiting_claims.cancelled.push(waiter);
+        }
+    }
+
+    /// Cancels the waiting claims of the channels that a new pause stops, so that no capacity is kept for them. Those that the entry
+    /// has no time for are cancelled when they are ready.
+    pub(in crate::queue) fn cancel_paused_claims(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
+        let is_all = self.queue_row(queue).paused_whole(PauseKind::Dequeue);
+        for slot in self.waiting_claims.channels.values().copied().collect::<Vec<_>>() {
+            if cx.work.is_spent() {
+                return;
+            }
+            cx.work.spend(1);
+            if self.channel_row(slot).queue == queue && (is_all || self.pause_of(slot, cx).is_some()) {
+                self.cancel_waiting_claim(slot);
+            }
         }
     }
 

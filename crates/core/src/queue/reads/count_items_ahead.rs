@@ -115,14 +115,15 @@ impl Queues {
             return None;
         }
         // If a newer item goes first in the channel, this one has to wait for the turn of that one.
-        let mut turn = row.turn();
-        for entry in self.channel_row(channel).state.waiting.iter().take_while(|entry| entry.item != item) {
+        let channel = self.channel_row(channel);
+        let mut turn = row.turn(Some(channel));
+        for entry in channel.state.waiting.iter().take_while(|entry| entry.item != item) {
             if ahead.in_channel == COUNTED_MAX {
                 ahead.more = true;
                 break;
             }
             ahead.in_channel += 1;
-            turn = turn.max(self.item_row(entry.item).turn());
+            turn = turn.max(self.item_row(entry.item).turn(Some(channel)));
         }
         ahead.in_queue = ahead.in_channel;
         Some(turn)
@@ -180,9 +181,10 @@ impl Queues {
 
     /// Counts the items of a channel that are delivered before this turn comes.
     fn count_before(&self, channel: Slot<Channel>, turn: Turn, count: &mut AheadCount) {
-        let items = self.channel_row(channel).state.waiting.iter().map(|entry| self.item_row(entry.item));
+        let channel = self.channel_row(channel);
+        let items = channel.state.waiting.iter().map(|entry| self.item_row(entry.item));
         let left = usize::try_from(COUNTED_MAX - count.ahead.in_queue).unwrap_or(usize::MAX);
-        let items = items.take(left).take_while(|item| item.turn() < turn).count();
+        let items = items.take(left).take_while(|item| item.turn(Some(channel)) < turn).count();
         count.looked_at += items;
         count.ahead.in_queue += items as u64;
     }

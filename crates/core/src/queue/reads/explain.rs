@@ -139,7 +139,7 @@ impl Queues {
         let items: Vec<_> = others.map(|other| self.item_view(other, now_ms).only_with(false)).collect();
         let after = (!items.is_empty()).then_some(Reason::After { items });
         // In a channel that is done in order, the first item holds back the others until it is due.
-        if let Some(first) = self.holding_back(channel) {
+        if let Some(first) = self.holding_back(channel).filter(|_| self.next_item(channel).is_none()) {
             let due_ms = if let State::Delayed { due_ms } = first.state { due_ms } else { now_ms };
             return vec![after.filter(|_| !first.waits_for().is_empty()).unwrap_or_else(|| not_due(due_ms))];
         }

@@ -153,8 +153,8 @@ impl Queues {
 
     pub(in crate::queue) fn item_view(&self, slot: Slot<Item>, now_ms: u64) -> ItemView {
         let item = self.item_row(slot);
-        let Channel { id, key_values, .. } = self.channel_row(item.channel);
-        let view = show(item, now_ms);
+        let channel @ Channel { id, key_values, .. } = self.channel_row(item.channel);
+        let view = ItemView { turn: item.turn(Some(channel)), ..show(item, now_ms) };
         let state = if self.extra(slot).is_cancelled { ItemState::Cancelled } else { view.state };
         let started_ms = self.started_ms(slot);
         let is_due = !matches!(item.state, State::Delayed { .. });
@@ -169,7 +169,7 @@ impl Queues {
 
     pub(in crate::queue) fn dead_letter_view(&self, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
         let letter = self.dead_letter(slot);
-        let view = show(&letter.item, now_ms);
+        let view = ItemView { after: letter.item.dependencies().to_vec(), ..show(&letter.item, now_ms) };
         let (channel, key_values) = (letter.channel, letter.key_values.clone());
         // The expiry has passed or no longer matters.
         ItemView { channel, key_values, state: ItemState::Dead, death: Some(letter.death), expires_in_ms: None, ..view }
@@ -217,7 +217,7 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         ignores_failures: item.ignores_failures(),
         waited_ms: None,
         worked_ms: None,
-        turn: item.turn(),
+        turn: item.turn(None),
     }
 }
 

@@ -16,15 +16,11 @@
 //! channels are in pools ([`crate::queue::dispatch::pool`]), and only there dequeues find them. Sets of blocked channels are closed and
 //! opened in [`crate::queue::dispatch::blocked_sets`].
 
-use willow_model::{
-    Id, KeyValues, Value, ValueRef,
-    bugs::{self, Bug},
-    reserved,
-};
+use willow_model::{Id, KeyValues, Value, ValueRef, reserved};
 
 use super::{
     positions::is_before_priorities,
-    rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, PoolKey, QueueRow},
+    rows::{BlockedBy, Channel, ChannelState, PoolEntry, PoolKey, QueueRow},
 };
 use crate::{Context, limiter::Limiter, queue::Queues, table::Slot, types::queue::Taint};
 
@@ -55,6 +51,8 @@ impl Queues {
             limit_history: None,
             delivered: willow_model::Revision(0),
             delivered_ms: 0,
+            is_strict: false,
+            front_until: None,
             state: ChannelState::default(),
         });
         self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &[]);
@@ -107,20 +105,6 @@ impl Queues {
         }
     }
 
-    /// The next item of a channel. `None` if none is due, or if one that is not due yet holds back the others.
-    pub(in crate::queue) fn next_item(&self, channel: &Channel) -> Option<Slot<Item>> {
-        let next = channel.state.waiting.first()?;
-        self.holding_back(channel).is_none().then_some(next.item)
-    }
-
-    /// An item that is not due yet, and that those behind it may not overtake, because they are done in order.
-    pub(in crate::queue) fn holding_back(&self, channel: &Channel) -> Option<&Item> {
-        let (next, first) = (channel.state.waiting.first()?, channel.state.delayed.first()?);
-        let item = self.item_row(first.item);
-        let is_first = first < next && !bugs::is_on(Bug::FailedItemOvertaken);
-        (item.options.in_order && is_first).then_some(item)
-    }
-
     /// How the channel stands in a pool; `None` if it has no item that may be delivered.
     fn entry_of_next_item(&self, slot: Slot<Channel>) -> Option<PoolEntry> {
         let channel = self.channel_row(slot);
@@ -130,12 +114,14 @@ impl Queues {
         {
             return None;
         }
+        let is_before_priorities = is_before_priorities(next.position_in(Some(channel)));
         Some(PoolEntry {
-            priority: next.priority(),
-            place: next.place(),
+            priority: if is_before_priorities { i32::MAX } else { next.options.priority },
+            place: next.place(Some(channel)),
             delivered: channel.delivered,
             weight: next.options.weight,
-            is_before_priorities: is_before_priorities(next.position),
+            is_before_priorities,
+            is_oversized: next.is_oversized,
         })
     }
 
@@ -153,6 +139,7 @@ impl Queues {
         channel.blocked_by = blocked_by;
         channel.state.pool_entry = entry;
         let Some(entry) = entry else { return };
+        self.heavy_channels.insert(slot, &entry, blocked_by);
         let taints: Vec<Taint> = channel.taints().to_vec();
         let state = self.queue_states[queue.index()].as_deref_mut().expect("a channel's queue is stored");
         let crate::queue::QueueState { pools, index, .. } = state;
@@ -173,6 +160,7 @@ impl Queues {
         let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
         let (queue, blocked_by) = (channel.queue, channel.blocked_by);
         let Some(entry) = channel.state.pool_entry.take() else { return };
+        self.heavy_channels.remove(slot, &entry, blocked_by);
         self.count_pooled_items(slot);
         let channel = self.channels.get(slot).expect("the caller's channel is stored");
         let pools = &mut self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored").pools;
@@ -197,6 +185,15 @@ impl Queues {
             return;
         }
         self.move_channel(slot, entry, Some(blocked_by), limiter);
+    }
+
+    /// Lets the next consumer that wants the channel try it, even if a limit has blocked it before.
+    pub(in crate::queue) fn unblock_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter) {
+        let channel = self.channel_row(slot);
+        if let Some(BlockedBy::Limit { .. }) = channel.blocked_by {
+            self.move_channel(slot, channel.state.pool_entry, None, limiter);
+            self.offer_soon(slot);
+        }
     }
 
     /// Offers the channel to waiting consumers when the command is done.

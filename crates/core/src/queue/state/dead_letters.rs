@@ -1,5 +1,9 @@
 //! Adds dead letters, and goes through them, oldest first, to remove them or to move them back.
 
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use willow_model::{Id, Revision};
+
 use super::rows::{Channel, DeadLetter, Item, QueueRow, State};
 use crate::{
     Context,
@@ -7,6 +11,24 @@ use crate::{
     queue::{Death, Queues, ROW_CHANGED},
     table::Slot,
 };
+
+/// The dead letters of a queue by their channels. In each, the updatable ones come last, and the newest of them first. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct DeadLettersByChannel(BTreeSet<LetterKey>);
+
+type LetterKey = (Id, bool, Reverse<Revision>, Slot<DeadLetter>);
+
+impl DeadLettersByChannel {
+    fn key(slot: Slot<DeadLetter>, letter: &DeadLetter) -> LetterKey {
+        (letter.channel, letter.item.options.updatable, Reverse(letter.item.revision), slot)
+    }
+
+    /// A dead letter of the channel. If newer data has replaced this one, it has replaced all.
+    pub(in crate::queue) fn decisive(&self, channel: Id) -> Option<Slot<DeadLetter>> {
+        let first = self.0.range((channel, false, Reverse(Revision(u64::MAX)), Slot::MIN)..).next();
+        first.filter(|(of, ..)| *of == channel).map(|(.., slot)| *slot)
+    }
+}
 
 impl Queues {
     /// Adds an item to the dead letters. It is no longer stored as an item.
@@ -39,6 +61,8 @@ impl Queues {
         let state = self.queue_states[letter.queue.index()].as_mut().expect("a dead letter's queue is stored");
         state.dead_letter_index.insert(slot.doc(), letter.item.id, &letter.key_values, &[]);
         state.dead_letters_by_age.insert((letter.died, slot));
+        state.dead_letters_by_channel.0.insert(DeadLettersByChannel::key(slot, letter));
+        self.dependents.insert_dead_letter(slot, letter.item.dependencies());
         state.dead_letter_capacity.insert(added_by, (letter.died, slot), 1);
     }
 
@@ -60,7 +84,9 @@ impl Queues {
         let letter = self.dead_letters.remove(slot)?;
         let added_by = self.extras.get(letter.item.id).added_by;
         self.extras.remove(letter.item.id);
+        self.dependents.remove_dead_letter(slot, letter.item.dependencies());
         let state = self.state_mut(letter.queue);
+        state.dead_letters_by_channel.0.remove(&DeadLettersByChannel::key(slot, &letter));
         state.dead_letter_index.remove(slot.doc());
         state.dead_letters_by_age.remove(&(letter.died, slot));
         state.dead_letter_capacity.remove(added_by, (letter.died, slot), 1);

@@ -9,7 +9,7 @@
 //! Timers do the rest, so that the end of an item takes little time, however many others depend on it by way of others.
 //!
 //! A new item can only wait for items that are there already. So items could wait for each other only if an updatable one
-//! gets newer data that waits for others. This is checked.
+//! gets newer data that waits for others. This is checked. [`super::ended_dependencies`] checks those that are gone.
 
 use std::collections::BTreeSet;
 
@@ -18,9 +18,9 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use super::rows::{Held, Item, QueueRow, State};
+use super::rows::{DeadLetter, Held, Item, QueueRow, State};
 use crate::{
-    Context,
+    Context, Feature,
     limiter::Limiter,
     limits,
     queue::{
@@ -51,6 +51,16 @@ impl Item {
         self.after.as_ref().filter(|held| held.failed.is_none()).map_or(&[], |held| &held.others)
     }
 
+    /// Whether it is about to become a dead letter, because a dependency has failed.
+    pub(in crate::queue) fn has_failed_dependency(&self) -> bool {
+        self.after.as_ref().is_some_and(|held| held.failed.is_some())
+    }
+
+    /// The items for which it waits, or has waited until one of them failed.
+    pub(in crate::queue) fn dependencies(&self) -> &[Id] {
+        self.after.as_ref().map_or(&[], |held| &held.others)
+    }
+
     /// Whether it is delivered even if one of them fails.
     pub(in crate::queue) fn ignores_failures(&self) -> bool {
         self.after.as_ref().is_some_and(|held| held.ignores_failures)
@@ -61,6 +71,7 @@ impl Item {
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Dependents {
     by_dependency: BTreeSet<(Id, Slot<Item>)>,
+    dead_letters: BTreeSet<(Id, Slot<DeadLetter>)>,
     /// Items whose last dependency has just ended. Empty between applies.
     released: Vec<Slot<Item>>,
 }
@@ -72,6 +83,20 @@ impl Dependents {
 
     pub(in crate::queue) fn remove(&mut self, slot: Slot<Item>, dependency: Id) {
         self.by_dependency.remove(&(dependency, slot));
+    }
+
+    pub(in crate::queue) fn insert_dead_letter(&mut self, slot: Slot<DeadLetter>, dependencies: &[Id]) {
+        self.dead_letters.extend(dependencies.iter().map(|other| (*other, slot)));
+    }
+
+    pub(in crate::queue) fn remove_dead_letter(&mut self, slot: Slot<DeadLetter>, dependencies: &[Id]) {
+        for other in dependencies {
+            self.dead_letters.remove(&(*other, slot));
+        }
+    }
+
+    fn dead_letters_of(&self, id: Id) -> impl Iterator<Item = Slot<DeadLetter>> + use<'_> {
+        self.dead_letters.range((id, Slot::MIN)..=(id, Slot::MAX)).map(|(_, slot)| *slot)
     }
 
     fn of(&self, id: Id) -> impl Iterator<Item = Slot<Item>> + use<'_> {
@@ -92,6 +117,9 @@ impl Queues {
         length("after", others.len(), limits::WAITED_FOR)?;
         let mut found = BTreeSet::new();
         for other in others {
+            if cx.has(Feature::VerifiedDependencies) {
+                self.check_ended_dependency(queue, other, *ignores_failures, cx)?;
+            }
             match other {
                 Other::Item(id) if self.item_slot(queue, *id).is_some() => drop(found.insert(*id)),
                 Other::Item(id) => {
@@ -105,13 +133,12 @@ impl Queues {
             length("after", found.len(), limits::WAITED_FOR)?;
         }
         if let Some(updated) = updated {
-            let id = self.item_row(updated).id;
-            found.remove(&id);
-            self.check_deadlock(id, &found, cx)?;
+            found.remove(&self.item_row(updated).id);
+            self.check_deadlock(updated, false, &found, cx)?;
         }
         cx.work.spend(found.len());
         for id in &found {
-            if self.dependents.of(*id).count() >= limits::WAITING_FOR_ONE {
+            if self.count_dependents(*id, cx) >= limits::WAITING_FOR_ONE {
                 let most = limits::WAITING_FOR_ONE;
                 return Err(out_of_bounds("after", format!("{most} items wait for item {id} already")));
             }
@@ -123,6 +150,15 @@ impl Queues {
         Ok((!held.others.is_empty()).then(|| held.into()))
     }
 
+    /// Dead letters count, because they wait again after a redrive.
+    fn count_dependents(&self, id: Id, cx: &Context) -> usize {
+        if cx.has(Feature::VerifiedDependencies) {
+            self.dependents.of(id).count() + self.dependents.dead_letters_of(id).take(limits::WAITING_FOR_ONE).count()
+        } else {
+            self.dependents.of(id).filter(|slot| !self.item_row(*slot).waits_for().is_empty()).count()
+        }
+    }
+
     /// The items of a channel, one more than an item may wait for at most.
     fn items_of(&self, queue: Slot<QueueRow>, key_values: &KeyValues) -> Vec<Id> {
         let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
@@ -132,18 +168,48 @@ impl Queues {
         items.take(limits::WAITED_FOR + 1).map(|entry| self.item_row(entry.item).id).collect()
     }
 
-    /// Refuses that an item waits for others that wait for it.
-    fn check_deadlock(&self, id: Id, others: &BTreeSet<Id>, cx: &mut Context) -> Result<(), Error> {
+    /// Refuses an update after which an item in strict order would wait for itself: through one behind it that it depends on, or
+    /// through one ahead of it that depends on it.
+    pub(in crate::queue) fn check_deadlock_in_order(
+        &self,
+        updated: Slot<Item>,
+        held: Option<&Held>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        let item = self.item_row(updated);
+        let mut others: BTreeSet<Id> = held.iter().flat_map(|held| &held.others).copied().collect();
+        if !item.options.in_order {
+            // It joins the order at its end.
+            let ahead = self.channel_row(item.channel).state.delayed_in_order.iter().take(CHECKED);
+            others.extend(ahead.map(|entry| self.item_row(entry.item).id));
+        }
+        self.check_deadlock(updated, item.options.in_order, &others, cx)
+    }
+
+    /// Refuses that an item waits for others that wait for it. If it `holds_back` the strict items behind it, these wait for it, too.
+    fn check_deadlock(
+        &self,
+        updated: Slot<Item>,
+        holds_back: bool,
+        others: &BTreeSet<Id>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        let own = self.item_row(updated);
+        let has_order = cx.has(Feature::UnbrokenOrder);
         let mut found = others.clone();
         let mut unread: Vec<Id> = others.iter().copied().collect();
         while let Some(other) = unread.pop() {
             cx.work.spend(1);
             let Some(slot) = self.items.slot(&other) else { continue };
-            let next = self.item_row(slot).waits_for();
-            if next.contains(&id) {
+            let item = self.item_row(slot);
+            let is_behind = item.channel == own.channel && item.options.in_order && item.position > own.position;
+            if item.waits_for().contains(&own.id) || (holds_back && is_behind) {
                 return Err(out_of_bounds("after", format!("item {other} waits for this one")));
             }
-            unread.extend(next.iter().filter(|next| found.insert(**next)));
+            let ahead = self.delayed_before(slot).take(if has_order { CHECKED } else { 0 });
+            let ahead = ahead.inspect(|_| cx.work.spend(1)).filter(|item| item.after.is_some() && item.id != own.id);
+            let next = item.waits_for().iter().copied().chain(ahead.map(|item| item.id));
+            unread.extend(next.filter(|next| found.insert(*next)));
             length("items that wait for each other", found.len(), CHECKED)?;
         }
         Ok(())
@@ -158,12 +224,32 @@ impl Queues {
             WorkResult::Failed => return,
         };
         self.change_held(ended, cx, |_, held| held.end(ended, has_failed));
+        if !has_failed && cx.has(Feature::VerifiedDependencies) {
+            self.note_success_for_redrive(ended, cx);
+        }
+    }
+
+    /// Dependents that have failed meanwhile no longer need this item. The history may have forgotten it when they are redriven.
+    fn note_success_for_redrive(&mut self, done: Id, cx: &mut Context) {
+        let remove = |item: &mut Item| item.after.iter_mut().for_each(|held| held.end(done, false));
+        for slot in self.dependents.of(done).collect::<Vec<_>>() {
+            cx.work.spend(1);
+            self.dependents.remove(slot, done);
+            remove(self.item_mut(slot));
+        }
+        for slot in self.dependents.dead_letters_of(done).collect::<Vec<_>>() {
+            cx.work.spend(1);
+            self.dependents.remove_dead_letter(slot, &[done]);
+            self.dead_letters.get_mut(slot).into_iter().for_each(|letter| remove(&mut letter.item));
+        }
     }
 
     /// A newer item has replaced this one. An item that waited for the old one waits for the newer one.
     pub(in crate::queue) fn wait_for_newer(&mut self, old: Id, newer: Slot<Item>, cx: &mut Context) {
         let item = self.item_row(newer);
-        let (id, has_others) = (item.id, item.waits_for().iter().any(|other| *other != old));
+        let is_held_back = cx.has(Feature::UnbrokenOrder)
+            && self.delayed_before(newer).take(limits::WAITED_FOR).any(|ahead| ahead.after.is_some());
+        let (id, has_others) = (item.id, is_held_back || item.waits_for().iter().any(|other| *other != old));
         self.change_held(old, cx, |slot, held| {
             // If the newer one waits for others, these could be the same.
             held.end(old, slot != newer && has_others);
@@ -179,7 +265,8 @@ impl Queues {
         if self.dependents.by_dependency.is_empty() {
             return;
         }
-        for slot in self.dependents.of(id).collect::<Vec<_>>() {
+        let is_waiting = |slot: &Slot<Item>| !self.item_row(*slot).waits_for().is_empty();
+        for slot in self.dependents.of(id).filter(is_waiting).collect::<Vec<_>>() {
             cx.work.spend(1);
             self.unlink_item(slot, cx);
             let item = self.item_mut(slot);
@@ -202,6 +289,7 @@ impl Queues {
     /// Items that have waited only for others are due with the command that has ended these. Otherwise, a worker that takes its next
     /// item in the same call would not get them. If the entry has no time left, their timers do this.
     pub(in crate::queue) fn release_dependents(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        self.hold_back_behind_released(limiter);
         for slot in std::mem::take(&mut self.dependents.released) {
             let Some(item) = self.items.get(slot).filter(|_| !cx.work.is_spent()) else { continue };
             let channel = item.channel;
@@ -216,6 +304,16 @@ impl Queues {
         }
     }
 
+    /// No item may pass one in strict order whose dependencies have just ended. This must be known before the next delivery.
+    pub(in crate::queue) fn hold_back_behind_released(&mut self, limiter: &mut Limiter) {
+        for at in 0..self.dependents.released.len() {
+            let channel = self.items.get(self.dependents.released[at]).map(|item| item.channel);
+            if let Some(channel) = channel.filter(|channel| self.channel_row(*channel).is_strict) {
+                self.place_channel(channel, limiter);
+            }
+        }
+    }
+
     /// Says for people what has become of an item that another one has waited for.
     fn why_not_done(&self, id: Id) -> String {
         let letter = self.dead_letters.slot(&id).map(|slot| self.dead_letter(slot).key_values.to_string());
@@ -225,9 +323,15 @@ impl Queues {
     }
 
     /// What holds back a dead letter that comes back: those that are here again.
-    pub(in crate::queue) fn hold_again(&self, queue: Slot<QueueRow>, held: Option<Box<Held>>) -> Option<Box<Held>> {
+    pub(in crate::queue) fn hold_again(
+        &self,
+        queue: Slot<QueueRow>,
+        held: Option<Box<Held>>,
+        ignores_failures: bool,
+    ) -> Option<Box<Held>> {
         let mut held = held?;
         held.failed = None;
+        held.ignores_failures |= ignores_failures;
         held.others.retain(|other| self.item_slot(queue, *other).is_some());
         (!held.others.is_empty()).then_some(held)
     }

@@ -9,10 +9,10 @@
 //!
 //! All queues of a machine share [`limits::HISTORY_BYTES`]. If that is not enough, the longest history loses its oldest part.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Revision, ValueRef, fields};
+use willow_model::{Id, KeyValues, Revision, ValueRef, fields, reserved};
 
 use super::rows::{Item, QueueRow, State};
 use crate::{
@@ -183,6 +183,38 @@ struct HistoryIndex {
     parts: VecDeque<Slot<HistoryPart>>,
     /// Bytes of all entries.
     bytes: usize,
+    of_items: BTreeMap<Id, LastEntry>,
+    of_channels: BTreeMap<KeyValues, LastEntry>,
+}
+
+/// The newest entry of an item or of a channel.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queue) struct LastEntry {
+    number: u64,
+    pub(in crate::queue) result: WorkResult,
+    /// The revision of the item's data.
+    pub(in crate::queue) revision: Revision,
+}
+
+impl HistoryIndex {
+    fn add(&mut self, entry: &HistoryEntry) {
+        let last = LastEntry { number: entry.number, result: entry.result, revision: entry.revision };
+        self.of_items.insert(entry.item, last);
+        self.of_channels.insert(entry.key_values.clone(), last);
+    }
+
+    fn forget(&mut self, entry: HistoryEntry) {
+        forget_if_last(&mut self.of_items, entry.item, entry.number);
+        forget_if_last(&mut self.of_channels, entry.key_values, entry.number);
+    }
+}
+
+fn forget_if_last<K: Ord>(entries: &mut BTreeMap<K, LastEntry>, key: K, number: u64) {
+    if let Entry::Occupied(last) = entries.entry(key)
+        && last.get().number == number
+    {
+        last.remove();
+    }
 }
 
 /// The histories of all queues of a space.
@@ -217,7 +249,9 @@ impl Histories {
     fn add_entry(&mut self, queue: Slot<QueueRow>, entry: HistoryEntry) {
         let bytes = entry.bytes();
         self.resize(queue, |size| size + bytes);
-        let parts = &mut place(&mut self.places, queue).parts;
+        let index = place(&mut self.places, queue);
+        index.add(&entry);
+        let parts = &mut index.parts;
         let last = parts.back().and_then(|last| self.parts.get_mut(*last));
         if let Some(part) = last.filter(|part| part.bytes < PART_BYTES) {
             part.bytes += bytes;
@@ -261,12 +295,14 @@ impl Histories {
 
     /// Returns the bytes of the oldest entry.
     fn forget_oldest(&mut self, queue: Slot<QueueRow>) -> usize {
-        let parts = &mut place(&mut self.places, queue).parts;
-        let Some(&slot) = parts.front() else { return 0 };
+        let index = place(&mut self.places, queue);
+        let Some(&slot) = index.parts.front() else { return 0 };
         let part = self.parts.get_mut(slot).expect("a queue knows the parts of its history");
-        let bytes = part.entries.pop_front().map_or(0, |entry| entry.bytes());
+        let oldest = part.entries.pop_front();
+        let bytes = oldest.as_ref().map_or(0, HistoryEntry::bytes);
+        oldest.into_iter().for_each(|entry| index.forget(entry));
         if part.entries.is_empty() {
-            parts.pop_front();
+            index.parts.pop_front();
             self.parts.remove(slot);
         }
         self.resize(queue, |size| size - bytes);
@@ -295,7 +331,9 @@ impl Histories {
         for ((queue, _), slot) in parts {
             let part = self.parts.get(slot).expect("its slot was just found");
             let bytes = part.entries.iter().map(HistoryEntry::bytes).sum::<usize>();
-            place(&mut self.places, queue).parts.push_back(slot);
+            let index = place(&mut self.places, queue);
+            index.parts.push_back(slot);
+            part.entries.iter().for_each(|entry| index.add(entry));
             self.resize(queue, |size| size + bytes);
         }
     }
@@ -315,6 +353,14 @@ impl Histories {
 
     fn bytes_used(&self, queue: Slot<QueueRow>) -> usize {
         self.places.get(queue.index()).map_or(0, |place| place.bytes)
+    }
+
+    pub(in crate::queue) fn last_of_item(&self, queue: Slot<QueueRow>, item: Id) -> Option<LastEntry> {
+        self.places.get(queue.index())?.of_items.get(&item).copied()
+    }
+
+    pub(in crate::queue) fn last_of_channel(&self, queue: Slot<QueueRow>, key_values: &KeyValues) -> Option<LastEntry> {
+        self.places.get(queue.index())?.of_channels.get(key_values).copied()
     }
 
     pub(in crate::queue) fn has_entries(&self, queue: Slot<QueueRow>) -> bool {
@@ -410,7 +456,9 @@ impl Queues {
             WorkResult::Cancelled => add(&mut minute.cancelled),
         });
         if entry.bytes() as u64 > self.histories.max_bytes(queue) {
-            entry.output = None;
+            let why = "it is larger than the history of the queue";
+            let dropped = || format!(r#"{{"{}":"{why}"}}"#, reserved::RESULT_ERROR).into_bytes().into();
+            entry.output = entry.output.filter(|_| cx.has(Feature::DroppedResults)).map(|_| dropped());
         }
         let bytes = entry.bytes();
         let Some(max_bytes) = self.histories.max_bytes(queue).checked_sub(bytes as u64) else { return };

@@ -1,5 +1,5 @@
 //! Idempotency keys: if an item is enqueued again with the same key, the answer is the same, and no second item is
-//! created.
+//! created. If the key comes with other key values or data, the item is refused.
 //!
 //! Keys are forgotten after some time, or if there are too many. Each queue may have a number of keys and bytes. If it has too
 //! many, the identity with the most in it loses its oldest. If all queues together have too many, the identity with the most
@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
-use willow_model::Revision;
+use willow_model::{Id, Revision};
 
 use super::rows::IdempotencyKey;
 use crate::{
@@ -28,6 +28,16 @@ const ROW_BYTES: usize = 240;
 /// When a key may be forgotten, and its row.
 type Age = (u64, Slot<IdempotencyKey>);
 
+/// A key, and the fingerprint of the item that it comes with.
+pub(in crate::queue) type Key = (Box<str>, Option<u64>);
+
+/// See [`IdempotencyKey::fingerprint`]. The id of a channel stands for its key values.
+pub(in crate::queue) fn fingerprint(channel: Id, data: &[u8]) -> u64 {
+    let mut bytes = [0; 8];
+    blake3::Hasher::new().update(&channel.to_u128().to_le_bytes()).update(data).finalize_xof().fill(&mut bytes);
+    u64::from_le_bytes(bytes)
+}
+
 /// The idempotency keys of all queues of a space. A queue is given by the revision at which it was created.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct IdempotencyKeys {
@@ -37,8 +47,19 @@ pub(in crate::queue) struct IdempotencyKeys {
 
 impl IdempotencyKeys {
     /// The reply to the first use of a key, unless the key has expired.
-    pub(in crate::queue) fn first_reply(&self, queue: Revision, name: &str, now_ms: u64) -> Option<&Enqueued> {
-        self.rows.by_key(&(queue, name.into())).filter(|row| row.expires_ms > now_ms).map(|row| &row.enqueued)
+    pub(in crate::queue) fn first_reply(
+        &self,
+        queue: Revision,
+        (name, fingerprint): &Key,
+        now_ms: u64,
+    ) -> Result<Option<&Enqueued>, Error> {
+        let row = self.rows.by_key(&(queue, name.clone())).filter(|row| row.expires_ms > now_ms);
+        match row {
+            Some(row) if row.fingerprint.is_some() && row.fingerprint != *fingerprint => {
+                Err(Error::IdempotencyKeyReused { item: row.enqueued.item })
+            }
+            row => Ok(row.map(|row| &row.enqueued)),
+        }
     }
 
     /// Refuses another key of a period if there is no capacity. If one were forgotten too early, its item would be added twice.
@@ -56,7 +77,8 @@ impl IdempotencyKeys {
     }
 
     /// Remembers the answer to the first use of a key.
-    pub(in crate::queue) fn remember(&mut self, queue: Revision, name: Box<str>, enqueued: Enqueued, cx: &Context) {
+    pub(in crate::queue) fn remember(&mut self, queue: Revision, key: Key, enqueued: Enqueued, cx: &Context) {
+        let (name, fingerprint) = key;
         if let Some(slot) = self.rows.slot(&(queue, name.clone())) {
             // It is too old. Otherwise the item would not have been enqueued.
             self.forget(slot);
@@ -69,7 +91,7 @@ impl IdempotencyKeys {
         }
         let expires_ms = period
             .map_or_else(|| cx.after(limits::REQUEST_ID_RETENTION_MS), |period| period.remembered_until_ms(cx.now_ms));
-        let row = IdempotencyKey { queue, name, enqueued, expires_ms };
+        let row = IdempotencyKey { queue, name, enqueued, expires_ms, fingerprint };
         self.ages.insert(self.rows.vacant(), &row);
         self.rows.insert(row);
     }

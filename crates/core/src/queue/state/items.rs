@@ -33,6 +33,7 @@ use crate::{
     queue::{Death, Error, Queues, WorkResult},
     table::Slot,
     types::{
+        dequeue::Dequeue,
         item::{Backoff, ItemOptions},
         queue_outcome::{Delivered, LeaseToken, Nacked, Settled},
     },
@@ -70,6 +71,7 @@ impl Queues {
         note_change(&mut self.changes, &self.channels, &item);
         let slot = self.items.insert(item);
         self.link_item(slot, cx);
+        self.note_strict_order(slot, cx);
         slot
     }
 
@@ -99,11 +101,14 @@ impl Queues {
             }
             State::Delayed { due_ms } => {
                 channel.state.delayed.insert(entry, item.revision);
+                if item.options.in_order {
+                    channel.state.delayed_in_order.insert(entry, item.revision);
+                }
                 state.counts.delayed += 1;
                 if item.waits_for().is_empty() {
                     cx.timers.set(*due_ms, Timer::ItemDue(slot.tag()));
                 }
-                self.dependents.insert(slot, item.waits_for());
+                self.dependents.insert(slot, item.dependencies());
                 true
             }
             State::InFlight(lease) => {
@@ -138,8 +143,11 @@ impl Queues {
             }
             State::Delayed { due_ms } => {
                 channel.state.delayed.remove(entry, item.revision);
+                if item.options.in_order {
+                    channel.state.delayed_in_order.remove(entry, item.revision);
+                }
                 state.counts.delayed -= 1;
-                for other in item.waits_for() {
+                for other in item.dependencies() {
                     self.dependents.remove(slot, *other);
                 }
                 item.waits_for().is_empty().then_some((*due_ms, Timer::ItemDue(slot.tag())))
@@ -363,8 +371,19 @@ impl Queues {
         }
         let old = self.item_row(slot);
         let (revision, priority) = (old.revision, old.options.priority);
-        let newer = self.channel_row(old.channel).state.updatable;
-        let Some(newer) = newer.filter(|newer| self.item_row(*newer).revision > revision) else { return };
+        let state = &self.channel_row(old.channel).state;
+        let Some(newer) = state.updatable.filter(|newer| self.item_row(*newer).revision > revision) else {
+            // The newer item is not updatable. It takes over only the dependents.
+            let newest = state.waiting.newest_item().max(state.delayed.newest_item());
+            if let Some((_, newer)) = newest.filter(|_| cx.has(Feature::VerifiedDependencies)) {
+                if self.item_row(newer).waits_for().contains(&old.id) {
+                    // It was meant to follow the old one, so it cannot stand in for it.
+                    return self.end_dependency(old.id, WorkResult::Cancelled, cx);
+                }
+                self.wait_for_newer(old.id, newer, cx);
+            }
+            return;
+        };
         self.unlink_item(newer, cx);
         let due = due(delay_ms, cx);
         let item = self.item_mut(newer);
@@ -414,8 +433,8 @@ impl Queues {
     pub(in crate::queue) fn deliver_next_item(
         &mut self,
         channel: Slot<Channel>,
-        lease_ms: Option<u64>,
-        consumer: Option<Box<str>>,
+        dequeue: &Dequeue,
+        request: Option<Arc<Dequeue>>,
         nonce: u64,
         cx: &mut Context,
     ) -> Option<Slot<Item>> {
@@ -428,14 +447,16 @@ impl Queues {
         });
         let revision = cx.next_revision();
         let item = self.item_mut(slot);
-        let lease_ms = lease_ms.unwrap_or(item.options.lease_ms);
+        let lease_ms = dequeue.lease_ms.unwrap_or(item.options.lease_ms);
         item.attempts = item.attempts.saturating_add(1);
+        item.is_oversized = false;
         item.state = State::InFlight(Box::new(Lease {
             token: LeaseToken { revision, nonce: mix(u128::from(nonce), revision.0) as u32 },
             expires_ms: cx.after(lease_ms),
             lease_ms,
-            consumer,
+            consumer: dequeue.consumer.clone(),
             progress: None,
+            request,
         }));
         self.link_item(slot, cx);
         let row = self.channel_mut(channel);

@@ -1,8 +1,8 @@
 //! The position of an item among those of its channel, as a number: smaller ones come first.
 //!
 //! ```text
-//!  moved to the front of the queue │ put at the front of the channel │ put at the back
-//!  the oldest first                │ the latest first                │ the earliest first
+//!  moved to the front of the queue │ put at the front of the channel │ put at the back    │ oversized
+//!  the oldest first                │ the latest first                │ the earliest first │ the lightest first
 //! ```
 //! Since version 5 of the log, an item at the front of its queue also goes before items with a higher priority. Its position is
 //! smaller still, so that what an older log has moved there stays as it was.
@@ -37,6 +37,14 @@ pub(in crate::queue) fn front_of_priorities(sequence: Revision) -> i64 {
 /// Whether an item with this position goes before all priorities.
 pub(in crate::queue) const fn is_before_priorities(position: i64) -> bool {
     position < i64::MIN / 2
+}
+
+/// Items whose weight exceeds a limit have this position or a larger one.
+pub(in crate::queue) const OVERSIZED: i64 = 1 << 62;
+
+/// The position of such an item. Weights have 20 bits. Among equal ones, the oldest comes first.
+pub(in crate::queue) fn oversized(weight: u32, sequence: Revision) -> i64 {
+    OVERSIZED + (i64::from(weight) << 40) + (sequence.0 % (1 << 40)).cast_signed()
 }
 
 /// A number that is smaller for a larger priority. Flipping the sign bit gives u32 the order of i32, and `!` reverses it.

@@ -2,14 +2,14 @@
 
 pub(in crate::queue) mod item_list;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, num::NonZeroI64, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 use willow_query::Query;
 
 use super::{
-    positions::{FRONT_OF_QUEUE_END, inverse, is_before_priorities},
+    positions::{FRONT_OF_QUEUE_END, front_of_priorities, inverse, is_before_priorities, oversized},
     receipts::Receipts,
     rows::item_list::{ItemEntry, ItemList},
 };
@@ -119,7 +119,14 @@ pub(in crate::queue) enum PurgePosition {
     /// Channels up to `after` are done, and of the next one the items up to `within`.
     Items { after: Option<Id>, within: (PurgedList, Option<ItemEntry>) },
     /// Dead letters that died up to `after` are done; `left` more may be purged or redriven.
-    DeadLetters { after: Revision, left: u32, redrive: bool },
+    DeadLetters {
+        after: Revision,
+        left: u32,
+        redrive: bool,
+        /// See [`crate::queue::Redrive::ignores_failures`].
+        #[serde(rename = "+9 ignores_failures")]
+        ignores_failures: bool,
+    },
     /// Like `Items`, but the work on items in flight is cancelled, too.
     AllItems { after: Option<Id>, within: (PurgedList, Option<ItemEntry>) },
     /// Like `Items`, but they are brought forward, or changed.
@@ -173,6 +180,12 @@ pub(crate) struct Channel {
     pub(in crate::queue) delivered_ms: u64,
     #[serde(skip)]
     pub(in crate::queue) state: ChannelState,
+    /// Whether it has had an item in strict order since [`crate::Feature::UnbrokenOrder`]: see [`super::strict_order`].
+    #[serde(rename = "+9 is_strict")]
+    pub(in crate::queue) is_strict: bool,
+    /// Its items up to this position were moved to the front of the queue together, and keep their order.
+    #[serde(rename = "+9 front_until")]
+    pub(in crate::queue) front_until: Option<NonZeroI64>,
 }
 
 /// Which limits have blocked a channel. See [`crate::queue::dispatch::waiting_claims`].
@@ -209,6 +222,8 @@ pub(in crate::queue) struct ChannelState {
     pub(in crate::queue) waiting: ItemList,
     pub(in crate::queue) delayed: ItemList,
     pub(in crate::queue) in_flight: ItemList,
+    /// Those of the delayed items that are in strict order.
+    pub(in crate::queue) delayed_in_order: ItemList,
     /// Its waiting or delayed updatable item: there is at most one.
     pub(in crate::queue) updatable: Option<Slot<Item>>,
     /// How it stands in its pool; `None` if it is in none.
@@ -237,6 +252,8 @@ pub(in crate::queue) struct PoolEntry {
     pub(in crate::queue) weight: u32,
     /// Whether the next item goes before all priorities.
     pub(in crate::queue) is_before_priorities: bool,
+    /// See [`Item::is_oversized`].
+    pub(in crate::queue) is_oversized: bool,
 }
 
 impl Row for Channel {
@@ -253,6 +270,12 @@ impl Channel {
 
     pub(in crate::queue) fn items(&self) -> usize {
         self.state.waiting.len() + self.state.delayed.len() + self.state.in_flight.len()
+    }
+
+    /// The revision of its newest data, in any state.
+    pub(in crate::queue) fn newest(&self) -> Option<Revision> {
+        let state = &self.state;
+        state.waiting.newest().max(state.delayed.newest()).max(state.in_flight.newest())
     }
 
     /// The time of its last delivery.
@@ -297,6 +320,10 @@ pub(crate) struct Item {
     /// What holds it back while it is delayed.
     #[serde(rename = "+5 after")]
     pub(in crate::queue) after: Option<Box<Held>>,
+    /// Whether its weight exceeded a limit when this was last checked. It then stands behind the other items of its channel, unless
+    /// it is in strict order.
+    #[serde(rename = "+9 is_oversized")]
+    pub(in crate::queue) is_oversized: bool,
 }
 
 /// The state of an item.
@@ -317,6 +344,9 @@ pub(in crate::queue) struct Lease {
     /// How far the work is, as a text for people.
     #[serde(rename = "+5 progress")]
     pub(in crate::queue) progress: Option<Box<str>>,
+    /// What its consumer has asked for, if limits have shares and it does not simply take everything.
+    #[serde(rename = "+9 request")]
+    pub(in crate::queue) request: Option<Arc<Dequeue>>,
 }
 
 impl Lease {
@@ -335,6 +365,10 @@ impl Row for Item {
 
 impl Item {
     pub(in crate::queue) fn entry(&self, item: Slot<Self>) -> ItemEntry {
+        if self.is_oversized && !self.options.in_order {
+            let position = oversized(self.options.weight, self.sequence);
+            return ItemEntry { inverse_priority: i32::MAX, position, item };
+        }
         // In a channel that is done in order, a priority is only for the whole channel.
         let priority = if self.options.in_order { 0 } else { self.priority() };
         ItemEntry { inverse_priority: !priority, position: self.position, item }
@@ -350,15 +384,24 @@ impl Item {
         if is_before_priorities(self.position) { i32::MAX } else { self.options.priority }
     }
 
+    /// Its position, or the one at the front if its channel was moved there. A dead letter has no channel.
+    pub(in crate::queue) fn position_in(&self, channel: Option<&Channel>) -> i64 {
+        let is_moved = channel
+            .and_then(|channel| channel.front_until)
+            .is_some_and(|last| (1..=last.get()).contains(&self.position));
+        if is_moved { front_of_priorities(self.sequence) } else { self.position }
+    }
+
     /// Its position among all waiting items of the queue.
-    pub(in crate::queue) fn place(&self) -> Place {
-        if self.is_in_front() { (0, self.sequence.0) } else { (self.sequence.0, 0) }
+    pub(in crate::queue) fn place(&self, channel: Option<&Channel>) -> Place {
+        if self.position_in(channel) < FRONT_OF_QUEUE_END { (0, self.sequence.0) } else { (self.sequence.0, 0) }
     }
 
     /// Its position if the most urgent items come first, and then the oldest.
-    pub(in crate::queue) fn turn(&self) -> Turn {
-        let (first, second) = self.place();
-        if is_before_priorities(self.position) { (0, second) } else { (inverse(self.options.priority), first) }
+    pub(in crate::queue) fn turn(&self, channel: Option<&Channel>) -> Turn {
+        let (first, second) = self.place(channel);
+        let is_first = is_before_priorities(self.position_in(channel));
+        if is_first { (0, second) } else { (inverse(self.options.priority), first) }
     }
 
     /// Whether it was moved to the front of its queue.
@@ -444,6 +487,9 @@ pub(in crate::queue) struct IdempotencyKey {
     pub(in crate::queue) name: Box<str>,
     pub(in crate::queue) enqueued: Enqueued,
     pub(in crate::queue) expires_ms: u64,
+    /// A hash of the item's key values and data. `None` for the key of a period, which stands for any data.
+    #[serde(rename = "+9 fingerprint")]
+    pub(in crate::queue) fingerprint: Option<u64>,
 }
 
 impl Row for IdempotencyKey {
@@ -495,7 +541,7 @@ pub(in crate::queue) struct PoolKey {
 /// What holds an item back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::queue) struct Held {
-    /// The items that have not been done yet, in order.
+    /// The items that have not been done yet, in order. They stay after a failure, for a redrive.
     pub(super) others: Vec<Id>,
     pub(super) ignores_failures: bool,
     /// The item that has failed. Then it no longer waits, and becomes a dead letter.

@@ -143,7 +143,7 @@ fn retries_back_off_then_end_as_dead_letters_and_can_be_redriven() {
     assert_eq!(bench.dead(), ["x"]);
     assert_eq!(bench.view().channels, 0, "the dead letter outlives its channel");
     let query: Query = "job = \"a\"".parse().expect("a query");
-    let redrive = |query| Redrive { queue: q(), query: Some(query), max_items: 10, corrected: None };
+    let redrive = |query| Redrive::new(q(), Some(query), 10);
     let none = bench.logged.call(redrive("job = \"b\"".parse().expect("a query")));
     assert_eq!(none, Redriven { items: 0, more: false });
     assert_eq!(bench.logged.call(redrive(query)), Redriven { items: 1, more: false });

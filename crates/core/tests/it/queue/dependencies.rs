@@ -148,8 +148,8 @@ impl Run {
                 self.bench.logged.call(Purge { queue, query });
             }
             Op::Redrive => {
-                let redrive = Redrive { queue, query: None, max_items: 1000, corrected: None };
-                self.bench.logged.call(redrive);
+                // It is refused if all dead letters depend on cancelled work.
+                drop(self.bench.apply(Redrive::new(queue, None, 1000)));
             }
             Op::Isolate => drop(self.bench.logged.isolate("q")),
             Op::Pass(ms) => self.bench.logged.pass(ms),

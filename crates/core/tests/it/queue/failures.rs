@@ -143,7 +143,7 @@ fn failure_03_nor_does_a_redriven_one() {
     let running = bench.take_one("");
     assert_eq!(bench.nack(&running), Nacked::DeadLetter);
     bench.enqueue(updatable("job=a", "new"));
-    let redrive = Redrive { queue: q(), query: None, max_items: 10, corrected: None };
+    let redrive = Redrive::new(q(), None, 10);
     bench.apply(redrive).expect("a queue");
     assert_eq!(data(&bench.take_one("")), "new");
     assert_eq!(bench.view().counts.waiting, 0);
@@ -355,8 +355,7 @@ fn failure_11_adding_again_while_it_runs_gives_exactly_one_later_run() {
 
 #[test]
 fn failure_21_a_newer_version_never_postpones_work() {
-    let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("there are no older nodes");
+    let mut bench = newest();
     let urgent = |item| with(item, |options| options.priority = Some(5));
     bench.enqueue(urgent(updatable("job=a", "1")));
     bench.enqueue(NewItem { delay_ms: 600_000, ..updatable("job=a", "2") });
@@ -437,4 +436,50 @@ fn failure_17_an_item_that_needs_two_limits_does_not_starve() {
         assert!(!running.is_empty(), "room is kept for nobody");
     }
     panic!("250 others went first");
+}
+
+fn newest() -> Bench {
+    let mut bench = Bench::new(config());
+    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("there are no older nodes");
+    bench
+}
+
+#[test]
+fn failure_74_moving_an_item_to_the_front_keeps_the_strict_order() {
+    let mut bench = newest();
+    bench.enqueue(with(item("job=other", "other"), |options| options.priority = Some(9)));
+    let strict = |data| with(item("job=a", data), |options| options.in_order = Some(true));
+    let [_, second, _] = ["1", "2", "3"].map(|data| bench.enqueue(strict(data)).item);
+    let to = queue::RescheduleTo::Front;
+    bench.logged.call(queue::Reschedule { queue: q(), item: Some(second), query: None, to, change: None });
+    for expected in ["1", "2", "other", "3"] {
+        let delivery = bench.take(Dequeue { order: Order::Priority, ..dequeue("", 1, 0) }).remove(0);
+        assert_eq!(data(&delivery), expected);
+        bench.ack(&delivery);
+    }
+    check_replay_and_restore(&mut bench.logged, 9);
+}
+
+/// Two light items always run, and they never finish at the same moment.
+#[test]
+fn failure_75_light_items_do_not_starve_a_heavy_one() {
+    let overtaken = |mut bench: Bench| {
+        bench.rule("db", "pool=db", 2);
+        bench.try_enqueue((0..40).map(|number| item(&format!("pool=db n={number}"), "light")).collect());
+        let take = |bench: &mut Bench| bench.take(Dequeue { order: Order::Priority, ..dequeue("", 2, 0) });
+        let mut running = take(&mut bench);
+        bench
+            .enqueue(with(item("pool=db", "heavy"), |options| (options.weight, options.priority) = (Some(2), Some(9))));
+        let mut started = 0;
+        while data(&running[0]) != "heavy" {
+            bench.ack(&running.remove(0));
+            let taken = take(&mut bench);
+            started += taken.iter().filter(|delivery| data(delivery) == "light").count();
+            running.extend(taken);
+        }
+        check_replay_and_restore(&mut bench.logged, 7);
+        started
+    };
+    assert_eq!(overtaken(newest()), 0);
+    assert_eq!(overtaken(Bench::new(config())), 38, "an older log keeps its behaviour");
 }

@@ -171,7 +171,7 @@ impl Run {
                 let _may_be_gone = self.bench.apply(DeleteChannel { queue: q(), channel });
             }
             Op::Redrive { query } => {
-                let redrive = Redrive { queue: q(), query: some(query), max_items: 3, corrected: None };
+                let redrive = Redrive::new(q(), some(query), 3);
                 self.bench.apply(redrive).expect("a queue");
             }
             Op::BuryForGood { query } => {

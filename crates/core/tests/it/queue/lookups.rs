@@ -1,17 +1,17 @@
 //! Lookups of items: by id, at random, round robin, and counts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::{
-    Listing, ReadOperation, Reading,
-    queue::{ItemState, ItemView, NewItem, QueryItems},
+    Listing, LogVersion, ReadOperation, Reading,
+    queue::{CreateQueue, ItemState, ItemView, NewItem, QueryItems},
     read::Step,
 };
 use willow_model::Id;
 use willow_query::{Count, Pick, Query};
 
 use crate::support::{
-    check_replay_and_restore,
+    Logged, check_replay_and_restore,
     queue::{Bench, config, item, q},
 };
 
@@ -163,4 +163,21 @@ fn a_random_item_is_any_with_equal_chance() {
     }
     let nothing = Query { pick: Some(Pick::Random), ..query("job = \"x\"") };
     assert!(list(&bench, &nothing, &[], 1).items.is_empty());
+}
+
+#[test]
+fn a_round_robin_reaches_every_channel_although_one_grows() {
+    for growing in 0..5 {
+        let mut bench = Bench { logged: Logged::with_version(LogVersion::NEWEST) };
+        bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
+        let add = |bench: &mut Bench, number| bench.enqueue(item(&format!("c={number}"), "x")).channel;
+        let channels: BTreeSet<Id> = (0..5).map(|number| add(&mut bench, number)).collect();
+        let read = QueryItems { queue: q(), query: query("pick round robin \"c\""), states: vec![], with_data: false };
+        let pick = |_| {
+            add(&mut bench, growing);
+            bench.logged.read(read.clone()).items[0].channel
+        };
+        assert_eq!((0..10).map(pick).collect::<BTreeSet<_>>(), channels, "channel {growing} grows");
+        check_replay_and_restore(&mut bench.logged, 11);
+    }
 }

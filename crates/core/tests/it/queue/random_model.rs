@@ -2,6 +2,7 @@
 
 mod acts;
 mod backlog;
+mod check;
 mod ops;
 mod settle;
 mod taints;
@@ -12,14 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use ops::{Op, op};
 use proptest::{prelude::*, test_runner::RngSeed};
 use willow_core::{
-    Command, LogVersion, Outcome, Reply, RequestId, WaiterId,
-    limiter::{CounterView, CreateRule, Limit, QueryCounters, RuleMode, Selector, UpdateRule},
+    Command, Feature, LogVersion, Outcome, Reply, RequestId, WaiterId,
+    limiter::{CreateRule, Limit, RuleMode, Selector, UpdateRule},
     queue::{
-        self, Ack, Backoff, CreateQueue, Delivered, Delivery, Extend, GetQueue, ItemOptions, ItemView, LeaseToken,
-        Nack, Pause, PauseKind, Period, Position, QueryDeadLetters, QueryItems, QueueConfig, Release, Resume,
+        self, Ack, Backoff, CreateQueue, Delivered, Delivery, Extend, ItemOptions, LeaseToken, Nack, Pause, PauseKind,
+        Period, Position, QueueConfig, Release, Resume,
     },
 };
-use willow_model::{Id, Kind, Revision, Value, reserved, visits};
+use willow_model::{Id, Kind, Revision, Value, visits};
 use willow_query::Query;
 
 use crate::support::{Logged, check_replay_and_restore, kv, pattern};
@@ -110,6 +111,8 @@ struct Waiting {
 
 struct Run {
     version: u32,
+    /// The weight of all items, if they have the same. Otherwise capacity would be reserved, which the naive queue cannot do.
+    weight: Option<u32>,
     logged: Logged,
     items: Vec<Item>,
     dead: Vec<Item>,
@@ -128,8 +131,8 @@ struct Run {
     cursor: Option<Id>,
     /// The branch that had the last turn, and how many it has left. For each query and toleration, and for all together.
     turns: BTreeMap<Option<(usize, bool)>, (usize, u32)>,
-    /// The first result for each idempotency key.
-    keys: BTreeMap<usize, Id>,
+    /// The first item of each idempotency key, with its channel and data.
+    keys: BTreeMap<usize, (Id, Channel, u64)>,
     /// The first item of each channel in each period, if it is added once.
     once: BTreeMap<(Channel, Period), Id>,
     /// The last position of each source.
@@ -174,7 +177,7 @@ fn holds(index: usize, (branch, os): Channel) -> bool {
 }
 
 impl Run {
-    fn new(version: u32) -> Self {
+    fn new(version: u32, weight: Option<u32>) -> Self {
         let mut logged = Logged::with_version(LogVersion(version));
         let options = ItemOptions {
             updatable: false,
@@ -202,6 +205,7 @@ impl Run {
         }
         Self {
             version,
+            weight,
             logged,
             items: vec![],
             dead: vec![],
@@ -227,6 +231,10 @@ impl Run {
         self.logged.apply(command)
     }
 
+    fn has(&self, feature: Feature) -> bool {
+        LogVersion(self.version).has(feature)
+    }
+
     fn now(&self) -> u64 {
         self.logged.now_ms
     }
@@ -248,7 +256,8 @@ impl Run {
             }
         }
         let mut delayed: BTreeMap<Channel, &Item> = BTreeMap::new();
-        for item in self.items.iter().filter(|item| matches!(item.state, State::Delayed(_))) {
+        let counts = |item: &&Item| item.in_order || !self.has(Feature::UnbrokenOrder);
+        for item in self.items.iter().filter(|item| matches!(item.state, State::Delayed(_))).filter(counts) {
             let first = delayed.entry(item.channel).or_insert(item);
             if key(item) < key(first) {
                 *first = item;
@@ -374,6 +383,8 @@ impl Run {
                 }
             }
             Op::Limit { rule, limit } => {
+                // No item is oversized.
+                let limit = if limit == 0 { 0 } else { limit.max(self.weight.unwrap_or(0).into()) };
                 let update = UpdateRule {
                     rule: Selector::Name(RULES[rule].0.into()),
                     name: None,
@@ -519,55 +530,6 @@ impl Run {
     fn is_there(&self, channel: Channel) -> bool {
         self.items.iter().any(|item| item.channel == channel) || self.tainted.get(&channel) == Some(&true)
     }
-
-    fn check(&mut self) {
-        // If a channel is created again, it has no earlier deliveries.
-        let gone: Vec<Channel> = self.delivered.keys().copied().filter(|channel| !self.is_there(*channel)).collect();
-        gone.iter().for_each(|channel| {
-            self.delivered.remove(channel);
-        });
-        let logged = &self.logged;
-        let view = logged.look(&GetQueue { queue: name() });
-        let count = |state: fn(&State) -> bool| self.items.iter().filter(|item| state(&item.state)).count() as u64;
-        assert_eq!(view.counts.waiting, count(|state| *state == State::Waiting));
-        assert_eq!(view.counts.delayed, count(|state| matches!(state, State::Delayed(_))));
-        assert_eq!(view.counts.in_flight, count(|state| matches!(state, State::InFlight(..))));
-        let read = QueryDeadLetters { queue: name(), query: Query::default(), with_data: false };
-        let letters: BTreeSet<Id> = logged.look(&read).items.iter().map(|letter| letter.id).collect();
-        assert_eq!(
-            (view.dead_letters, letters),
-            (self.dead.len() as u64, self.dead.iter().map(|item| item.id).collect())
-        );
-        // The Limiter must count exactly the items in flight.
-        let counters = logged.look(&QueryCounters { query: Query::default() });
-        self.check_backlog(&counters.items);
-        let running = |counter: &&CounterView| counter.key_values.get(reserved::QUEUE_WAITING).is_none();
-        let held: u64 = counters.items.iter().filter(running).map(|counter| counter.held).sum();
-        let weights: u64 =
-            self.items.iter().filter(|item| matches!(item.state, State::InFlight(..))).map(|item| item.weight).sum();
-        assert_eq!(held, weights, "in flight is not what is held");
-        // No item may be lost, appear twice, or be in another state.
-        let mut listed = Vec::new();
-        let mut page = Query { limit: 3, ..Query::default() };
-        loop {
-            let read = QueryItems { queue: name(), query: page.clone(), states: vec![], with_data: false };
-            let found = logged.look(&read);
-            let facts = |item: &ItemView| (item.id, item.attempts, item.options.priority, item.due_in_ms);
-            listed.extend(found.items.iter().map(facts));
-            page.page_token = found.next_page_token;
-            if page.page_token.is_none() {
-                break;
-            }
-        }
-        let now_ms = logged.machine.space(logged.space).expect("the space is there").now_ms();
-        let due_in_ms =
-            |item: &Item| if let State::Delayed(due_ms) = item.state { Some(due_ms - now_ms) } else { None };
-        let facts = |item: &Item| (item.id, item.attempts, item.priority, due_in_ms(item));
-        let mut known: Vec<_> = self.items.iter().map(facts).collect();
-        listed.sort_unstable();
-        known.sort_unstable();
-        assert_eq!(listed, known);
-    }
 }
 
 proptest! {
@@ -576,10 +538,14 @@ proptest! {
     fn agrees_with_the_naive_queue(
         ops in prop::collection::vec(op(), 1..100),
         seed in any::<u64>(),
-        version in prop_oneof![1 => Just(1u32), 4 => Just(LogVersion::NEWEST.0)],
+        (version, weight) in prop_oneof![
+            1 => Just((1, None)),
+            1 => Just((Feature::HeavyItems.since().0 - 1, None)),
+            3 => (1u32..3).prop_map(|weight| (LogVersion::NEWEST.0, Some(weight))),
+        ],
     ) {
         visits::use_small_bounds(true);
-        let mut run = Run::new(version);
+        let mut run = Run::new(version, weight);
         for op in &ops {
             run.step(op);
         }

@@ -167,9 +167,7 @@ fn purges_and_redrives() {
     }
     bounded(&mut bench, "make delayed items due", forward(RescheduleTo::Now)).expect("a queue");
     assert_eq!(bench.view().counts.delayed, 0);
-    let redrive = |query: &str| {
-        queue::Command::Redrive(Redrive { queue: q(), query: query.parse().ok(), max_items: 1000, corrected: None })
-    };
+    let redrive = |query: &str| queue::Command::Redrive(Redrive::new(q(), query.parse().ok(), 1000));
     bounded(&mut bench, "redrive that matches nothing", redrive("job = \"b\"")).expect("a queue");
     bounded(&mut bench, "redrive into a crowded channel", redrive("")).expect("a queue");
     assert_eq!(bench.view().dead_letters, 0);

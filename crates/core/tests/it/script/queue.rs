@@ -27,7 +27,7 @@
 //! prepare KEY=VALUE… [--with KEY,…]       taints a channel that need not exist
 //! taint-all [QUERY] [--with KEY,…]        taints all channels that match, now and later
 //! pause | drain | resume | purge [QUERY]
-//! redrive | bury [QUERY] [--max N]        `bury` removes dead letters for good
+//! redrive | bury [QUERY] [--max N]        `bury` removes dead letters for good; `redrive` also takes `--anyway`
 //! remove KEY=VALUE…                       the channel
 //! repeat KEY=VALUE… --data TEXT [--cron TEXT] --at MS      adds the item again and again, first at this time
 //! due KEY=VALUE… --at MS [--next MS] [--skip]              a node says that the item is due
@@ -114,7 +114,7 @@ impl super::Vocabulary for Vocabulary {
                 let data = words.option("data").unwrap_or_default().as_bytes().into();
                 let item = self.item(words.text(), logged)?;
                 let corrected = Some(Box::new(Corrected { item, data, content_type: "text/plain".into() }));
-                Command::from(Redrive { queue: q(), query: None, max_items: 1, corrected })
+                Command::from(Redrive { corrected, ..Redrive::new(q(), None, 1) })
             }
             None => Command::Queue(self.command(words, logged)?),
         };
@@ -189,7 +189,8 @@ impl Vocabulary {
             "purge" => queue::Command::Purge(Purge { queue, query: query(words)? }),
             "redrive" => {
                 let max_items = small(words, "max", 100)?;
-                queue::Command::Redrive(Redrive { queue, query: query(words)?, max_items, corrected: None })
+                let ignores_failures = words.option("anyway").is_some();
+                queue::Command::Redrive(Redrive { ignores_failures, ..Redrive::new(queue, query(words)?, max_items) })
             }
             "bury" => {
                 let max_items = small(words, "max", 100)?;
@@ -392,7 +393,7 @@ impl Vocabulary {
             Ok(Outcome::Queue(queue::Outcome::Enqueued(answers))) => answers
                 .iter()
                 .map(|answer| match answer {
-                    Ok(enqueued) => format!("{:?}", enqueued.how),
+                    Ok(enqueued) => queue_text::enqueued(enqueued),
                     Err(error) => format!("refused: {error}"),
                 })
                 .collect(),

@@ -235,3 +235,9 @@ pub(super) fn cause(cause: &Cause) -> String {
     let queues: Vec<_> = cause.queues.iter().map(|(queue, items)| format!("{items} of {queue}")).collect();
     format!("{}: {what} [{}]", cause.waiting, queues.join(", "))
 }
+
+pub(super) fn enqueued(enqueued: &willow_core::queue::Enqueued) -> String {
+    let waits_for = enqueued.waits_for.map(|items| format!(", waits for {items}"));
+    let max_weight = enqueued.max_weight.map(|weight| format!(", heavier than a limit of {weight}"));
+    format!("{:?}{}{}", enqueued.how, waits_for.unwrap_or_default(), max_weight.unwrap_or_default())
+}

@@ -143,7 +143,7 @@ fn long_channels_and_dead_letters() {
         world.fill(taken.into_iter().map(|taken| to_queue(queue::Command::Nack(nack(taken)))));
     }
     world.fill(enqueue((0..CHANNELS).map(|_| item("job=7"))));
-    let redrive = Redrive { queue: q(), query: None, max_items: 1_000, corrected: None };
+    let redrive = Redrive::new(q(), None, 1_000);
     world.call("redrive 1,000, one into a channel with 60,000 items", vec![to_queue(queue::Command::Redrive(redrive))]);
     let purge = PurgeDeadLetters { queue: q(), query: query("job > 5000"), max_items: 1_000 };
     world.call("purge dead letters that are not there", vec![to_queue(queue::Command::PurgeDeadLetters(purge))]);

@@ -2,7 +2,7 @@
 
 use willow_api::{
     Consistency, Id,
-    item::{ChangeItemsRequest, CorrectItemRequest},
+    item::{ChangeItemsRequest, CorrectItemRequest, IfFailed},
     queue::{
         DeadLetterActionRequest, DoneReply, RedriveReply, RemoveItemsRequest, RemovedReply, RescheduleReply,
         RescheduleRequest, RescheduleTo,
@@ -143,7 +143,8 @@ pub(crate) async fn redrive_dead_letters(
         let (all, most) = (count_dead_letters(&app, queue, query).await?, max_items.into());
         return Ok(reply::json(&RedriveReply { items: all.min(most), more: all > most }));
     }
-    let redrive = Redrive { queue, query, max_items, corrected: None };
+    let ignores_failures = body.value.if_failed == Some(IfFailed::Continue);
+    let redrive = Redrive { ignores_failures, ..Redrive::new(queue, query, max_items) };
     let Redriven { items, more } = app.propose(redrive, body.caller).await?;
     Ok(reply::json(&RedriveReply { items, more }))
 }
@@ -154,7 +155,7 @@ pub(crate) async fn correct_dead_letter(
     body: Body<CorrectItemRequest>,
 ) -> HandlerResult {
     let corrected = Some(Box::new(convert::item::correction(item, body.value)?));
-    app.propose(Redrive { queue, query: None, max_items: 1, corrected }, body.caller).await?;
+    app.propose(Redrive { corrected, ..Redrive::new(queue, None, 1) }, body.caller).await?;
     Ok(reply::json(&DoneReply {}))
 }
 
@@ -165,6 +166,9 @@ pub(crate) async fn purge_dead_letters(
 ) -> HandlerResult {
     let query = convert::condition(body.value.query.as_ref(), &fields::DEAD_LETTERS)?;
     let max_items = max_items(body.value.max_items)?;
+    if body.value.if_failed.is_some() {
+        return Err(convert::misplaced("if_failed", "`if_failed` belongs to a redrive"));
+    }
     if body.value.dry_run {
         let items = count_dead_letters(&app, queue, query).await?.min(max_items.into());
         return Ok(reply::json(&RemovedReply { items, continuing: false }));

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use http::StatusCode;
 use willow_api::{
-    Consistency, ErrorCode, QueryInput,
+    Consistency, QueryInput,
     queue::{
         CreateQueueRequest, DeletingReply, DoneReply, PatchQueueRequest, PauseReply, Queue, QueueActionRequest,
         QueueState, UpdateQueueRequest,
@@ -22,13 +22,13 @@ use willow_query::Filter;
 use super::{hints::unknown_keys, items::DataParams};
 use crate::{
     access::{Allowed, QueuesManage, QueuesRead},
-    app::App,
     caller::Caller,
-    convert::{self, queue as to, refusal},
+    convert::{self, queue as to},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    reply::{self, Failure, HandlerResult},
+    reply::{self, HandlerResult},
     routes::{ReadParams, paging},
     space::{InSpace, InSpaces},
+    views::queue_lists,
 };
 
 /// The size of its history and its taints are not in the view of a queue, so they have to be read.
@@ -64,38 +64,15 @@ pub(crate) async fn query_queues(
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
 ) -> HandlerResult {
-    let mut queues =
-        app.query::<QueryQueues>(convert::query(&body.value, &fields::QUEUES)?, params.consistency).await?;
-    if let InSpaces::One(app) = &*app
-        && queues.items.iter().any(|(_, queue)| queue.moved_to.is_some())
-    {
-        queues.items = with_isolated(app, queues.items, params.consistency).await?;
-    }
-    Ok(paging::page(app.is_restricted(), queues, |(space, view)| Queue { space, ..to::queue(view) }))
-}
-
-/// Their old space knows only the names and labels of queues that are isolated. So this reads them where they are.
-async fn with_isolated(
-    app: &InSpace,
-    queues: Vec<(Option<String>, QueueView)>,
-    consistency: Consistency,
-) -> Result<Vec<(Option<String>, QueueView)>, Failure> {
-    let spaces = app.backend.spaces(consistency).await.map_err(refusal::read_error)?;
-    let mut all = Vec::with_capacity(queues.len());
-    for (space, queue) in queues {
-        let Some(moved_to) = queue.moved_to else {
-            all.push((space, queue));
-            continue;
-        };
-        let name = spaces.iter().find(|space| space.space == moved_to).map(|space| space.name.to_string());
-        match App::read(app, moved_to, GetQueue { queue: Selector::Id(queue.id) }, consistency).await {
-            Ok(queue) => all.push((name, queue)),
-            // It was deleted there.
-            Err(failure) if matches!(failure.0.code, ErrorCode::QueueNotFound | ErrorCode::SpaceNotFound) => {}
-            Err(failure) => return Err(failure),
+    let query = convert::query(&body.value, &fields::QUEUES)?;
+    let queues = match &*app {
+        InSpaces::One(app) => queue_lists::query(app, query, params.consistency).await?,
+        InSpaces::All(..) => {
+            let queues = app.query::<QueryQueues>(query, params.consistency).await?;
+            queues.map(|(space, view)| Queue { space, ..to::queue(view) })
         }
-    }
-    Ok(all)
+    };
+    Ok(paging::page(app.is_restricted(), queues, |queue| queue))
 }
 
 pub(crate) async fn query_consumers(

@@ -71,7 +71,8 @@ endpoints! { "queue"
 
     /// Redrive dead letters
     ///
-    /// Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again.
+    /// Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again. A dead letter stays
+    /// if one of its dependencies is a dead letter, too, or was cancelled. If only such dead letters match, the request is refused.
     post "/v1/queues/{queue}/dead-letters/redrive" bulk::redrive_dead_letters {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<DeadLetterActionRequest>],
@@ -134,7 +135,7 @@ endpoints! { "queue"
             [200 "A waiting item was updated, or the item existed already" EnqueueReply],
         errors: [
             OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting, QueueDraining, QueueFull,
-            BacklogFull, AlreadyAdded, PositionPassed, TooManySources,
+            BacklogFull, AlreadyAdded, PositionPassed, TooManySources, IdempotencyKeyReused,
         ],
     }
 

@@ -223,3 +223,51 @@ async fn a_refused_item_of_a_source_stops_the_steps_after_it() {
     let reply = server.post("/v1/queues/q/items/batch", &items).await.ok(200);
     assert_eq!(codes(&reply), ["ALREADY_ADDED", "added", "added"]);
 }
+
+#[tokio::test]
+async fn an_item_does_not_start_after_a_dependency_that_has_failed() {
+    let server = with_queue(&json!({})).await;
+    add(&server, &json!({"key_values": {"build": 1}})).await;
+    let deploy = json!({"key_values": {"deploy": 1}, "after": [{"key_values": {"build": 1}}]});
+    assert_eq!(server.post("/v1/queues/q/items", &deploy).await.ok(201)["waits_for"], 1);
+    let give_up = settled(&take(&server).await, &json!({"action": "nack", "give_up": true}));
+    server.post("/v1/queues/q/settle", &give_up).await.ok(200);
+    let problem = server.post("/v1/queues/q/items", &deploy).await.problem(ErrorCode::OutOfBounds);
+    assert_eq!(
+        problem.detail,
+        "the dependency build=1 is a dead letter; redrive it first, or set if_failed to continue"
+    );
+    let unknown = json!({"key_values": {"deploy": 2}, "after": [{"item": "0190163d-8694-739b-aea5-966c26f8ad99"}]});
+    server.post("/v1/queues/q/items", &unknown).await.problem(ErrorCode::OutOfBounds);
+
+    let mut request = json!({"query": {"where": {"deploy": {"eq": 1}}}});
+    server.post("/v1/queues/q/dead-letters/redrive", &request).await.problem(ErrorCode::OutOfBounds);
+    request["if_failed"] = json!("continue");
+    server.post("/v1/queues/q/dead-letters/purge", &request).await.problem(ErrorCode::InvalidField);
+    assert_eq!(server.post("/v1/queues/q/dead-letters/redrive", &request).await.ok(200)["items"], 1);
+    assert_eq!(take(&server).await["key_values"], json!({"deploy": 1}));
+}
+
+#[tokio::test]
+async fn an_idempotency_key_stands_for_one_piece_of_work() {
+    let server = with_queue(&json!({})).await;
+    let item = |channel: u32, data: u32| json!({"key_values": {"n": channel}, "data": data, "idempotency_key": "k"});
+    let first = add(&server, &item(1, 1)).await;
+    assert_eq!(server.post("/v1/queues/q/items", &item(1, 1)).await.ok(200)["status"], "duplicate");
+    for other in [item(2, 1), item(1, 2)] {
+        let problem = server.post("/v1/queues/q/items", &other).await.problem(ErrorCode::IdempotencyKeyReused);
+        assert_eq!(problem.facts.item.map(|item| item.to_string()), Some(first.clone()));
+    }
+}
+
+#[tokio::test]
+async fn failure_76_a_result_that_the_history_has_no_space_for_is_an_error() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q", "history_bytes": 1000})).await.ok(201);
+    let item = add(&server, &json!({"key_values": {"n": 1}})).await;
+    let ack = settled(&take(&server).await, &json!({"action": "ack", "output": "x".repeat(2000)}));
+    server.post("/v1/queues/q/settle", &ack).await.ok(200);
+    let result = server.get(&format!("/v1/queues/q/items/{item}/result")).await.ok(200);
+    assert_eq!((&result["result"], result.get("output")), (&json!("done"), None));
+    assert_eq!(result["output_error"], "it is larger than the history of the queue");
+}

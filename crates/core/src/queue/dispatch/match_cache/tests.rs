@@ -167,6 +167,7 @@ impl World {
                     delivered: Revision(delivered),
                     weight: 1,
                     is_before_priorities: false,
+                    is_oversized: false,
                 };
                 let context = (&mut self.match_caches, &self.index);
                 self.pools.insert(slot(channel), &entry, &taint(tainted), blocked_by.map(name), context);
@@ -235,7 +236,14 @@ fn new_cache() -> MatchCache {
 }
 
 fn entry(sequence: u64) -> PoolEntry {
-    PoolEntry { priority: 0, place: (sequence, 0), delivered: Revision(0), weight: 1, is_before_priorities: false }
+    PoolEntry {
+        priority: 0,
+        place: (sequence, 0),
+        delivered: Revision(0),
+        weight: 1,
+        is_before_priorities: false,
+        is_oversized: false,
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Picks a single item: at random, or the next one.
 
-use willow_model::Id;
+use willow_model::{Id, Revision};
 use willow_query::{Position, Query, Scan};
 
 use super::{ItemSearch, Selection, last_at};
@@ -10,7 +10,10 @@ use crate::{
     paging::{PageRead, draw::Draw},
     queue::{
         ItemView, Queues,
-        state::rows::{Channel, Item, item_list::ItemEntry},
+        state::{
+            positions::OVERSIZED,
+            rows::{Channel, Item, item_list::ItemEntry},
+        },
     },
     table::Slot,
 };
@@ -102,8 +105,8 @@ impl Queues {
     pub(super) fn items_after(&self, selection: &Selection<'_>, after: Option<Stop>, rows: usize) -> Matches {
         let limit = selection.query.page_limit();
         let find = |channel: Slot<Channel>, entry: ItemEntry| {
-            let place = Some((entry.inverse_priority, entry.position));
-            Match { id: self.item_row(entry.item).id, stop: Stop { id: self.channel_row(channel).id, place } }
+            let stop = Stop::within(self.channel_row(channel).id, (entry.inverse_priority, entry.position));
+            Match { id: self.item_row(entry.item).id, stop }
         };
         if let Some(ids) = &selection.ids {
             let named = self.named(selection, ids).map(|slot| {
@@ -122,14 +125,15 @@ impl Queues {
         let here = after.and_then(|after| {
             let channel = self.channel_of(selection.queue, after.id)?;
             let matches = index.matches(channel.doc(), &index.compile(&selection.channels));
-            matches.then_some((channel, Some(after.place.map_or(super::PAST, last_at))))
+            matches.then_some((channel, Some(after.place.map_or(super::PAST, last_at)), after.arrived))
         });
         let channels = Query { limit: u32::try_from(limit).unwrap_or(u32::MAX), ..selection.channels.clone() };
         let place = after.map(|after| Position { values: Vec::new(), id: after.id });
         let (found, next) = index.matches_after(&channels, place, None, rows);
         let mut items: Vec<Match> = Vec::new();
-        for (channel, after) in here.into_iter().chain(found.into_iter().map(|channel| (Slot::of_doc(channel), None))) {
-            for entry in self.entries_after(channel, after, selection) {
+        let others = found.into_iter().map(|channel| (Slot::of_doc(channel), None, None));
+        for (channel, after, arrived) in here.into_iter().chain(others) {
+            for entry in self.entries_of_round(channel, after, arrived, selection) {
                 if items.len() == limit {
                     let next = items.last().map(|item| item.stop);
                     return Matches { found: items, next };
@@ -137,7 +141,28 @@ impl Queues {
                 items.push(find(channel, entry));
             }
         }
-        let past = Some((super::PAST.inverse_priority, super::PAST.position));
-        Matches { found: items, next: next.map(|place| Stop { id: place.id, place: past }) }
+        let past = (super::PAST.inverse_priority, super::PAST.position);
+        Matches { found: items, next: next.map(|place| Stop::within(place.id, past)) }
+    }
+
+    /// The selected items of a channel, without those that were put at its back after the cursor had arrived.
+    fn entries_of_round(
+        &self,
+        channel: Slot<Channel>,
+        mut after: Option<ItemEntry>,
+        arrived: Option<Revision>,
+        selection: &Selection<'_>,
+    ) -> impl Iterator<Item = ItemEntry> {
+        let later = arrived.map_or(OVERSIZED, |arrived| arrived.0.cast_signed() + 1)..OVERSIZED;
+        std::iter::from_fn(move || {
+            loop {
+                let entry = self.entries_after(channel, after, selection).next()?;
+                if !later.contains(&entry.position) {
+                    return Some(*after.insert(entry));
+                }
+                // The rest of this priority is later still.
+                after = Some(last_at((entry.inverse_priority, later.end - 1)));
+            }
+        })
     }
 }

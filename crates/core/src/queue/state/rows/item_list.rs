@@ -56,12 +56,34 @@ impl ItemList {
         }
     }
 
-    /// Revision of the newest data among its items.
-    pub(in crate::queue) fn newest(&self) -> Option<Revision> {
+    pub(in crate::queue) fn last(&self) -> Option<ItemEntry> {
         match self {
             Self::Empty => None,
-            Self::One(_, revision) => Some(*revision),
-            Self::Many(many) => many.revisions.last().map(|(revision, _)| *revision),
+            Self::One(entry, _) => Some(*entry),
+            Self::Many(many) => many.entries.last().copied(),
+        }
+    }
+
+    /// Revision of the newest data among its items.
+    pub(in crate::queue) fn newest(&self) -> Option<Revision> {
+        self.newest_item().map(|(revision, _)| revision)
+    }
+
+    /// The item with the oldest data.
+    pub(in crate::queue) fn oldest_item(&self) -> Option<Slot<Item>> {
+        match self {
+            Self::Empty => None,
+            Self::One(entry, _) => Some(entry.item),
+            Self::Many(many) => many.revisions.first().map(|(_, item)| *item),
+        }
+    }
+
+    /// The item with the newest data, and its revision.
+    pub(in crate::queue) fn newest_item(&self) -> Option<(Revision, Slot<Item>)> {
+        match self {
+            Self::Empty => None,
+            Self::One(entry, revision) => Some((*revision, entry.item)),
+            Self::Many(many) => many.revisions.last().copied(),
         }
     }
 

@@ -1,14 +1,14 @@
 //! Enqueue, dequeue and redrive, on the machine and on the naive queue.
 
 use willow_core::{
-    Command, Outcome,
+    Command, Feature, Outcome,
     access::{IdentityNumber, Right},
     queue::{
         self, Dequeue, Enqueue, Enqueued, How, ItemSource, NewItem, Order, Period, SomeItemOptions, Toleration,
         TolerationOperator,
     },
 };
-use willow_model::{Key, Revision};
+use willow_model::{Id, Key, Revision};
 use willow_query::{Direction, Missing, OrderBy};
 
 use super::{BRANCHES, Item, Run, State, WEIGHTED, Waiting, channel_kv, name, ops::New, query, settle::earlier};
@@ -33,15 +33,21 @@ const PERIOD_MS: u64 = 3000;
 
 impl Run {
     pub(crate) fn enqueue(&mut self, new: &New) {
-        let New { channel, updatable, priority, weight, delay_ms, expires_in_ms, key, once, in_order, by, from } = *new;
-        let in_order = in_order && self.version > 1;
+        let New { channel, updatable, priority, weight, key, once, in_order, by, from, .. } = *new;
+        let (in_order, weight) = (in_order && self.version > 1, self.weight.unwrap_or(weight));
+        let first = key.and_then(|key| self.keys.get(&key)).copied();
+        // Most items with a known key are true retries.
+        let retried = first.filter(|_| priority == 0 || updatable);
+        let channel = retried.map_or(channel, |(_, channel, _)| channel);
         let by = by.filter(|_| self.version > 1);
         let period = Some(self.period()).filter(|_| once && key.is_none() && self.version > 1);
         self.data += 1;
         let idempotency_key = period.map(Period::idempotency_key).or_else(|| key.map(|key| key.to_string().into()));
         let from = from.filter(|_| self.version > 1).map(|(source, steps)| self.place_in_source(source, steps));
         let source = from.map(|(source, _, position)| Box::new(ItemSource::new(&source.to_string(), position)));
-        let item = NewItem { idempotency_key, source, ..new_item(&New { in_order, ..new.clone() }, self.data) };
+        let data = retried.map_or(self.data, |(.., data)| data);
+        let item =
+            NewItem { idempotency_key, source, ..new_item(&New { channel, weight, in_order, ..new.clone() }, data) };
         let result = self.send(item, by);
         if let Some((_, Some(last), position)) = from
             && position <= last
@@ -49,22 +55,33 @@ impl Run {
             assert_eq!(result, Err(queue::Error::AlreadyAdded { last }));
             return;
         }
+        if let Some((item, ..)) = first.filter(|_| retried.is_none() && self.has(Feature::IdempotencyFingerprints)) {
+            assert_eq!(result, Err(queue::Error::IdempotencyKeyReused { item }));
+            return;
+        }
         let Some(Enqueued { item: id, revision, how, .. }) = self.accepted(result, channel) else { return };
         self.sources.extend(from.map(|(source, _, position)| (source, position)));
-        if let Some(first) = key.and_then(|key| self.keys.get(&key)) {
-            assert_eq!((how, id), (How::Duplicate, *first), "the key was seen before");
+        if let Some((first, ..)) = first {
+            assert_eq!((how, id), (How::Duplicate, first), "the key was seen before");
             return;
         }
         if let Some(first) = period.and_then(|period| self.once.get(&(channel, period))) {
             assert_eq!((how, id), (How::Duplicate, *first), "there is one in this period");
             return;
         }
-        self.keys.extend(key.map(|key| (key, id)));
+        self.keys.extend(key.map(|key| (key, (id, channel, data))));
         self.once.extend(period.map(|period| ((channel, period), id)));
+        self.store(&New { channel, weight, in_order, by, ..new.clone() }, data, (id, revision, how));
+    }
+
+    /// Adds an accepted item to the naive queue, or updates the one that waits.
+    fn store(&mut self, new: &New, data: u64, (id, revision, how): (Id, Revision, How)) {
+        let New { channel, updatable, priority, weight, delay_ms, expires_in_ms, in_order, by, .. } = *new;
         let state = self.due(delay_ms);
         let expires_ms = expires_in_ms.map(|ms| self.now() + ms);
         self.places += 1;
-        let (data, weight, row, version) = (self.data, u64::from(weight), self.free_row(), self.version);
+        let (weight, row, version) = (u64::from(weight), self.free_row(), self.version);
+        let strict_place = (in_order && self.has(Feature::UnbrokenOrder)).then_some(self.places);
         let mut queued =
             self.items.iter_mut().filter(|item| item.channel == channel && !matches!(item.state, State::InFlight(..)));
         if let Some(old) = queued.find(|item| item.updatable) {
@@ -74,6 +91,7 @@ impl Run {
             } else {
                 (earlier(&old.state, state), priority.max(old.priority), old.earlier_failures + old.attempts)
             };
+            old.place = strict_place.filter(|_| !old.in_order).unwrap_or(old.place);
             (old.data, old.updatable, old.priority, old.weight) = (data, updatable, priority, weight);
             (old.attempts, old.earlier_failures, old.in_order) = (0, earlier_failures, in_order);
             (old.revision, old.expires_ms, old.state, old.added_by) = (revision, expires_ms, state, by);
@@ -122,7 +140,7 @@ impl Run {
 
     pub(crate) fn redrive(&mut self) {
         let before = self.logged.revision();
-        let redrive = queue::Redrive { queue: name(), query: None, max_items: 1000, corrected: None };
+        let redrive = queue::Redrive::new(name(), None, 1000);
         self.apply(redrive).expect("a queue");
         let now = self.now();
         for (at, letter) in std::mem::take(&mut self.dead).into_iter().enumerate() {
@@ -140,7 +158,7 @@ impl Run {
                 earlier_failures: 0,
                 // Any increasing numbers can replace the real ones.
                 sequence: Revision(before.0 + 1 + at as u64),
-                place: self.places,
+                place: if letter.in_order && self.has(Feature::UnbrokenOrder) { letter.place } else { self.places },
                 expires_ms: letter.expires_ms.filter(|at_ms| *at_ms > now),
                 expired: false,
                 state: State::Waiting,

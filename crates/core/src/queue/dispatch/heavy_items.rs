@@ -1,0 +1,174 @@
+//! Items with a weight above 1. Lighter ones do not starve them, and those that exceed a limit do not block their channel.
+//!
+//! ```text
+//!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
+//!                                                 └─ yes ─► its claim joins the wait queue, so free capacity adds up for it
+//! ```
+//! Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
+//!
+//! An item is *oversized* if it is heavier than a limit allows at all. It stands behind the other items of its channel, and gets its
+//! position back when the channel is tried after the limit was raised. In strict order, nothing may pass it.
+
+use std::collections::BTreeSet;
+
+use willow_model::Id;
+
+use super::channel_order::{ChannelOrder, Rank};
+use crate::{
+    Context, Feature,
+    limiter::Limiter,
+    queue::{
+        PauseKind, Queues, ROW_CHANGED,
+        state::{
+            positions::OVERSIZED,
+            rows::{BlockedBy, Channel, Item, PoolEntry, item_list::ItemEntry},
+        },
+    },
+    table::Slot,
+    types::dequeue::Order,
+};
+
+/// The most urgent heavy channels of a bucket that are compared with a lighter one.
+const COMPARED: usize = 16;
+
+/// The channels whose next item is heavy and blocked by a limit: by the bucket, and then by priority. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct HeavyChannels(BTreeSet<(Id, Rank)>);
+
+impl HeavyChannels {
+    fn key(slot: Slot<Channel>, entry: &PoolEntry, blocked_by: Option<BlockedBy>) -> Option<(Id, Rank)> {
+        let Some(BlockedBy::Limit { bucket, weight: 2.. }) = blocked_by else { return None };
+        (!entry.is_oversized).then(|| (bucket, ChannelOrder::Priority.rank(entry, slot)))
+    }
+
+    pub(in crate::queue) fn insert(&mut self, slot: Slot<Channel>, entry: &PoolEntry, blocked_by: Option<BlockedBy>) {
+        self.0.extend(Self::key(slot, entry, blocked_by));
+    }
+
+    pub(in crate::queue) fn remove(&mut self, slot: Slot<Channel>, entry: &PoolEntry, blocked_by: Option<BlockedBy>) {
+        if let Some(key) = Self::key(slot, entry, blocked_by) {
+            self.0.remove(&key);
+        }
+    }
+
+    fn blocked_by(&self, bucket: Id) -> impl Iterator<Item = Slot<Channel>> {
+        let from = self.0.range((bucket, (0, 0, Slot::MIN))..);
+        from.take_while(move |(of, _)| *of == bucket).map(|(_, (.., slot))| *slot)
+    }
+}
+
+impl Queues {
+    /// The next item of this channel is about to be claimed. Reserves capacity for the heavier items that it would overtake.
+    pub(in crate::queue) fn reserve_for_heavier(
+        &mut self,
+        slot: Slot<Channel>,
+        order: &Order,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        if self.heavy_channels.0.is_empty() || !cx.has(Feature::HeavyItems) {
+            return;
+        }
+        let Some(light) = self.entry_without_claim(slot, cx) else { return };
+        // The other orders do not compare priorities, so only age says who is overtaken.
+        let order = if *order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        for bucket in limiter.watched_if_admitted(&self.counter_of(slot), light.weight.into(), cx) {
+            let is_overtaken = |other: &Slot<Channel>| {
+                cx.work.spend(1);
+                let row = self.channel_row(*other);
+                let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
+                    heavy.weight > light.weight && order.rank(&heavy, *other) < order.rank(&light, slot)
+                });
+                // In an open set, it has capacity, and waits for a consumer.
+                let is_blocked = row.blocked_by.is_some_and(|by| self.state(row.queue).pools.is_closed(by));
+                is_ahead && is_blocked && self.entry_without_claim(*other, cx).is_some()
+            };
+            let overtaken = self.heavy_channels.blocked_by(bucket).take(COMPARED).find(is_overtaken);
+            if let Some(heavy) = overtaken.filter(|_| !self.waiting_claims.is_full()) {
+                self.join_wait_queue(heavy, bucket, limiter, cx);
+            }
+        }
+    }
+
+    /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.
+    fn entry_without_claim(&self, slot: Slot<Channel>, cx: &mut Context) -> Option<PoolEntry> {
+        let channel = self.channel_row(slot);
+        let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
+        let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
+        channel.state.pool_entry.filter(|_| !has_claim && !is_paused && self.pause_of(slot, cx).is_none())
+    }
+
+    /// Marks an item as oversized if it is heavier than a limit allows, and returns that limit. The caller then
+    /// calls [`Queues::update_channel`].
+    pub(in crate::queue) fn set_aside_if_oversized(
+        &mut self,
+        slot: Slot<Item>,
+        limiter: &Limiter,
+        cx: &mut Context,
+    ) -> Option<u64> {
+        let max_weight = self.exceeded_limit(slot, limiter, cx)?;
+        self.set_oversized(slot, true, cx);
+        Some(max_weight)
+    }
+
+    /// A limit has denied the next item of a channel. Returns whether this item was set aside, so that the channel must be tried again.
+    pub(in crate::queue) fn set_aside_next_item(
+        &mut self,
+        channel: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> bool {
+        let next = self.next_item(self.channel_row(channel));
+        let Some(next) = next.filter(|next| !self.item_row(*next).is_oversized) else { return false };
+        let is_set_aside = self.set_aside_if_oversized(next, limiter, cx).is_some();
+        if is_set_aside {
+            self.cancel_waiting_claim(channel);
+            self.update_channel(channel, limiter, cx);
+            self.unblock_channel(channel, limiter);
+        }
+        is_set_aside
+    }
+
+    /// Restores the first oversized item of a channel, which is the lightest, if the limits allow its weight now. Returns whether it did.
+    pub(in crate::queue) fn restore_oversized_item(
+        &mut self,
+        channel: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> bool {
+        let row @ Channel { queue, state, .. } = self.channel_row(channel);
+        // An unfinished purge would miss an item that moves ahead.
+        if !self.queue_row(*queue).purges.is_empty() {
+            return false;
+        }
+        let is_next = state.pool_entry.is_some_and(|entry| entry.is_oversized);
+        let candidate = if is_next {
+            self.next_item(row)
+        } else {
+            let before_all = ItemEntry { inverse_priority: i32::MAX, position: OVERSIZED, item: Slot::MIN };
+            let has_some = state.waiting.last().is_some_and(|last| last > before_all);
+            has_some.then(|| state.waiting.after(Some(before_all)).next()).flatten().map(|entry| entry.item)
+        };
+        let Some(slot) = candidate.filter(|slot| self.exceeded_limit(*slot, limiter, cx).is_none()) else {
+            return false;
+        };
+        self.set_oversized(slot, false, cx);
+        self.update_channel(channel, limiter, cx);
+        true
+    }
+
+    fn exceeded_limit(&self, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<u64> {
+        let item = self.item_row(slot);
+        if item.options.weight == 1 || !cx.has(Feature::HeavyItems) {
+            return None;
+        }
+        limiter.exceeded_limit(&self.counter_of(item.channel), item.options.weight.into(), cx)
+    }
+
+    fn set_oversized(&mut self, slot: Slot<Item>, is_oversized: bool, cx: &mut Context) {
+        cx.work.spend(ROW_CHANGED);
+        self.unlink_item(slot, cx);
+        self.item_mut(slot).is_oversized = is_oversized;
+        self.link_item(slot, cx);
+    }
+}

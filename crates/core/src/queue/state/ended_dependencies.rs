@@ -1,0 +1,131 @@
+//! Checks the dependencies that an item cannot wait for, because they have ended. They must be known to have succeeded.
+//!
+//! ```text
+//!              a dead letter │ in the history              │ no trace
+//!  an item     refused       │ refused, unless it was done │ refused
+//!  a channel   refused       │ the same for its last item  │ nothing to wait for
+//! ```
+//! A channel has no trace before its first item, so it must be possible to name one that has none.
+
+use willow_model::{Id, KeyValues, Kind};
+use willow_query::Index;
+
+use super::rows::{Channel, DeadLetter, QueueRow};
+use crate::{
+    Context, Feature, limits,
+    queue::{DependencyProblem, Error, Queues, WorkResult},
+    table::Slot,
+    types::item::Other,
+};
+
+/// Channels or dead letters that are tested to find out whether key values are a part of theirs.
+const TESTED: usize = 128;
+
+impl Queues {
+    /// Refuses a dependency of a new item that has failed, or that may be other work than its producer thinks.
+    pub(in crate::queue) fn check_ended_dependency(
+        &self,
+        queue: Slot<QueueRow>,
+        other: &Other,
+        ignores_failures: bool,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        cx.work.spend(1);
+        let problem = match other {
+            Other::Item(id) => self.problem_of_item(queue, *id),
+            Other::Channel(key_values) => self.problem_of_channel(queue, key_values, ignores_failures, cx),
+        };
+        match problem {
+            None => Ok(()),
+            Some(DependencyProblem::DeadLetter | DependencyProblem::Unsuccessful) if ignores_failures => Ok(()),
+            Some(problem) => Err(unmet(other, problem)),
+        }
+    }
+
+    /// Refuses to redrive a dead letter that would start although one of its dependencies has not succeeded.
+    pub(in crate::queue) fn check_dependencies_of_dead_letter(
+        &self,
+        slot: Slot<DeadLetter>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        let DeadLetter { queue, item, .. } = self.dead_letter(slot);
+        if item.ignores_failures() || !cx.has(Feature::VerifiedDependencies) {
+            return Ok(());
+        }
+        cx.work.spend(item.dependencies().len());
+        item.dependencies().iter().try_for_each(|id| match self.problem_of_item(*queue, *id) {
+            None => Ok(()),
+            // A dead letter is told of each success.
+            Some(DependencyProblem::Unknown) => Err(unmet(&Other::Item(*id), DependencyProblem::Unsuccessful)),
+            Some(problem) => Err(unmet(&Other::Item(*id), problem)),
+        })
+    }
+
+    fn problem_of_item(&self, queue: Slot<QueueRow>, id: Id) -> Option<DependencyProblem> {
+        if self.item_slot(queue, id).is_some() {
+            return None;
+        }
+        if self.dead_letters.by_key(&id).is_some_and(|letter| letter.queue == queue) {
+            return Some(DependencyProblem::DeadLetter);
+        }
+        match self.histories.last_of_item(queue, id) {
+            Some(last) => (last.result != WorkResult::Done).then_some(DependencyProblem::Unsuccessful),
+            None => Some(DependencyProblem::Unknown),
+        }
+    }
+
+    fn problem_of_channel(
+        &self,
+        queue: Slot<QueueRow>,
+        key_values: &KeyValues,
+        ignores_failures: bool,
+        cx: &mut Context,
+    ) -> Option<DependencyProblem> {
+        let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
+        let (channel, last) = (self.channels.by_key(&id), self.histories.last_of_channel(queue, key_values));
+        let state = self.state(queue);
+        if let Some(letter) = state.dead_letters_by_channel.decisive(id) {
+            let item = &self.dead_letter(letter).item;
+            let done = last.filter(|last| last.result == WorkResult::Done).map(|last| last.revision);
+            let is_replaced = channel.and_then(Channel::newest).max(done) > Some(item.revision);
+            if !(item.options.updatable && is_replaced) {
+                return Some(DependencyProblem::DeadLetter);
+            }
+        }
+        if channel.is_some_and(|channel| channel.items() > 0) {
+            return None;
+        }
+        if let Some(last) = last {
+            return (last.result != WorkResult::Done).then_some(DependencyProblem::Unsuccessful);
+        }
+        let has_items = |doc| self.channel_row(Slot::of_doc(doc)).items() > 0;
+        let is_partial = channel.is_none()
+            && (is_part_of(&state.index, key_values, has_items, cx)
+                || (!ignores_failures && is_part_of(&state.dead_letter_index, key_values, |_| true, cx)));
+        is_partial.then_some(DependencyProblem::Partial)
+    }
+}
+
+/// Whether a document that counts has all these pairs. If each of several pairs is too common to test, the answer is no.
+fn is_part_of(index: &Index, key_values: &KeyValues, counts: impl Fn(u32) -> bool, cx: &mut Context) -> bool {
+    cx.work.spend(index.rows_to_match(key_values).min(TESTED));
+    match index.matched_by(key_values, TESTED) {
+        Some(docs) => docs.into_iter().any(counts),
+        None => key_values.byte_pairs().count() == 1,
+    }
+}
+
+fn unmet(other: &Other, problem: DependencyProblem) -> Error {
+    let name = match other {
+        Other::Item(id) => format!("item {id}"),
+        Other::Channel(key_values) => {
+            let mut name = key_values.to_string();
+            if name.len() > limits::LABEL_BYTES {
+                name.truncate(name.floor_char_boundary(limits::LABEL_BYTES));
+                name.push('…');
+            }
+            name
+        }
+    };
+    Error::UnmetDependency { name: name.into(), problem }
+}

@@ -1,0 +1,126 @@
+//! The queues of a space. It knows only the names and labels of those that are isolated, so these are read where they are.
+//!
+//! ```text
+//!  a query by labels ──► one page of the space ─────────────► read the isolated ones
+//!  a query by fields ──► all queues with suitable labels ──► read the isolated ones ──► index their fields, and run the query
+//! ```
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use willow_api::{
+    Consistency, ErrorCode,
+    queue::{Queue, QueueState},
+};
+use willow_core::{
+    Listing, Refusal, SpaceNumber,
+    all_spaces::GetPageTokenKey,
+    limiter::Selector,
+    queue::{GetQueue, QueryQueues, QueueView},
+};
+use willow_model::{Key, KeyValues, ValueRef, fields, limits::PAGE_LIMIT, reserved};
+use willow_query::{Filter, Index, Op, Options, Query, Run};
+
+use crate::{
+    app::App,
+    convert::{queue as to, refusal},
+    reply::Failure,
+    space::InSpace,
+};
+
+/// Isolated queues that are read at once. One that is unreachable takes seconds.
+const MAX_CONCURRENT: usize = 64;
+
+pub(crate) async fn query(app: &InSpace, query: Query, consistency: Consistency) -> Result<Listing<Queue>, Failure> {
+    if query.fields().next().is_some() && !app.isolated_queues(consistency).await?.is_empty() {
+        return query_by_fields(app, query, consistency).await;
+    }
+    let mut page = app.read(QueryQueues { query }, consistency).await?;
+    let items = with_isolated(app, std::mem::take(&mut page.items), consistency).await?;
+    Ok(Listing { items, ..page.map(to::queue) })
+}
+
+async fn query_by_fields(app: &InSpace, query: Query, consistency: Consistency) -> Result<Listing<Queue>, Failure> {
+    let Query { filter, key_count, matching, ids, .. } = query.divide().keys;
+    let mut labels = Query { filter, key_count, matching, ids, limit: PAGE_LIMIT, ..Query::default() };
+    let mut views = Vec::new();
+    let unknown_keys = loop {
+        let page = app.read(QueryQueues { query: labels.clone() }, consistency).await?;
+        views.extend(page.items);
+        labels.page_token = page.next_page_token;
+        if labels.page_token.is_none() {
+            break page.unknown_keys;
+        }
+    };
+    let queues = with_isolated(app, views, consistency).await?;
+    let state = Key::new(fields::key_of("state")).expect("the name of a field is a key");
+    let is_unreachable = Filter::term(state, Op::Eq(name_of(QueueState::Unreachable).into()));
+    let query = Query { filter: Filter::or([query.filter, is_unreachable]), ..query };
+    let secret = App::read(app, SpaceNumber::DEFAULT, GetPageTokenKey, consistency).await?.0;
+    let scope = format!("queues of {}", app.space_name());
+    let run = Run { seed: rand::random(), ..Run::new(&secret, scope.as_bytes()) };
+    let page = index(&queues).run(&query, &run).map_err(|error| refusal::problem(Refusal::PageToken(error)))?;
+    let items = page.docs.into_iter().map(|doc| queues[doc as usize].clone()).collect();
+    Ok(Listing {
+        items,
+        next_page_token: page.next_page_token,
+        count: page.count,
+        plan: page.plan,
+        unknown_keys,
+        bytes: 0,
+    })
+}
+
+/// An index whose documents are the positions of these queues.
+fn index(queues: &[Queue]) -> Index {
+    let mut index = Index::new(Options::default());
+    for (doc, queue) in (0..).zip(queues) {
+        let labels = queue.key_values.clone().unwrap_or_else(KeyValues::none);
+        index.insert(doc, queue.id, &labels, &[(reserved::QUEUE_NAME, ValueRef::String(&queue.name))]);
+        index.set_extra(doc, &fields::key_of("state"), Some(ValueRef::String(name_of(queue.state))));
+        let numbers = [
+            ("waiting", queue.counts.waiting),
+            ("delayed", queue.counts.delayed),
+            ("in_flight", queue.counts.in_flight),
+            ("channels", queue.channels),
+            ("dead_letters", queue.dead_letters),
+            ("consumers_waiting", queue.consumers_waiting),
+            ("revision", queue.revision.0),
+        ];
+        for (field, number) in numbers {
+            index.set_extra(doc, &fields::key_of(field), Some(ValueRef::U64(number)));
+        }
+    }
+    index
+}
+
+const fn name_of(state: QueueState) -> &'static str {
+    match state {
+        QueueState::Active => "active",
+        QueueState::Paused => "paused",
+        QueueState::Draining => "draining",
+        QueueState::Deleting => "deleting",
+        QueueState::Unreachable => "unreachable",
+    }
+}
+
+async fn with_isolated(app: &InSpace, views: Vec<QueueView>, consistency: Consistency) -> Result<Vec<Queue>, Failure> {
+    if views.iter().all(|view| view.moved_to.is_none()) {
+        return Ok(views.into_iter().map(to::queue).collect());
+    }
+    let spaces = &app.isolated_queues(consistency).await?;
+    let read = |view: QueueView| async move {
+        let Some(moved_to) = view.moved_to else { return Ok(Some(to::queue(view))) };
+        let space =
+            spaces.iter().find(|(_, space)| space.number() == moved_to).map(|(_, space)| space.space_name().to_owned());
+        match App::read(app, moved_to, GetQueue { queue: Selector::Id(view.id) }, consistency).await {
+            Ok(view) => Ok(Some(Queue { space, ..to::queue(view) })),
+            // It was deleted there.
+            Err(failure) if matches!(failure.0.code, ErrorCode::QueueNotFound | ErrorCode::SpaceNotFound) => Ok(None),
+            Err(failure) if failure.0.retryable => {
+                Ok(Some(Queue { space, state: QueueState::Unreachable, ..to::queue(view) }))
+            }
+            Err(failure) => Err(failure),
+        }
+    };
+    let queues: Vec<Option<Queue>> = stream::iter(views).map(read).buffered(MAX_CONCURRENT).try_collect().await?;
+    Ok(queues.into_iter().flatten().collect())
+}
