@@ -250,7 +250,9 @@ def typescript(parts: dict[str, list[Call]], header: str) -> str:
         own += " ifRevision?: number;" if call.has_revision else ""
         arguments.append(f"options: CallOptions{own and f' & {{{own} }}'} = {{}}")
         result = f"t.{call.reply}" if call.reply else "void"
-        sent = f'this.core.{call.kind}("{call.operation}", [{given}], {"request" if call.request else "undefined"}, options)'
+        named = ", ".join(f"{option.name}: options.{camel(option.name)}" for option in call.parameters)
+        options = f"options, {{ {named} }}" if named and call.kind == "repeatable" else "options"
+        sent = f'this.core.{call.kind}("{call.operation}", [{given}], {"request" if call.request else "undefined"}, {options})'
         return f"{about}  {camel(call.name)}({', '.join(arguments)}): Promise<{result}> {{\n    return {sent};\n  }}\n"
 
     text = f'// The calls of the API.\n// {header}\n\nimport {{ Events, Part, Results }} from "./calls.js";\nimport type {{ CallOptions }} from "./core.js";\nimport type * as t from "./types.js";\n'

@@ -39,6 +39,12 @@ func (s Spaces) List(ctx context.Context) (*SpaceList, error) {
 	return sendIdempotent[SpaceList](ctx, s.client, newCall("GET /v1/spaces"))
 }
 
+// Page returns up to limit spaces by name. pageToken is the NextPageToken of the previous page, or empty for the first.
+func (s Spaces) Page(ctx context.Context, limit int, pageToken string) (*SpaceList, error) {
+	call := newCall("GET /v1/spaces").parameter("limit", strconv.Itoa(limit)).parameter("page_token", pageToken)
+	return sendIdempotent[SpaceList](ctx, s.client, call)
+}
+
 // Create creates a space.
 func (s Spaces) Create(ctx context.Context, request CreateSpaceRequest) (*Space, error) {
 	return change[Space](ctx, s.client, newCall("POST /v1/spaces").json(request), request.RequestID)

@@ -25,7 +25,7 @@ type Search struct {
 	Not *Filter `json:"not,omitzero"`
 	// Only resources with these ids. At most 1000.
 	IDs []ID `json:"ids,omitzero"`
-	// How many pairs the key values may have. Pairs that Willow has set are not counted.
+	// How many pairs the key values may have. Reserved pairs, whose keys start with _, are not counted.
 	KeyCount *KeyCount `json:"key_count,omitzero"`
 	// Only rules and overrides that apply to these key values.
 	Matching KV `json:"matching,omitzero"`

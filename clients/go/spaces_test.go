@@ -38,6 +38,18 @@ func TestAClientOfASpaceSeesItAndTheCluster(t *testing.T) {
 	}
 }
 
+func TestSpacesHavePages(t *testing.T) {
+	spaces := connect(t).Spaces()
+	first, err := spaces.Page(t.Context(), 1, "")
+	if err != nil || len(first.Spaces) != 1 || first.NextPageToken == "" {
+		t.Fatal(first, err)
+	}
+	second, err := spaces.Page(t.Context(), 1, first.NextPageToken)
+	if err != nil || len(second.Spaces) != 1 || second.Spaces[0].Name <= first.Spaces[0].Name {
+		t.Fatal(second, err)
+	}
+}
+
 func TestFacetsHaveTypedValues(t *testing.T) {
 	queue := connect(t).Queue("builds")
 	if _, err := queue.Create(t.Context(), willow.CreateQueueRequest{}); err != nil {

@@ -437,6 +437,8 @@ type Changes struct {
 	Changes []Change `json:"changes"`
 	// If there are more, the value of before for the next page.
 	Next *uint64 `json:"next,omitzero"`
+	// Send this token with the same request to get the next page. It is absent only on the last page.
+	NextPageToken string `json:"next_page_token,omitzero"`
 }
 
 // Channel has all items of a queue with the same key values.
@@ -2258,6 +2260,8 @@ type QueryChangesRequest struct {
 	Before *uint64 `json:"before,omitzero"`
 	// At most this many. The default is 20.
 	Limit uint32 `json:"limit,omitzero"`
+	// The next_page_token of the previous page. Only limit may differ from the request for that page.
+	PageToken string `json:"page_token,omitzero"`
 }
 
 // QueryMistake is an error in the text of a query.
@@ -2478,7 +2482,8 @@ type ResolveSourcesRequest struct {
 
 // RoundRobin is a named cursor.
 type RoundRobin struct {
-	// Its name. Each queue has its own cursors. 1 to 128 bytes.
+	// Its name. Each queue has its own cursors, and queries with different conditions have their own positions. 1 to 128
+	// bytes.
 	Cursor string `json:"cursor"`
 }
 
@@ -2769,10 +2774,12 @@ type Space struct {
 	QueueFrom string `json:"queue_from,omitzero"`
 }
 
-// SpaceList has all spaces.
+// SpaceList has all spaces, or a page of them.
 type SpaceList struct {
 	// By name. default always exists.
 	Spaces []Space `json:"spaces"`
+	// Send this token to get the next page. It is absent if there are no more spaces.
+	NextPageToken string `json:"next_page_token,omitzero"`
 }
 
 // SpaceState is the state of a space.

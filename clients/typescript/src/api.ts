@@ -977,10 +977,11 @@ export class Spaces extends Part {
   }
 
   /**
-   * Lists all spaces by name. `default` always exists. Its paths start with `/v1`.
+   * Lists the spaces by name: all of them, or with `limit` one page. `default` always exists. Its paths start with
+   * `/v1`.
    */
-  list(options: CallOptions = {}): Promise<t.SpaceList> {
-    return this.core.repeatable("GET /v1/spaces", [], undefined, options);
+  list(options: CallOptions & { limit?: number; pageToken?: string; } = {}): Promise<t.SpaceList> {
+    return this.core.repeatable("GET /v1/spaces", [], undefined, options, { limit: options.limit, page_token: options.pageToken });
   }
 
   /**

@@ -263,8 +263,14 @@ export class Core {
   }
 
   /** Sends a call that is safe to retry, so it needs no request id. */
-  repeatable(operation: string, path: string[], body: unknown, { signal }: CallOptions): Promise<any> {
-    return this.call({ operation, path, body, signal });
+  repeatable(
+    operation: string,
+    path: string[],
+    body: unknown,
+    { signal }: CallOptions,
+    parameters: Record<string, unknown> = {},
+  ): Promise<any> {
+    return this.call({ operation, path, body, parameters, signal });
   }
 
   /** Makes a change. The server recognizes a retry by its request id, and gives the recorded response. */

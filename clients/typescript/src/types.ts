@@ -406,6 +406,8 @@ export interface Changes {
   changes: Change[];
   /** If there are more, the value of `before` for the next page. */
   next?: number;
+  /** Send this token with the same request to get the next page. It is absent only on the last page. */
+  next_page_token?: string;
 }
 
 /** A channel. */
@@ -2607,7 +2609,7 @@ export interface Query {
   explain?: boolean;
   /** Only resources with these ids. At most 1000. */
   ids?: Id[];
-  /** How many pairs the key values may have. Pairs that Willow has set are not counted. */
+  /** How many pairs the key values may have. Reserved pairs, whose keys start with `_`, are not counted. */
   key_count?: KeyCount;
   /**
    * The maximum number of results on a page. The default is 100, and the maximum is 1000. A larger number counts as
@@ -2626,7 +2628,8 @@ export interface Query {
   page_token?: string;
   /**
    * Picks some of the matches, instead of `order_by` and `page_token`. `"random"` picks up to `limit` of them, all
-   * with the same chance. `{"round_robin": {"cursor": …}}` picks the next one.
+   * with the same chance. `{"round_robin": {"cursor": …}}` picks the next one, or the next `limit` if the query has a
+   * limit.
    */
   pick?: Pick;
   /**
@@ -2649,6 +2652,8 @@ export interface QueryChangesRequest {
   limit?: Integer;
   /** Only changes of this kind of resource. */
   of?: Changed;
+  /** The `next_page_token` of the previous page. Only `limit` may differ from the request for that page. */
+  page_token?: string;
   /** Only changes in the queue with this id or name. If it is isolated, only this finds its changes since then. */
   queue?: string;
 }
@@ -2944,7 +2949,10 @@ export type NodeRole = "leader" | "follower" | "candidate" | "learner";
 
 /** A named cursor. */
 export interface RoundRobin {
-  /** Its name. Each queue has its own cursors. 1 to 128 bytes. */
+  /**
+   * Its name. Each queue has its own cursors, and queries with different conditions have their own positions. 1 to
+   * 128 bytes.
+   */
   cursor: string;
 }
 
@@ -3239,8 +3247,10 @@ export interface Space {
 /** The state of a space. */
 export type SpaceState = "creating" | "active" | "deleting";
 
-/** All spaces. */
+/** All spaces, or a page of them. */
 export interface SpaceList {
+  /** Send this token to get the next page. It is absent if there are no more spaces. */
+  next_page_token?: string;
   /** By name. `default` always exists. */
   spaces: Space[];
 }

@@ -8,7 +8,8 @@ use willow_model::words::{Direction, Missing};
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 pub struct RoundRobin {
-    /// Its name. Each queue has its own cursors. 1 to 128 bytes.
+    /// Its name. Each queue has its own cursors, and queries with different conditions have their own positions.
+    /// 1 to 128 bytes.
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub cursor: String,
 }

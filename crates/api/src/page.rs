@@ -215,7 +215,7 @@ pub struct QuerySchema {
     /// Only resources with these ids. At most 1000.
     #[cfg_attr(feature = "schema", schema(max_items = 1000))]
     ids: Option<Vec<IdSchema>>,
-    /// How many pairs the key values may have. Pairs that Willow has set are not counted.
+    /// How many pairs the key values may have. Reserved pairs, whose keys start with `_`, are not counted.
     key_count: Option<KeyCountSchema>,
     /// Only rules and overrides that apply to these key values.
     matching: Option<KeyValuesSchema>,
@@ -229,7 +229,8 @@ pub struct QuerySchema {
     /// The `next_page_token` of the previous page. The rest of the query must be the same.
     page_token: Option<String>,
     /// Picks some of the matches, instead of `order_by` and `page_token`. `"random"` picks up to `limit` of them, all
-    /// with the same chance. `{"round_robin": {"cursor": …}}` picks the next one.
+    /// with the same chance. `{"round_robin": {"cursor": …}}` picks the next one, or the next `limit` if the
+    /// query has a limit.
     pick: Option<PickSchema>,
     /// Whether to count all matches.
     count: Option<bool>,

@@ -8,6 +8,10 @@
 //! ```
 //! A search may have to read everything that is stored, so it does not go through the log. Only the move of the cursor
 //! is a command. The command contains several matches, so that many callers can use a cursor at the same time.
+//!
+//! A name has one cursor for each set of conditions, so that queries do not take each other's turns. It also has a shared
+//! cursor, which follows all of them. New conditions start there. Otherwise, a caller whose conditions change with every
+//! call would always get the first match.
 
 use std::cmp::Ordering;
 
@@ -34,6 +38,19 @@ pub struct AdvanceCursor {
     pub(crate) matches: Vec<Match>,
     /// Whether these are all matches. Then the first one follows the last one.
     pub(crate) is_all: bool,
+    /// The shared cursor of the name, which moves along.
+    #[serde(rename = "+10 shared")]
+    pub(crate) shared: Option<CursorName>,
+    /// How many matches to pick, if more than one.
+    #[serde(rename = "+10 page")]
+    pub(crate) page: Option<PageSize>,
+}
+
+/// A page is full when it has this many matches, or this many bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PageSize {
+    pub(crate) matches: u32,
+    pub(crate) bytes: u32,
 }
 
 /// A match that a round-robin lookup can pick.
@@ -42,18 +59,40 @@ pub(crate) struct Match {
     pub(crate) id: Id,
     /// The new position of the cursor, if this match is picked.
     pub(crate) stop: Stop,
+    /// Its size on a page. 0 if only one match is picked.
+    #[serde(rename = "+10 bytes")]
+    pub(crate) bytes: u32,
+}
+
+impl Match {
+    pub(crate) const fn new(id: Id, stop: Stop) -> Self {
+        Self { id, stop, bytes: 0 }
+    }
 }
 
 impl AdvanceCursor {
-    /// The first match after the current position of the cursor.
-    pub(crate) fn pick(&self, now: Option<Stop>) -> Option<Match> {
+    /// The matches after the current position of the cursor, and its new position. `None` if too few are left for the page.
+    fn pick(&self, now: Option<Stop>) -> Option<(Advanced, Stop)> {
         // Matches are in the order of the search: from its start to the end, then from the beginning to its start.
         let rank = |stop: Stop| (self.from.is_some_and(|from| stop <= from), stop);
-        let next = match now {
-            Some(now) if Some(now) != self.from => self.matches.iter().find(|next| rank(next.stop) > rank(now)),
-            _ => self.matches.first(),
+        let taken = match now {
+            Some(now) if Some(now) != self.from => {
+                self.matches.iter().take_while(|next| rank(next.stop) <= rank(now)).count()
+            }
+            _ => 0,
         };
-        next.or_else(|| self.matches.first().filter(|_| self.is_all)).copied()
+        let (before, after) = self.matches.split_at(taken);
+        let mut rest = after.iter().chain(if self.is_all { before } else { &[] });
+        let first = rest.next()?;
+        let (mut last, mut more, mut bytes) = (first, 0, first.bytes);
+        while self.page.is_some_and(|page| more + 1 < page.matches && bytes < page.bytes) {
+            match rest.next() {
+                Some(next) => (last, more, bytes) = (next, more + 1, bytes.saturating_add(next.bytes)),
+                None if self.is_all => break,
+                None => return None,
+            }
+        }
+        Some((Advanced { id: Some(first.id), more }, last.stop))
     }
 }
 
@@ -127,10 +166,28 @@ impl CursorName {
         Self { scope: scope.into(), cursor: cursor.into() }
     }
 
+    /// The cursor with this name for one set of conditions, given by their hash.
+    pub(crate) fn for_conditions(&self, hash: &[u8]) -> Self {
+        Self::new(&[&self.scope, &b" where "[..], hash].concat(), &self.cursor)
+    }
+
     /// The identity that it belongs to, if any.
     fn identity(&self) -> Option<IdentityNumber> {
         IdentityNumber::of_name(&self.cursor)
     }
+}
+
+impl Cursor {
+    /// Whether it goes through a collection that belongs to this parent.
+    pub(crate) fn is_within(&self, parent: Id) -> bool {
+        let of_parent = scope(b"", parent);
+        self.name.scope.windows(of_parent.len()).any(|part| part == of_parent)
+    }
+}
+
+/// The scope of page tokens and cursors for a collection that belongs to a parent.
+pub(crate) fn scope(collection: &[u8], parent: Id) -> Vec<u8> {
+    [collection, b" of ", parent.as_bytes()].concat()
 }
 
 impl Row for Cursor {
@@ -151,6 +208,19 @@ pub(crate) struct Cursors {
 impl Cursors {
     pub(crate) fn last(&self, name: &CursorName) -> Option<Stop> {
         self.rows.by_key(name).map(|cursor| cursor.last)
+    }
+
+    /// What the command would pick, without moving a cursor.
+    pub(crate) fn peek(&self, command: &AdvanceCursor) -> Advanced {
+        command.pick(self.last(&command.name)).map(|(picked, _)| picked).unwrap_or_default()
+    }
+
+    pub(crate) fn apply(&mut self, command: AdvanceCursor, cx: &mut Context) -> Advanced {
+        let Some((picked, last)) = command.pick(self.last(&command.name)) else { return Advanced::default() };
+        for name in [Some(command.name), command.shared].into_iter().flatten() {
+            self.advance(name, last, cx);
+        }
+        picked
     }
 
     pub(crate) fn advance(&mut self, name: CursorName, last: Stop, cx: &mut Context) {

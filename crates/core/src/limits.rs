@@ -55,7 +55,7 @@ pub const ONCE_PER_KEYS_OF_QUEUE: usize = in_tests(10, 100_000);
 pub const ONCE_PER_KEYS: usize = in_tests(15, 500_000);
 /// Named round-robin cursors of lookups, and as many of dequeues. Beyond that, the identity with the most loses the one that it
 /// has not used for the longest time. If it is used again, it starts again.
-/// A dequeue that is fair by a key has one for its query, and one that it shares with all others.
+/// A round robin, and a dequeue that is fair by a key, have one for their query, and one that they share with other queries.
 pub const CURSORS: usize = in_tests(64, 100_000);
 /// Default for the most bytes of a queue's history: enough for about a thousand entries.
 pub const HISTORY_BYTES_DEFAULT: u64 = 256 * 1024;

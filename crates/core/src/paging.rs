@@ -11,7 +11,7 @@ pub(crate) mod with_fields;
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, Key};
+use willow_model::Key;
 use willow_query::{Count, Pick, Plan, Query};
 
 use crate::{
@@ -20,6 +20,8 @@ use crate::{
     limits,
 };
 use round_robin::RoundRobin;
+
+pub(crate) use crate::cursor::scope;
 
 use std::any::Any;
 
@@ -56,11 +58,6 @@ impl<V> Listing<V> {
     }
 }
 
-/// The scope of page tokens and cursors for a collection that belongs to a parent.
-pub(crate) fn scope(collection: &[u8], parent: Id) -> Vec<u8> {
-    [collection, b" of ", parent.as_bytes()].concat()
-}
-
 /// A page that is being read: the results so far, and how to continue.
 #[derive(Debug)]
 pub struct PageRead<V> {
@@ -82,7 +79,7 @@ impl<V> PageRead<V> {
     /// Continues with the page.
     pub(crate) fn step(&mut self, query: &Query, source: &impl Source<V>, lookup: Lookup<'_>) -> Answered<Listing<V>> {
         let Some(Pick::RoundRobin { cursor }) = &query.pick else { return source.read(query, self, lookup) };
-        let begin = || Box::new(RoundRobin::new(CursorName::new(&source.scope(), cursor)));
+        let begin = || Box::new(RoundRobin::new(CursorName::new(&source.scope(), cursor), query, lookup.version));
         self.round_robin.get_or_insert_with(begin).step(query, source, lookup)
     }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use crate::{
-    Machine, Refusal, Space, SpaceNumber,
+    Feature, LogVersion, Machine, Refusal, Space, SpaceNumber,
     chain::{FindDeadlocks, GetItemChain, GetLockChain},
     changes::{FindChanges, Followed},
     ids::id_of,
@@ -22,7 +22,7 @@ use crate::{
     },
     limits,
     locker::{CheckSession, GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
-    paging::facets::FindFacets,
+    paging::facets::{FacetsOf, FindFacets},
     queue::{
         CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
         GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
@@ -227,6 +227,21 @@ reads! {
 }
 
 impl Read {
+    /// The version from which on every node understands the read. An older one would give a wrong answer.
+    #[must_use]
+    pub fn since(&self) -> LogVersion {
+        let has_rule_fields = match self {
+            Self::QueryRules(QueryRules { query }) | Self::QueryOverrides(QueryOverrides { query, .. }) => {
+                query.fields().next().is_some()
+            }
+            Self::FindFacets(read) if read.of == FacetsOf::Rules => {
+                read.query.fields().chain(read.field()).next().is_some()
+            }
+            _ => false,
+        };
+        if has_rule_fields { Feature::RuleFields.since() } else { LogVersion::FIRST }
+    }
+
     /// The id of the queue that the read is about, if it is about one.
     #[must_use]
     pub fn queue(&self) -> Option<Id> {
@@ -341,7 +356,7 @@ impl Space {
         loop {
             match read.answer_in(&mut progress, self, lookup)? {
                 Step::Continue => {}
-                Step::MoveCursor(command) => lookup.advanced = Some(self.next_of_cursor(&command)),
+                Step::MoveCursor(command) => lookup.advanced = Some(self.cursors.peek(&command)),
                 Step::Wait { .. } => lookup.waits_no_longer = true,
                 Step::Done(reply) => return Ok(reply),
             }
@@ -354,7 +369,7 @@ impl Space {
             seed,
             now_ms: self.cx.now_ms,
             revision: self.cx.revision(),
-            version: crate::LogVersion::FIRST,
+            version: LogVersion::FIRST,
             rows: limits::READ_ROWS_FIRST,
             cursors: &self.cursors,
             advanced: None,

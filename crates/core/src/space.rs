@@ -14,7 +14,7 @@ use crate::{
     catalogue::Catalogue,
     command::Initialize,
     context::{jobs::Job, timer::Timer},
-    cursor::{AdvanceCursor, Cursors, Match},
+    cursor::Cursors,
     dedup::{Dedup, RequestStatus},
     journal::Journal,
     limiter::{Limiter, state::rows::Rule},
@@ -23,7 +23,6 @@ use crate::{
     queue::Queues,
     space_list::SpaceList,
     table::{Row, Slot, Table},
-    types::outcome::Advanced,
 };
 
 pub use crate::ids::SpaceNumber;
@@ -274,7 +273,7 @@ impl Space {
                 reply
             }
             Command::Queue(command) => self.queues.apply(command, &mut self.limiter, &mut self.cx),
-            Command::AdvanceCursor(command) => Ok(Outcome::Cursor(self.advance_cursor(command))),
+            Command::AdvanceCursor(command) => Ok(Outcome::Cursor(self.cursors.apply(command, &mut self.cx))),
             Command::Catalogue(command) => Ok(Outcome::Catalogue(self.catalogue.apply(command)?)),
             Command::SpaceList(command) => self.change_spaces(command),
             Command::Group(command) => Ok(Outcome::Group(self.change_groups(command)?)),
@@ -307,21 +306,6 @@ impl Space {
         }
         self.cluster = Cluster { id: command.cluster, secret: command.secret };
         Ok(Outcome::Done)
-    }
-}
-
-impl Space {
-    /// The next position of a cursor, without moving it.
-    pub(crate) fn next_of_cursor(&self, command: &AdvanceCursor) -> Advanced {
-        Advanced { id: command.pick(self.cursors.last(&command.name)).map(|next| next.id) }
-    }
-
-    pub(crate) fn advance_cursor(&mut self, command: AdvanceCursor) -> Advanced {
-        let next = command.pick(self.cursors.last(&command.name));
-        if let Some(Match { stop, .. }) = next {
-            self.cursors.advance(command.name, stop, &mut self.cx);
-        }
-        Advanced { id: next.map(|next| next.id) }
     }
 }
 

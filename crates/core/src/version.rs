@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -151,6 +151,14 @@ features! {
     LongBucketValues = 9,
     /// A round robin over items leaves a channel when it has picked the items that were there on its arrival.
     FiniteRounds = 9,
+    /// A round robin can take several matches at once.
+    RoundRobinLimits = 10,
+    /// Queries and dequeues with different conditions have their own positions under one cursor name.
+    CursorsByQuery = 10,
+    /// The cursors of lookups in a queue move with it when it is isolated.
+    IsolatedCursors = 10,
+    /// Every node can query rules and overrides by their fields.
+    RuleFields = 10,
 }
 
 /// This build is too old for the log.

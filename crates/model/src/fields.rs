@@ -116,6 +116,28 @@ pub const QUEUES: Fields = Fields {
     ],
 };
 
+/// The fields of rules.
+pub const RULES: Fields = Fields {
+    of: "rules",
+    all: &[
+        ("limit", Takes::NumberOr("unlimited")),
+        ("per_ms", Takes::Number),
+        ("mode", Takes::OneOf(&["enforce", "shadow"])),
+        ("revision", Takes::Number),
+    ],
+};
+
+/// The fields of overrides.
+pub const OVERRIDES: Fields = Fields {
+    of: "overrides",
+    all: &[
+        ("limit", Takes::NumberOr("unlimited")),
+        ("per_ms", Takes::Number),
+        ("guarantee", Takes::Number),
+        ("revision", Takes::Number),
+    ],
+};
+
 /// The fields of counters.
 pub const COUNTERS: Fields =
     Fields { of: "counters", all: &[("amount", Takes::Number), ("held", Takes::Number), ("revision", Takes::Number)] };

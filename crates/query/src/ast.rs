@@ -25,6 +25,8 @@ pub struct Query {
     pub order_by: Vec<OrderBy>,
     /// Most results on a page. After the check, from 1 to [`limits::PAGE_LIMIT`].
     pub limit: u32,
+    /// Whether a round robin asks for exactly the default limit. False in all other queries. See [`Query::set_limit`].
+    pub asks_default_limit: bool,
     /// Where the previous page ended.
     pub page_token: Option<String>,
     /// Picks results instead of ordering them and returning pages.
@@ -113,8 +115,8 @@ pub struct OrderBy {
 pub enum Pick {
     /// At random. Every match has the same chance.
     Random,
-    /// The first match after a cursor. The cursor is in the replicated state. After the last match, the first one
-    /// follows.
+    /// The next match after a cursor, or the next ones if the query has a limit. The cursor is in the replicated state.
+    /// After the last match, the first one follows.
     RoundRobin {
         /// The cursor's name.
         cursor: Box<str>,
@@ -130,6 +132,7 @@ impl Default for Query {
             matching: None,
             order_by: Vec::new(),
             limit: limits::PAGE_LIMIT_DEFAULT,
+            asks_default_limit: false,
             page_token: None,
             pick: None,
             count: false,
@@ -156,6 +159,27 @@ impl Query {
     #[must_use]
     pub fn page_limit(&self) -> usize {
         self.limit.clamp(1, limits::PAGE_LIMIT) as usize
+    }
+
+    /// Sets the limit. Call it after setting `pick`. Without a limit, a round robin has one result, so only this can make it
+    /// ask for [`limits::PAGE_LIMIT_DEFAULT`].
+    pub fn set_limit(&mut self, limit: u32) {
+        self.limit = limit;
+        self.asks_default_limit =
+            limit == limits::PAGE_LIMIT_DEFAULT && matches!(self.pick, Some(Pick::RoundRobin { .. }));
+    }
+
+    /// The limit, unless the query leaves it out.
+    #[must_use]
+    pub fn explicit_limit(&self) -> Option<u32> {
+        (self.asks_default_limit || self.limit != limits::PAGE_LIMIT_DEFAULT).then_some(self.limit)
+    }
+
+    /// The query with only its conditions: it has the same matches, ordered by id.
+    #[must_use]
+    pub fn conditions(&self) -> Self {
+        let Self { filter, ids, key_count, matching, .. } = self.clone();
+        Self { filter, ids, key_count, matching, ..Self::default() }
     }
 }
 

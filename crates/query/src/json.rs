@@ -70,6 +70,8 @@ struct Binary {
     pick: Option<Pick>,
     count: bool,
     explain: bool,
+    #[serde(rename = "+10 asks_default_limit")]
+    asks_default_limit: bool,
 }
 
 /// As [`Binary`], with borrowed fields.
@@ -85,6 +87,8 @@ struct BinaryRef<'a> {
     pick: &'a Option<Pick>,
     count: bool,
     explain: bool,
+    #[serde(rename = "+10 asks_default_limit")]
+    asks_default_limit: bool,
 }
 
 impl Serialize for Query {
@@ -93,8 +97,20 @@ impl Serialize for Query {
             return write::QueryOut::from(self).serialize(serializer);
         }
         let Self { filter, ids, key_count, matching, order_by, page_token, pick, .. } = self;
-        let (limit, count, explain) = (self.limit, self.count, self.explain);
-        let binary = BinaryRef { filter, ids, key_count, matching, order_by, limit, page_token, pick, count, explain };
+        let Self { limit, count, explain, asks_default_limit, .. } = *self;
+        let binary = BinaryRef {
+            filter,
+            ids,
+            key_count,
+            matching,
+            order_by,
+            limit,
+            page_token,
+            pick,
+            count,
+            explain,
+            asks_default_limit,
+        };
         binary.serialize(serializer)
     }
 }
@@ -105,8 +121,31 @@ impl<'de> Deserialize<'de> for Query {
             let json = Json::deserialize(deserializer)?;
             return Self::from_json_tree(&json).map_err(D::Error::custom);
         }
-        let Binary { filter, ids, key_count, matching, order_by, limit, page_token, pick, count, explain } =
-            Binary::deserialize(deserializer)?;
-        Ok(Self { filter, ids, key_count, matching, order_by, limit, page_token, pick, count, explain })
+        let Binary {
+            filter,
+            ids,
+            key_count,
+            matching,
+            order_by,
+            limit,
+            page_token,
+            pick,
+            count,
+            explain,
+            asks_default_limit,
+        } = Binary::deserialize(deserializer)?;
+        Ok(Self {
+            filter,
+            ids,
+            key_count,
+            matching,
+            order_by,
+            limit,
+            asks_default_limit,
+            page_token,
+            pick,
+            count,
+            explain,
+        })
     }
 }

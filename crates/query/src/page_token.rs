@@ -123,6 +123,14 @@ impl<'a> PageTokens<'a> {
     }
 }
 
+impl Query {
+    /// Equal for queries that have the same conditions, in whatever order.
+    #[must_use]
+    pub fn hash_of_conditions(&self) -> [u8; HASH_BYTES] {
+        query_hash(b"", &self.conditions())
+    }
+}
+
 /// The hash uses the JSON form, which omits fields that are not set. So when a later version adds a field, page tokens
 /// remain valid during the upgrade. The filter is hashed separately, because its order has no meaning, and some clients
 /// write fields in random order.

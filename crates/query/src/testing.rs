@@ -80,7 +80,13 @@ pub fn query() -> impl Strategy<Value = Query> {
     ];
     (list_query(), option::weighted(0.2, pick), option::weighted(0.2, text())).prop_map(|(query, pick, page_token)| {
         match pick {
-            Some(pick) => Query { pick: Some(pick), order_by: Vec::new(), ..query },
+            Some(pick) => {
+                let mut query = Query { pick: Some(pick), order_by: Vec::new(), ..query };
+                if query.count {
+                    query.set_limit(limits::PAGE_LIMIT_DEFAULT);
+                }
+                query
+            }
             None => Query { page_token, ..query },
         }
     })

@@ -1142,6 +1142,7 @@ class Overview(Part[R]):
             id (str): Only changes of the resource with this id or name, and of what belongs to it.
             limit (int): At most this many.
             of (Changed): Only changes of this kind of resource.
+            page_token (str): The `next_page_token` of the previous page.
             queue (str): Only changes in the queue with this id or name.
         """
         return await self._core.read("POST /v1/changes/query", body=request)
@@ -1343,9 +1344,11 @@ class Spaces(Part[R]):
         return await self._core.repeatable("GET /v1/spaces/{space}", space)
 
     @both
-    async def list(self) -> t.SpaceList:
-        """Lists all spaces by name. `default` always exists. Its paths start with `/v1`."""
-        return await self._core.repeatable("GET /v1/spaces")
+    async def list(self, *, limit: int | None = None, page_token: str | None = None) -> t.SpaceList:
+        """Lists the spaces by name: all of them, or with `limit` one page. `default` always exists. Its paths start with
+        `/v1`.
+        """
+        return await self._core.repeatable("GET /v1/spaces", limit=limit, page_token=page_token)
 
     @both
     async def isolate(self, space: str, /, **request: Unpack[t.IsolateSpaceRequest]) -> t.Space:

@@ -230,9 +230,12 @@ class Core:
         parameters["consistency"] = "stale" if self.is_stale else None
         return await self.call(Call(operation, arguments, body, parameters))
 
-    async def repeatable(self, operation: str, *arguments: object, body: Any = None) -> Any:
+    async def repeatable(
+        self, operation: str, *arguments: object, body: Any = None, **parameters: str | int | None
+    ) -> Any:
         """Sends a call that is safe to retry, so it needs no request id."""
-        return await self.call(Call(operation, arguments, body))
+        texts = {name: None if value is None else str(value) for name, value in parameters.items()}
+        return await self.call(Call(operation, arguments, body, texts))
 
     async def change(
         self,

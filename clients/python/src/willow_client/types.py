@@ -519,6 +519,9 @@ class Changes(TypedDict):
     next: NotRequired[int]
     """If there are more, the value of `before` for the next page."""
 
+    next_page_token: NotRequired[str]
+    """Send this token with the same request to get the next page. It is absent only on the last page."""
+
 
 class Channel(TypedDict):
     """A channel."""
@@ -3198,7 +3201,7 @@ Query = TypedDict(
         "explain": "NotRequired[bool]",
         # Only resources with these ids. At most 1000.
         "ids": "NotRequired[list[Id]]",
-        # How many pairs the key values may have. Pairs that Willow has set are not counted.
+        # How many pairs the key values may have. Reserved pairs, whose keys start with `_`, are not counted.
         "key_count": "NotRequired[KeyCount]",
         # The maximum number of results on a page. The default is 100, and the maximum is 1000. A larger number counts
         # as 1000.
@@ -3214,7 +3217,8 @@ Query = TypedDict(
         # The `next_page_token` of the previous page. The rest of the query must be the same.
         "page_token": "NotRequired[str]",
         # Picks some of the matches, instead of `order_by` and `page_token`. `"random"` picks up to `limit` of them,
-        # all with the same chance. `{"round_robin": {"cursor": …}}` picks the next one.
+        # all with the same chance. `{"round_robin": {"cursor": …}}` picks the next one, or the next `limit` if the
+        # query has a limit.
         "pick": "NotRequired[Pick]",
         # Tests for the values of keys. All of them must be true. `_willow_<field>` stands for a field of the
         # response, such as `_willow_state` for the state of an item.
@@ -3242,6 +3246,9 @@ class QueryChangesRequest(TypedDict):
 
     of: NotRequired[Changed]
     """Only changes of this kind of resource."""
+
+    page_token: NotRequired[str]
+    """The `next_page_token` of the previous page. Only `limit` may differ from the request for that page."""
 
     queue: NotRequired[str]
     """Only changes in the queue with this id or name. If it is isolated, only this finds its changes since then."""
@@ -3595,7 +3602,9 @@ class RoundRobin(TypedDict):
     """A named cursor."""
 
     cursor: str
-    """Its name. Each queue has its own cursors. 1 to 128 bytes."""
+    """Its name. Each queue has its own cursors, and queries with different conditions have their own positions. 1 to 128
+    bytes.
+    """
 
 
 class Rule(TypedDict):
@@ -3971,7 +3980,10 @@ SpaceState: TypeAlias = Literal["creating", "active", "deleting"]
 
 
 class SpaceList(TypedDict):
-    """All spaces."""
+    """All spaces, or a page of them."""
+
+    next_page_token: NotRequired[str]
+    """Send this token to get the next page. It is absent if there are no more spaces."""
 
     spaces: list[Space]
     """By name. `default` always exists."""

@@ -50,6 +50,9 @@ pub struct QueryChangesRequest {
     /// Only changes with smaller numbers. For the next page, this is the `next` of the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<u64>,
+    /// The `next_page_token` of the previous page. Only `limit` may differ from the request for that page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page_token: Option<String>,
 }
 
 /// Changes, the newest first.
@@ -69,6 +72,10 @@ pub struct Changes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub next: Option<u64>,
+    /// Send this token with the same request to get the next page. It is absent only on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub next_page_token: Option<String>,
 }
 
 /// A change in the journal.

@@ -96,7 +96,7 @@ pub struct Space {
     pub queue_from: Option<String>,
 }
 
-/// All spaces.
+/// All spaces, or a page of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "schema", schema(example = json!({
@@ -105,4 +105,8 @@ pub struct Space {
 pub struct Spaces {
     /// By name. `default` always exists.
     pub spaces: Vec<Space>,
+    /// Send this token to get the next page. It is absent if there are no more spaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub next_page_token: Option<String>,
 }

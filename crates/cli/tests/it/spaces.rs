@@ -63,6 +63,12 @@ fn a_space_is_one_option_and_a_missing_one_says_what_to_do() {
     // Commands for the whole cluster work in every space.
     let spaces = run("team-a", &["space", "list"]);
     assert!(spaces.contains("default") && spaces.contains("team-a"), "{spaces}");
+    let first = willow(&server, "", &["space", "list", "--limit", "1"]);
+    assert!(!text(&first.stdout).contains("team-a"));
+    let note = text(&first.stderr);
+    let (_, token) = note.trim().split_once("--page-token ").expect("there are more");
+    let rest = run("", &["space", "list", "--page-token", token]);
+    assert!(rest.contains("team-a") && !rest.contains("default"), "{rest}");
     run("team-a", &["cluster", "status"]);
     run("", &["space", "delete", "team-a"]);
     assert!(!run("", &["space", "list"]).contains("team-a"));

@@ -26,6 +26,21 @@ impl Client {
         self.read(Call::new(Method::GET, "/v1/spaces".into())).await
     }
 
+    /// A page of the spaces by name. `page_token` is the `next_page_token` of the previous page. Without `limit`, the page has
+    /// all remaining spaces.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn page_of_spaces(&self, limit: Option<u32>, page_token: Option<&str>) -> Result<Spaces, Error> {
+        let limit = limit.map(|limit| format!("limit={limit}"));
+        let page_token = page_token.map(|token| format!("page_token={}", segment(token)));
+        let parameters: Vec<String> = limit.into_iter().chain(page_token).collect();
+        if parameters.is_empty() {
+            return self.spaces().await;
+        }
+        self.read(Call::new(Method::GET, format!("/v1/spaces?{}", parameters.join("&")))).await
+    }
+
     /// One space.
     ///
     /// # Errors

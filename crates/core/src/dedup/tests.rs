@@ -177,7 +177,7 @@ fn a_cancelled_request_is_refused_also_if_it_comes_only_then() {
 fn derived_data_can_be_rebuilt() {
     let mut dedup = Dedup::default();
     dedup.record(&first("a"), &Outcome::Waiting(WaiterId(7)), 0, NEWEST);
-    dedup.record(&first("b"), &Outcome::Cursor(Advanced { id: None }), 0, NEWEST);
+    dedup.record(&first("b"), &Outcome::Cursor(Advanced::default()), 0, NEWEST);
     dedup.cancel(first("c").id, 0, NEWEST);
     let mut restored = Dedup { records: std::mem::take(&mut dedup.records), ..Dedup::default() };
     restored.rebuild();

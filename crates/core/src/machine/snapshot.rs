@@ -40,6 +40,7 @@ const VERSION_GROWING: u8 = 8;
 /// The tags of tables that are also copied one by one: see [`crate::machine::detach::queue`].
 pub(crate) mod tables {
     pub(crate) const REQUESTS: u8 = 0;
+    pub(crate) const CURSORS: u8 = 1;
     pub(crate) const CALLERS_AWAY: u8 = 3;
     pub(crate) const JOURNAL: u8 = 8;
 }
@@ -314,7 +315,7 @@ impl Space {
     fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
         let mut tables: Vec<(u8, &mut dyn Snapshot)> = vec![
             (tables::REQUESTS, &mut self.dedup.records),
-            (1, &mut self.cursors.rows),
+            (tables::CURSORS, &mut self.cursors.rows),
             (2, &mut self.catalogue.nodes),
             (tables::CALLERS_AWAY, &mut self.cx.callers.away),
             (4, &mut self.space_list.spaces),

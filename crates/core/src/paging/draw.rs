@@ -19,6 +19,23 @@ impl Draw {
         let product = u128::from(mix(u128::from(self.seed), self.drawn)) * u128::from(bound);
         (product >> 64) as u64
     }
+
+    /// Adds the match with this number, which counts from 1, to a sample of `want` matches. Each has the same chance to be in
+    /// the final sample (reservoir sampling).
+    pub(crate) fn sample<T>(&mut self, sample: &mut Vec<T>, want: usize, number: u64, new: impl FnOnce() -> T) {
+        if sample.len() < want {
+            sample.push(new());
+        } else if let Some(old) = sample.get_mut(self.below(number) as usize) {
+            *old = new();
+        }
+    }
+
+    /// Puts a sample into a random order, so that each beginning of it is a random sample, too.
+    pub(crate) fn shuffle<T>(&mut self, sample: &mut [T]) {
+        for last in (1..sample.len()).rev() {
+            sample.swap(last, self.below(last as u64 + 1) as usize);
+        }
+    }
 }
 
 /// Scrambles randomness with a salt (the finalizer of `SplitMix64`, Steele, Lea and Flood 2014).

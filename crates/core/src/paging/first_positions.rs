@@ -35,6 +35,8 @@ pub(crate) struct Found<R = ()> {
     places: VecDeque<(Position, R)>,
     /// Whether there are matches after these positions.
     has_more: bool,
+    /// A random sample has no next page, even if it is too large for one.
+    is_sample: bool,
     /// The last position that was shown.
     last: Option<Position>,
 }
@@ -95,16 +97,11 @@ impl<R: Default> FirstPositions<R> {
         if self.want == 0 || self.is_behind_end(&value) {
             return;
         }
-        let place = position_of(&self.order_by, id(), value);
+        let place = || position_of(&self.order_by, id(), value);
         if let Some(draw) = &mut self.draw {
-            // Reservoir sampling.
-            if self.places.len() < self.want {
-                self.places.push((place, row));
-            } else if let Some(other) = self.places.get_mut(draw.below(self.count) as usize) {
-                *other = (place, row);
-            }
-            return;
+            return draw.sample(&mut self.places, self.want, self.count, || (place(), row));
         }
+        let place = place();
         let compare = |other: &Position| place.compare(other, &self.order_by);
         if self.after.as_ref().is_some_and(|after| compare(after).is_le())
             || self.end.as_ref().is_some_and(|end| compare(end).is_gt())
@@ -139,10 +136,13 @@ impl<R: Default> FirstPositions<R> {
         }
     }
 
-    /// The first positions in order.
+    /// The first positions in order, or the random ones in a random order.
     pub(crate) fn found(mut self) -> Found<R> {
         self.cut();
-        Found { has_more: self.end.is_some(), places: self.places.into(), last: None }
+        if let Some(draw) = &mut self.draw {
+            draw.shuffle(&mut self.places);
+        }
+        Found { has_more: self.end.is_some(), is_sample: self.draw.is_some(), places: self.places.into(), last: None }
     }
 }
 
@@ -175,6 +175,6 @@ impl<R> Found<R> {
 
     /// Where the next page starts. `None` if there is none.
     pub(crate) fn next(self) -> Option<Position> {
-        if self.has_more || !self.places.is_empty() { self.last } else { None }
+        self.last.filter(|_| !self.is_sample && (self.has_more || !self.places.is_empty()))
     }
 }

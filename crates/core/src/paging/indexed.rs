@@ -89,7 +89,7 @@ impl<V: Shown, F: Fn(u32) -> V> Source<V> for Indexed<'_, F> {
         let after = after.map(|after| Position { values: Vec::new(), id: after.id });
         let (found, next) = self.index.matches_after(query, after, self.within, rows);
         let found = found.into_iter().filter_map(|doc| self.index.id(doc));
-        let found = found.map(|id| Match { id, stop: Stop::at(id) }).collect();
+        let found = found.map(|id| Match::new(id, Stop::at(id))).collect();
         Matches { found, next: next.map(|next| Stop::at(next.id)) }
     }
 }

@@ -65,7 +65,7 @@ where
         if query.fields().next().is_none() {
             return self.rows.read(query, page, lookup);
         }
-        let Indexed { scope, index, view, .. } = &self.rows;
+        let Indexed { scope, index, within, view } = &self.rows;
         let (divided, tokens) = (query.divide(), PageTokens::new(lookup.secret, scope, query));
         let search = match page.take_search() {
             Some(search) => *search,
@@ -81,7 +81,11 @@ where
             None => index.value(doc, key),
         };
         let compiled = index.compile(&divided.keys);
-        let holds = |doc: u32| index.matches(doc, &compiled) && divided.rest.matches(&|key: &str| value(doc, key));
+        let holds = |doc: u32| {
+            within.is_none_or(|within| within.contains(doc))
+                && index.matches(doc, &compiled)
+                && divided.rest.matches(&|key: &str| value(doc, key))
+        };
         let (mut rows, rows_per_test) = (lookup.rows, rows_per_test(&query.order_by, &divided.rest));
         let mut found = match search {
             FieldSearch::Show(found) => found,
@@ -118,7 +122,7 @@ where
         }
         let mut listing = std::mem::take(&mut page.listing);
         listing.next_page_token = found.next().map(|place| tokens.seal_with(&place, &at_ms));
-        listing.unknown_keys = index.unknown_keys(query, None);
+        listing.unknown_keys = index.unknown_keys(query, *within);
         listing.plan = if query.explain { plan(index, &divided.keys) } else { None };
         Ok(Step::Done(listing))
     }

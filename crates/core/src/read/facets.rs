@@ -22,13 +22,15 @@ impl Answer for FindFacets {
 
     fn answer(&self, read: &mut FacetRead, space: &Space, lookup: Lookup<'_>) -> Answered<Facets> {
         let at_ms = *read.at_ms.get_or_insert(lookup.now_ms);
-        let no_fields = |_: u32, _: &str| None;
         let facets = match &self.of {
             FacetsOf::Locks => {
                 let field = |doc: u32, field: &str| space.locker.field_of_lock(doc, field, at_ms);
                 self.count(read, QueryLocks::of(space, at_ms).index, field, |_| 1, lookup)
             }
-            FacetsOf::Rules => self.count(read, QueryRules::of(space, at_ms).index, no_fields, |_| 0, lookup),
+            FacetsOf::Rules => {
+                let field = |doc: u32, field: &str| space.limiter.field_of_rule(doc, field);
+                self.count(read, QueryRules::of(space, at_ms).index, field, |_| 0, lookup)
+            }
             FacetsOf::Counters => {
                 let field = |doc: u32, field: &str| space.limiter.field_of_counter(doc, field);
                 self.count(read, QueryCounters::of(space, at_ms).index, field, |_| 0, lookup)

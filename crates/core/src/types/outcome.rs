@@ -139,10 +139,13 @@ impl Outcome {
 }
 
 /// The result of moving a cursor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advanced {
     /// The picked resource. `None` if others have taken all matches in the command. Then a new search is needed.
     pub id: Option<Id>,
+    /// How many of the following matches in the command were picked, too. The first match follows the last one.
+    #[serde(rename = "+10 more")]
+    pub more: u32,
 }
 
 impl From<lock::Outcome> for Outcome {

@@ -149,7 +149,7 @@ fn many_move_one_cursor_at_once() {
     assert!(picks[..found].iter().flatten().eq(&ids[..found]), "each in its turn");
     assert!(picks[found..].iter().all(Option::is_none), "taken by others");
     let (_, again) = &mut at_once[39];
-    again.cursor_moved(Advanced { id: None });
+    again.cursor_moved(Advanced::default());
     let command = search(&logged, again);
     assert_eq!(logged.call(command).id, Some(ids[found]));
     // If all matches are known, everybody gets one, in turn.

@@ -9,6 +9,7 @@ mod history;
 mod in_steps;
 mod invariants_model;
 mod lookups;
+mod picks;
 mod random_model;
 mod search;
 mod shares;

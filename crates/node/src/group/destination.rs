@@ -109,6 +109,9 @@ impl Destination {
             }
             Self::Elsewhere(group) => group,
         };
+        if let Err(refusal) = group.catalogue.check_others_can_read(&read) {
+            return Ok(Err(refusal));
+        }
         // The next answer may come from another member, and must not show an older state. So each is the newest one.
         let read = SpaceRead { is_stale: false, ..read };
         let Group { clock, peers, .. } = &*group.catalogue;

@@ -50,6 +50,12 @@ impl Group {
         !self.peers.is_single_node() && (self.log.is_stuck() || !own().is_fast || self.is_in_repair())
     }
 
+    /// Refuses to send a read to another node if, during an upgrade, that node might not understand it.
+    pub(crate) fn check_others_can_read(&self, read: &SpaceRead) -> Result<(), Refusal> {
+        let version = read.read.since();
+        if self.has_version(version) { Ok(()) } else { Err(Refusal::NodeTooOld { version }) }
+    }
+
     /// Reads a space. If this node cannot follow, the leader reads. But a stale read is answered here, because it must work
     /// without the others, even if they have answered reads of this node before.
     pub(crate) async fn read_here_or_at_leader(
@@ -65,6 +71,9 @@ impl Group {
             if answer.is_ok() || is_late || !(is_for_leader || self.lags()) {
                 return answer;
             }
+        }
+        if let Err(refusal) = self.check_others_can_read(&read) {
+            return Ok(Err(refusal));
         }
         let read = SpaceRead { is_stale: false, ..read };
         loop {

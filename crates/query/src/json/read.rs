@@ -32,6 +32,9 @@ pub(super) fn query(json: &Json) -> Result<Query> {
     for (name, json) in fields {
         field(&mut query, name, json).map_err(|error| error.within(name))?;
     }
+    if fields.iter().any(|(name, _)| *name == "limit") {
+        query.set_limit(query.limit);
+    }
     Ok(query)
 }
 

@@ -1,7 +1,7 @@
 //! Converts a query to JSON that reads back as an equal query.
 
 use serde::{Serialize, Serializer};
-use willow_model::{Id, Key, KeyValues, ValueType, limits};
+use willow_model::{Id, Key, KeyValues, ValueType};
 
 use crate::ast::{Direction, Filter, KeyCount, Missing, Op, OrderBy, Pick, Query};
 
@@ -83,7 +83,7 @@ impl<'a> From<&'a Query> for QueryOut<'a> {
             key_count: query.key_count.map(|KeyCount { min, max }| KeyCountOut { min, max }),
             matching: query.matching.as_ref(),
             order_by: query.order_by.iter().map(OrderByOut::from).collect(),
-            limit: (query.limit != limits::PAGE_LIMIT_DEFAULT).then_some(query.limit),
+            limit: query.explicit_limit(),
             page_token: query.page_token.as_deref(),
             pick: query.pick.as_ref().map(PickOut::from),
             count: query.count,

@@ -156,3 +156,13 @@ fn filters_keep_one_shape() {
     assert_eq!(Filter::or([Filter::or([one(), one()]), one()]), Filter::Or(vec![one(), one(), one()]));
     assert_eq!(Filter::and([Filter::all(), one()]), one());
 }
+
+#[test]
+fn a_round_robin_keeps_a_limit_that_equals_the_default() {
+    for (text, limit) in [("pick round robin \"c\"", None), ("limit 100 pick round robin \"c\"", Some(100))] {
+        let query: Query = text.parse().unwrap();
+        assert_eq!((query.explicit_limit(), query.to_string().as_str()), (limit, text));
+        assert_eq!(Query::from_json(&query.to_json()).unwrap(), query);
+    }
+    assert_eq!("limit 100".parse::<Query>().unwrap(), Query::default());
+}

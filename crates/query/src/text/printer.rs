@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use willow_model::fields;
 use willow_model::text::quote;
-use willow_model::{fields, limits};
 
 use super::WORDS;
 use super::lexer::is_word;
@@ -38,8 +38,8 @@ impl Display for Query {
         if !self.order_by.is_empty() {
             clauses.next(format_args!("order by {}", join(&self.order_by)))?;
         }
-        if self.limit != limits::PAGE_LIMIT_DEFAULT {
-            clauses.next(format_args!("limit {}", self.limit))?;
+        if let Some(limit) = self.explicit_limit() {
+            clauses.next(format_args!("limit {limit}"))?;
         }
         if let Some(token) = &self.page_token {
             clauses.next(format_args!("page_token {}", StringText(token)))?;

@@ -18,7 +18,7 @@ use crate::reply::Failure;
 const LIMIT_DEFAULT: u32 = 20;
 
 pub(crate) fn query(request: QueryChangesRequest) -> Result<QueryJournal, Failure> {
-    let QueryChangesRequest { of, id, queue, limit, before } = request;
+    let QueryChangesRequest { of, id, queue, limit, before, .. } = request;
     let limit = limit.unwrap_or(LIMIT_DEFAULT);
     if !(1..=PAGE_LIMIT).contains(&limit) {
         return Err(out_of_bounds("limit", &format!("1 to {PAGE_LIMIT}")));

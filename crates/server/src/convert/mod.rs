@@ -43,21 +43,22 @@ pub(crate) fn some_key_values(
     input.map(|input| key_values(input, origin, field)).transpose()
 }
 
-/// The same for a collection through which no round robin goes.
+/// Checks a query for records of how other resources are used, such as holds. They take no turns.
 pub(crate) fn query_without_cursor(input: &QueryInput, fields: &Fields) -> Result<Query, Failure> {
     let checked = query(input, fields)?;
     if !matches!(checked.pick, Some(Pick::RoundRobin { .. })) {
         return Ok(checked);
     }
-    let detail = format!("a round robin cannot go through {}; use `order_by`, or pick at random", fields.of);
+    let detail = format!(
+        "a round robin cannot go through {}, because they only record how other resources are used; use `order_by`, or \
+         pick at random",
+        fields.of
+    );
     Err(Problem::new(ErrorCode::InvalidQuery, detail).at("pick").into())
 }
 
 /// What can only look at keys, beside queries for resources without fields.
 pub(crate) const COMMANDS: Fields = Fields::none("dequeues and pauses");
-
-/// Rules have only keys.
-pub(crate) const RULES: Fields = Fields::none("queries for rules");
 
 /// Checks the query that is the body. It may look at these fields.
 pub(crate) fn query(input: &QueryInput, fields: &Fields) -> Result<Query, Failure> {
@@ -95,8 +96,7 @@ fn checked(input: &QueryInput, fields: &Fields, at: &str) -> Result<Query, Failu
 
 /// Whether the query has nothing that orders or limits what it selects.
 pub(crate) fn has_only_conditions(query: &Query) -> bool {
-    let Query { filter, ids, key_count, matching, .. } = query.clone();
-    *query == Query { filter, ids, key_count, matching, ..Query::default() }
+    *query == query.conditions()
 }
 
 /// Checks the query of a command that acts on everything that matches. A user who writes `limit 1` expects one.

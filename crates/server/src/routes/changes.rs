@@ -11,7 +11,7 @@ use willow_core::{
     limits::JOURNAL_ENTRIES,
 };
 
-use super::ReadParams;
+use super::{ReadParams, paging::ListTokens};
 use crate::{
     access::{Allowed, Nothing},
     app::App,
@@ -30,7 +30,11 @@ pub(crate) async fn query_changes(
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryChangesRequest>,
 ) -> HandlerResult {
+    let QueryChangesRequest { of, id, queue, before, page_token, .. } = &body.value;
+    let tokens = ListTokens::new(&("changes", app.number(), of, id, queue, before));
+    let last = tokens.open(page_token.as_deref())?;
     let mut query = to::query(body.value)?;
+    query.before = last.or(query.before);
     let limit = query.limit as usize;
     let sight = Sight::of(&app);
     // One more shows whether there is another page. If some are hidden, this reads the whole journal, which is short.
@@ -41,7 +45,7 @@ pub(crate) async fn query_changes(
     entries.truncate(limit);
     let next = entries.last().map(|last| last.number).filter(|_| has_more);
     let changes = entries.into_iter().map(|entry| to::change(entry, app.space_name())).collect();
-    Ok(reply::json(&Changes { changes, next }))
+    Ok(reply::json(&Changes { changes, next, next_page_token: next.map(|last| tokens.seal(&last)) }))
 }
 
 /// What a caller may see.

@@ -7,7 +7,7 @@ use willow_model::fields::{self, Fields};
 use super::ReadParams;
 use crate::{
     access::{Allowed, LimitsRead, LocksRead, QueuesRead},
-    convert::{self, facets as to},
+    convert::facets as to,
     extract::{Args, Body, Named, Parameters},
     reply::{self, HandlerResult},
     space::InSpace,
@@ -40,7 +40,7 @@ pub(crate) async fn find_rule_facets(
     Parameters(params): Parameters<ReadParams>,
     body: Body<FacetsRequest>,
 ) -> HandlerResult {
-    answer(&app, FacetsOf::Rules, body, &convert::RULES, params).await
+    answer(&app, FacetsOf::Rules, body, &fields::RULES, params).await
 }
 
 pub(crate) async fn find_counter_facets(

@@ -14,7 +14,7 @@ use willow_core::{
         QueryRules, RuleView, UpdateOverride, UpdateRule,
     },
 };
-use willow_model::{KeyValues, Origin, ValueRef, fields::Fields, reserved};
+use willow_model::{KeyValues, Origin, ValueRef, fields, reserved};
 
 use super::{ReadParams, paging};
 use crate::{
@@ -93,7 +93,7 @@ pub(crate) async fn query_rules(
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
 ) -> HandlerResult {
-    let rules = app.query::<QueryRules>(convert::query(&body.value, &convert::RULES)?, params.consistency).await?;
+    let rules = app.query::<QueryRules>(convert::query(&body.value, &fields::RULES)?, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), rules, |(space, view)| Rule { space, ..to::rule(view) }))
 }
 
@@ -157,7 +157,7 @@ pub(crate) async fn query_overrides(
     Parameters(params): Parameters<ReadParams>,
     body: Body<QueryInput>,
 ) -> HandlerResult {
-    let query = convert::query(&body.value, &Fields::none("queries for overrides"))?;
+    let query = convert::query(&body.value, &fields::OVERRIDES)?;
     let overrides = app.read(QueryOverrides { rule, query }, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), overrides, to::override_))
 }

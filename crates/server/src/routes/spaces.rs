@@ -7,12 +7,14 @@ use willow_api::{
     space::{CreateSpaceRequest, Spaces},
 };
 use willow_core::journal::AddEntry;
+use willow_model::limits::PAGE_LIMIT;
 
-use super::changes::add_entry;
+use super::{changes::add_entry, paging::ListTokens};
 use crate::{
     access::{Allowed, InCluster, SpaceList, SpacesManage, SpacesRead},
     caller::Caller,
     convert::{
+        out_of_bounds,
         refusal::{self, no_such_space},
         space as to,
     },
@@ -31,10 +33,37 @@ pub(crate) async fn create_space(
     Ok(reply::json_with(StatusCode::CREATED, &to::space(created, &[])))
 }
 
-pub(crate) async fn list_spaces(app: Allowed<SpacesRead, SpaceList>, _: Caller) -> HandlerResult {
-    let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
-    let shown = spaces.iter().filter(|space| app.shows(&space.name)).cloned();
-    Ok(reply::json(&Spaces { spaces: shown.map(|space| to::space(space, &spaces)).collect() }))
+/// Query parameters of the list of spaces.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[serde(default, deny_unknown_fields)]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+pub(crate) struct ListParams {
+    /// The maximum number of spaces on a page. Without it, the response has all of them.
+    #[cfg_attr(test, param(value_type = u32, required = false, minimum = 1, maximum = 1000))]
+    limit: Option<u32>,
+    /// The `next_page_token` of the previous page.
+    #[cfg_attr(test, param(value_type = String, required = false))]
+    page_token: Option<String>,
+}
+
+pub(crate) async fn list_spaces(
+    app: Allowed<SpacesRead, SpaceList>,
+    Parameters(ListParams { limit, page_token }): Parameters<ListParams>,
+    _: Caller,
+) -> HandlerResult {
+    if limit.is_some_and(|limit| !(1..=PAGE_LIMIT).contains(&limit)) {
+        return Err(out_of_bounds("limit", &format!("1 to {PAGE_LIMIT}")));
+    }
+    let tokens = ListTokens::new(&"spaces");
+    let after: Option<Box<str>> = tokens.open(page_token.as_deref())?;
+    let all = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
+    let mut shown =
+        all.iter().filter(|space| after.as_ref().is_none_or(|after| space.name > *after) && app.shows(&space.name));
+    let page = shown.by_ref().take(limit.map_or(usize::MAX, |limit| limit as usize));
+    let spaces: Vec<_> = page.map(|space| to::space(space.clone(), &all)).collect();
+    let next_page_token = shown.next().and(spaces.last()).map(|last| tokens.seal(&last.name));
+    Ok(reply::json(&Spaces { spaces, next_page_token }))
 }
 
 pub(crate) async fn get_space(

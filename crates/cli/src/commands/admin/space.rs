@@ -17,7 +17,14 @@ pub(crate) enum Verb {
         name: String,
     },
     /// List all spaces
-    List,
+    List {
+        /// Maximum number of spaces to show
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        limit: Option<u32>,
+        /// Continue after the page that printed this token
+        #[arg(long, value_name = "TOKEN")]
+        page_token: Option<String>,
+    },
     /// Show one space
     Get {
         /// Space name
@@ -62,7 +69,14 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Create { name } => {
             output.one(&client.create_space(&CreateSpaceRequest { name, request_id: None }).await?)
         }
-        Verb::List => output.list(&client.spaces().await?.spaces, SPACES),
+        Verb::List { limit, page_token } => {
+            let page = client.page_of_spaces(limit, page_token.as_deref()).await?;
+            output.list(&page.spaces, SPACES)?;
+            if let Some(token) = page.next_page_token {
+                eprintln!("note: there are more; add --page-token {token}");
+            }
+            Ok(())
+        }
         Verb::Get { name } => output.one(&client.space(&name).await?),
         Verb::Isolate { name, place } => {
             let space = client

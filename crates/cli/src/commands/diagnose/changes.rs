@@ -30,18 +30,24 @@ pub(crate) struct Arguments {
     /// Only changes before this change number
     #[arg(long, value_name = "NUMBER")]
     before: Option<u64>,
+    /// Continue after the page that had this `next_page_token`
+    #[arg(long, value_name = "TOKEN")]
+    page_token: Option<String>,
 }
 
 pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
-    let Arguments { rule, queue, lock, limit, before } = arguments;
+    let Arguments { rule, queue, lock, limit, before, page_token } = arguments;
     let lock = if lock.is_empty() { None } else { Some(lock_id(&lock)?) };
     let of = rule.as_ref().map(|_| Changed::Rule).or_else(|| lock.map(|_| Changed::Lock));
     let id = rule.or_else(|| lock.map(|lock| lock.to_string()));
-    let request = QueryChangesRequest { of, id, queue, limit: Some(limit), before };
+    let has_token = page_token.is_some();
+    let request = QueryChangesRequest { of, id, queue, limit: Some(limit), before, page_token };
     let changes = client.changes(&request).await?;
     let headings = ["when", "who", "what", "name", "details"].map(str::to_owned);
     output.table(&changes, &headings, changes.changes.iter().map(row).collect())?;
-    if let Some(next) = changes.next {
+    if let Some(token) = changes.next_page_token.filter(|_| has_token) {
+        eprintln!("note: there are more; continue with --page-token {token}");
+    } else if let Some(next) = changes.next {
         eprintln!("note: there are more; add --before {next}");
     }
     Ok(())

@@ -10,11 +10,11 @@ use willow_api::{
     },
 };
 use willow_client::{Client, Error, Pages};
-use willow_model::{Origin, reserved::QUEUE_WAITING};
+use willow_model::{Origin, fields, reserved::QUEUE_WAITING};
 use willow_query::Query;
 
 use crate::commands::{
-    NO_FIELDS, as_many_keys,
+    as_many_keys,
     diagnose::{explain, keys::KeysArguments, lookalikes},
     print_query,
 };
@@ -327,7 +327,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
         Verb::Query(query) => {
-            print_query(&query, |query| rules.query_all(query), output, ("rule", &NO_FIELDS), RULES).await
+            print_query(&query, |query| rules.query_all(query), output, ("rule", &fields::RULES), RULES).await
         }
     }
 }
@@ -357,7 +357,8 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
         }
         OverrideVerb::Query { rule, query } => {
             let overrides = client.overrides(&rule);
-            print_query(&query, |query| overrides.query_all(query), output, ("override", &NO_FIELDS), OVERRIDES).await
+            print_query(&query, |query| overrides.query_all(query), output, ("override", &fields::OVERRIDES), OVERRIDES)
+                .await
         }
     }
 }

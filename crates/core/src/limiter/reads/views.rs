@@ -14,7 +14,7 @@ use crate::{
     },
     paging::{Listing, PageRead, Shown, indexed::Indexed, scope, with_fields::WithFields},
     table::Slot,
-    types::limit::{CounterView, OverrideView, RuleView},
+    types::limit::{CounterView, Limit, OverrideView, RuleView},
 };
 
 /// Most overlapping overrides that are named.
@@ -54,6 +54,26 @@ impl Limiter {
         }
     }
 
+    /// One of [`willow_model::fields::RULES`].
+    pub(crate) fn field_of_rule(&self, doc: u32, field: &str) -> Option<ValueRef<'_>> {
+        let rule = self.rule_set.rule(Slot::of_doc(doc));
+        match field {
+            "mode" => Some(ValueRef::String(rule.mode.as_str())),
+            "revision" => Some(ValueRef::U64(rule.revision.0)),
+            _ => field_of_limit(rule.limit, field),
+        }
+    }
+
+    /// One of [`willow_model::fields::OVERRIDES`].
+    fn field_of_override(&self, doc: u32, field: &str) -> Option<ValueRef<'_>> {
+        let slot = Slot::of_doc(doc);
+        match field {
+            "guarantee" => self.rule_set.override_(slot).guarantee.map(ValueRef::U64),
+            "revision" => Some(ValueRef::U64(self.rule_set.override_(slot).revision.0)),
+            _ => field_of_limit(self.rule_set.terms(LimitRef::Override(slot)).limit, field),
+        }
+    }
+
     /// A field of a counter that queries can use.
     pub(crate) fn field_of_counter(&self, doc: u32, field: &str) -> Option<ValueRef<'_>> {
         let counter = self.counters.row(Slot::of_doc(doc));
@@ -78,6 +98,15 @@ impl Limiter {
         let others = others.filter(|other| other.guarantee.is_none());
         let overlap = others.filter(|other| may_meet(&other.key_values, &override_.key_values));
         overlap.take(OVERLAPS).map(|other| other.name.clone()).collect()
+    }
+}
+
+/// The fields that rules and overrides have in common. A calendar period has no `per_ms`, as in responses.
+fn field_of_limit(limit: Limit, field: &str) -> Option<ValueRef<'static>> {
+    match field {
+        "limit" => Some(limit.most().map_or(ValueRef::String("unlimited"), ValueRef::U64)),
+        "per_ms" => limit.per_ms().filter(|_| limit.calendar().is_none()).map(ValueRef::U64),
+        _ => None,
     }
 }
 
@@ -112,7 +141,8 @@ impl Answer for QueryRules {
     type Progress = PageRead<RuleView>;
 
     fn answer(&self, page: &mut PageRead<RuleView>, limiter: &Limiter, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        page.step(&self.query, &limiter.rule_collection(), lookup)
+        let field = |doc, field: &str, _| limiter.field_of_rule(doc, field);
+        page.step(&self.query, &WithFields::new(limiter.rule_collection(), field, |_| 0), lookup)
     }
 }
 
@@ -170,7 +200,8 @@ impl Answer for QueryOverrides {
                 OverrideView { used, ..limiter.override_view(Slot::of_doc(doc)) }
             },
         };
-        page.step(&self.query, &overrides, lookup)
+        let field = |doc, field: &str, _| limiter.field_of_override(doc, field);
+        page.step(&self.query, &WithFields::new(overrides, field, |_| 0), lookup)
     }
 }
 

@@ -17,7 +17,7 @@ use willow_model::{
 
 use super::{Detached, DetachedSpace};
 use crate::{
-    Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
+    Feature, Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
     journal::Entry,
     limiter::RuleCopy,
     machine::{
@@ -139,7 +139,7 @@ impl DetachedQueue {
     /// # Errors
     /// If a row is damaged.
     pub fn add(&mut self, SomeRows(layout, chunk): SomeRows) -> Result<(), Error> {
-        let Space { dedup, cx, journal, limiter, queues, .. } = &mut *self.space;
+        let Space { dedup, cursors, cx, journal, limiter, queues, .. } = &mut *self.space;
         match chunk {
             Chunk::Machine(..) => return Err(Error::Header),
             Chunk::Space(_, _, header) => {
@@ -154,6 +154,10 @@ impl DetachedQueue {
                         // It is not known which requests were about the queue.
                         tables::REQUESTS => dedup.records.add_copy(row, Some).map(drop),
                         tables::CALLERS_AWAY => cx.callers.away.add_copy(row, Some).map(drop),
+                        tables::CURSORS if self.machine.version().has(Feature::IsolatedCursors) => {
+                            let queue = self.queue.id();
+                            cursors.rows.add_copy(row, |cursor| cursor.is_within(queue).then_some(cursor)).map(drop)
+                        }
                         tables::JOURNAL => {
                             let is_of_queue = |entry: &Entry| entry.queue() == Some(self.queue.id());
                             journal.entries.add_copy(row, |entry| is_of_queue(&entry).then_some(entry)).map(drop)

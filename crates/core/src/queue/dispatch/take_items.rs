@@ -92,7 +92,7 @@ impl Queues {
         }
         let mut picker = Picker::new(queue, dequeue, self.state(queue), &mut cx.work);
         (picker.seed, picker.entropy) = (seed, mix(cx.entropy, seed));
-        let cursors = self.cursor_names(queue, dequeue);
+        let cursors = self.cursor_names(queue, dequeue, cx);
         picker.cursor = cursors.iter().find_map(|name| self.cursors.last(name));
         picker.offered = offered;
         picker.scan = scan.map(|scan| *scan);
@@ -197,10 +197,15 @@ impl Queues {
     }
 
     /// The cursors that the order moves. The first one that is known says where to start.
-    fn cursor_names(&self, queue: Slot<QueueRow>, dequeue: &Dequeue) -> Vec<CursorName> {
+    fn cursor_names(&self, queue: Slot<QueueRow>, dequeue: &Dequeue, cx: &Context) -> Vec<CursorName> {
         // A new queue with the same name has its own cursors.
         let queue = self.queue_row(queue).created.0.to_be_bytes();
         match &dequeue.order {
+            Order::RoundRobin { cursor } if cx.has(crate::Feature::CursorsByQuery) => {
+                let wanted = blake3::hash(&super::consumer_groups::key(dequeue));
+                let shared = CursorName::new(&queue, cursor);
+                vec![shared.for_conditions(&wanted.as_bytes()[..16]), shared]
+            }
             Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
             Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue).into(),
             Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],

@@ -27,7 +27,7 @@ use crate::{
     answer::{Answer, Answered, Lookup, Step},
     cursor::{self, Matches},
     limiter::Selector,
-    paging::{Listing, PageRead, Source, draw::Draw, first_positions::Found, indexed::plan, scope},
+    paging::{Listing, PageRead, Source, first_positions::Found, indexed::plan, scope},
     queue::{
         ItemState, ItemView, Queues,
         state::rows::{
@@ -175,10 +175,7 @@ impl Queues {
         lookup: Lookup<'_>,
     ) -> Result<Option<ItemSearch>, Refusal> {
         if selection.query.pick.is_some() {
-            return Ok(Some(match selection.is_by_channel() {
-                true => ItemSearch::Pick(ItemPick::new(lookup.seed)),
-                false => self.scan_to_draw(selection, Draw::new(lookup.seed)),
-            }));
+            return Ok(Some(self.begin_pick(selection, lookup.seed)));
         }
         let (after, places) = selection.open_token(lookup)?;
         if places == Places::OfItems {

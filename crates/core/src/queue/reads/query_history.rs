@@ -10,20 +10,22 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, Value, ValueRef, fields};
-use willow_query::{Count, Missing, PageTokens, Position, Query, eval::pattern_matches};
+use willow_query::{Count, Missing, PageTokens, Pick, Position, Query, eval::pattern_matches};
 
 use crate::{
     Refusal,
     answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
     limits,
-    paging::{Listing, Shown, first_positions::position_of, scope},
+    paging::{Listing, Shown, draw::Draw, first_positions::position_of, scope},
     queue::{Error, HistoryEntry, Queues, state::rows::QueueRow, validate},
     table::Slot,
 };
 
 /// The cost of reading an entry, in rows, besides the conditions of the query.
 const ENTRY_ROWS: usize = 3;
+const NO_ROUND_ROBIN: &str =
+    "the entries of a history record finished work, and take no turns; use pages, or pick at random";
 
 /// Reads a page of a queue's history. Without another order, the newest entries come first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +91,8 @@ pub struct HistorySearch {
     after: Option<Position>,
     found: Vec<(Position, HistoryEntry)>,
     count: u64,
+    /// Set if entries are picked at random.
+    draw: Option<Draw>,
     /// Keys of the query that no entry had so far. `None` before the first step.
     unknown_keys: Option<Vec<Key>>,
 }
@@ -118,17 +122,25 @@ impl Answer for QueryHistory {
         let queue = queues.queue_to_read(&self.queue)?;
         let tokens = || PageTokens::new(lookup.secret, &scope(b"history", queues.queue_row(queue).id), query);
         if search.unknown_keys.is_none() {
-            check(query)?;
+            search.draw = match query.pick {
+                None => None,
+                Some(Pick::Random) => Some(Draw::new(lookup.seed)),
+                Some(Pick::RoundRobin { .. }) => return Err(bad_query(NO_ROUND_ROBIN)),
+            };
             search.after = query.page_token.as_ref().map(|token| tokens().open(token)).transpose()?;
             let is_known = |key: &Key| fields::field(key).is_some();
             search.unknown_keys = Some(query.keys().filter(|key| !is_known(key)).cloned().collect());
         }
         let limit = query.page_limit();
-        let HistorySearch { before, after, found, count, unknown_keys } = search;
+        let HistorySearch { before, after, found, count, draw, unknown_keys } = search;
         let is_complete = queues.read_history(queue, query, before, lookup.rows, |entry, is_match| {
             unknown_keys.iter_mut().for_each(|keys| keys.retain(|key| entry.value(key).is_none()));
             let Some(position) = position(query, entry).filter(|_| is_match) else { return ControlFlow::Continue(()) };
             *count += 1;
+            if let Some(draw) = draw {
+                draw.sample(found, limit, *count, || (position, entry.clone()));
+                return ControlFlow::Continue(());
+            }
             // Without an order, the entries come in the order of the page.
             let is_full = query.order_by.is_empty() && found.len() > limit;
             if !is_full && after.as_ref().is_none_or(|after| position.compare(after, &query.order_by).is_gt()) {
@@ -143,12 +155,15 @@ impl Answer for QueryHistory {
         if !is_complete {
             return Ok(Step::Continue);
         }
-        sort(found, query);
+        match draw {
+            Some(draw) => draw.shuffle(found),
+            None => sort(found, query),
+        }
         let mut listing = Listing::default();
         let mut last = None;
         for (position, entry) in std::mem::take(found) {
             if listing.items.len() >= limit || listing.bytes >= limits::PAGE_BYTES {
-                listing.next_page_token = last.map(|last| tokens().seal(&last));
+                listing.next_page_token = last.filter(|_| draw.is_none()).map(|last| tokens().seal(&last));
                 break;
             }
             let view = HistoryView { ended_ago_ms: lookup.now_ms.saturating_sub(entry.ended_ms), entry };
@@ -174,7 +189,9 @@ impl Answer for CountHistory {
     fn answer(&self, progress: &mut HistoryCount, queues: &Queues, lookup: Lookup<'_>) -> Answered<HistoryCounts> {
         let (queues, query) = (queues, &self.query);
         let queue = queues.queue_to_read(&self.queue)?;
-        check(query)?;
+        if query.pick.is_some() {
+            return Err(bad_query("a count covers all entries that match; leave out `pick`"));
+        }
         validate::range("group_by", self.group_by.len() as u64, 1, limits::HISTORY_GROUP_KEYS as u64)?;
         let HistoryCount { before, groups, bytes, others } = progress;
         let is_complete = queues.read_history(queue, query, before, lookup.rows, |entry, is_match| {
@@ -240,12 +257,8 @@ impl Queues {
     }
 }
 
-fn check(query: &Query) -> Result<(), Refusal> {
-    if query.pick.is_some() {
-        let reason = "the history of a queue has no pick; leave it out, and the newest entries come first";
-        return Err(Error::BadQuery { reason: reason.into() }.into());
-    }
-    Ok(())
+fn bad_query(reason: &str) -> Refusal {
+    Error::BadQuery { reason: reason.into() }.into()
 }
 
 fn matches(query: &Query, entry: &HistoryEntry) -> bool {

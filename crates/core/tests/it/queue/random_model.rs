@@ -127,8 +127,8 @@ struct Run {
     waiting: BTreeMap<WaiterId, Waiting>,
     /// The deliveries of each dequeue.
     answered: Vec<(RequestId, Vec<LeaseToken>)>,
-    /// The channel at which the round robin is.
-    cursor: Option<Id>,
+    /// The channel at which the round robin is. For each query and toleration, and for all together.
+    cursors: BTreeMap<Option<(usize, bool)>, Id>,
     /// The branch that had the last turn, and how many it has left. For each query and toleration, and for all together.
     turns: BTreeMap<Option<(usize, bool)>, (usize, u32)>,
     /// The first item of each idempotency key, with its channel and data.
@@ -217,7 +217,7 @@ impl Run {
             backlog: backlog::Backlog::default(),
             waiting: BTreeMap::new(),
             answered: vec![],
-            cursor: None,
+            cursors: BTreeMap::new(),
             turns: BTreeMap::new(),
             keys: BTreeMap::new(),
             once: BTreeMap::new(),
@@ -297,7 +297,10 @@ impl Run {
             1 => fitting.iter().min_by_key(|item| (-item.priority, item.sequence)),
             2 => fitting.iter().min_by_key(|item| (self.delivered.get(&item.channel).copied(), item.sequence)),
             ROUND_ROBIN => {
-                let ahead = fitting.iter().filter(|item| self.cursor.is_none_or(|cursor| id(item) > cursor));
+                let own =
+                    self.cursors.get(&Some((by.query, by.tolerant))).filter(|_| self.has(Feature::CursorsByQuery));
+                let cursor = own.or_else(|| self.cursors.get(&None));
+                let ahead = fitting.iter().filter(|item| cursor.is_none_or(|cursor| id(item) > *cursor));
                 ahead.min_by_key(id).or_else(|| fitting.iter().min_by_key(id))
             }
             RANDOM => fitting.first(),
@@ -461,7 +464,8 @@ impl Run {
             self.places += 1;
             self.delivered.insert(item.channel, self.places);
             if by.order == ROUND_ROBIN {
-                self.cursor = Some(channel_id(item.channel));
+                self.cursors
+                    .extend([Some((by.query, by.tolerant)), None].map(|whose| (whose, channel_id(item.channel))));
             }
             if by.order == FAIR {
                 let branch = item.channel.0;

@@ -25,6 +25,9 @@ impl Parser<'_> {
             }
             spans.push((name, span.start..self.end));
         }
+        if self.written_limit.is_some() {
+            query.set_limit(query.limit);
+        }
         query.check().map_err(|error| place(error, &spans))?;
         Ok(query)
     }

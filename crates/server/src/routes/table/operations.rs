@@ -92,7 +92,7 @@ endpoints! { "operations"
         allowed: Nothing, effect: Queries, time: Long, reply: Large, batched: false,
         parameters: [ReadParams], body: [Option<QueryChangesRequest>],
         answers: [200 "The changes" Changes],
-        errors: [OutOfBounds],
+        errors: [OutOfBounds, PageTokenMismatch],
     }
 
     /// Get the cluster

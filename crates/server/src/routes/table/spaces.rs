@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[cfg(test)]
-use crate::routes::spaces::DeleteParams;
+use crate::routes::spaces::{DeleteParams, ListParams};
 
 endpoints! { "spaces"
     /// Create a space
@@ -25,12 +25,12 @@ endpoints! { "spaces"
 
     /// List spaces
     ///
-    /// Lists all spaces by name. `default` always exists. Its paths start with `/v1`.
+    /// Lists the spaces by name: all of them, or with `limit` one page. `default` always exists. Its paths start with `/v1`.
     get "/v1/spaces" spaces::list_spaces {
         allowed: SpacesRead, effect: Reads, time: Short, reply: Small, batched: false,
-        parameters: [], body: [],
-        answers: [200 "All spaces" Spaces],
-        errors: [],
+        parameters: [ListParams], body: [],
+        answers: [200 "The spaces" Spaces],
+        errors: [InvalidParameter, OutOfBounds, PageTokenMismatch],
     }
 
     /// Get a space

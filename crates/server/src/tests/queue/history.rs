@@ -39,7 +39,8 @@ async fn a_queue_says_what_ran_lately_and_what_failed() {
     let done = json!({"where": {"_willow_result": {"eq": "done"}, "repo": {"eq": "b"}}});
     let page = server.post("/v1/queues/q/history/query", &done).await.ok(200);
     assert_eq!(page["items"].as_array().unwrap().len(), 1);
-    server.post("/v1/queues/q/history/query", &json!({"pick": "random"})).await.problem(ErrorCode::InvalidQuery);
+    let sample = json!({"query": {"pick": "random"}});
+    server.post("/v1/queues/q/history/count", &sample).await.problem(ErrorCode::InvalidQuery);
 
     let counts = server.post("/v1/queues/q/history/count", &json!({})).await.ok(200);
     let seen =

@@ -1,7 +1,7 @@
-//! Picks a single item: at random, or the next one.
+//! Picks items: at random, or the next ones of a round robin.
 
 use willow_model::{Id, Revision};
-use willow_query::{Position, Query, Scan};
+use willow_query::{Position, Query};
 
 use super::{ItemSearch, Selection, last_at};
 use crate::{
@@ -18,32 +18,35 @@ use crate::{
     table::Slot,
 };
 
-/// Rows that are drawn before the matching channels are enumerated.
+/// Rows that are drawn for each wanted item, before all selected items are read instead.
 const DRAWS: u64 = 256;
 
 /// An unfinished random pick.
 #[derive(Debug)]
 pub(crate) struct ItemPick {
     draw: Draw,
-    /// Set after drawing has found nothing: enumerates the matching channels.
-    channels: Option<Scan>,
-    /// Number of items in the channels so far.
-    total: u64,
-    /// A channel, and the number of the item in it.
-    picked: Option<(Id, usize)>,
-}
-
-impl ItemPick {
-    pub(super) const fn new(seed: u64) -> Self {
-        Self { draw: Draw::new(seed), channels: None, total: 0, picked: None }
-    }
+    draws_left: u64,
+    /// The items that were drawn and are still to be shown. They are distinct, and in a random order.
+    drawn: Vec<Id>,
+    /// Whether enough items were drawn.
+    is_complete: bool,
 }
 
 impl Queues {
-    /// Continues to pick a selected item at random. Each has the same chance. Shows the item when it is found.
+    /// Starts to pick selected items at random. Each has the same chance.
     ///
-    /// It first draws rows and rejects those that are not selected. If selected items are rare, it enumerates their
-    /// channels, and weights each by its number of items (reservoir sampling).
+    /// It draws rows, and rejects those that are not selected. If selected items are rare, or only a test of their fields
+    /// can tell, it reads all of them.
+    pub(super) fn begin_pick(&self, selection: &Selection<'_>, seed: u64) -> ItemSearch {
+        let draw = Draw::new(seed);
+        if selection.ids.is_some() || !selection.is_by_channel() {
+            return self.scan_to_draw(selection, draw);
+        }
+        let draws_left = (DRAWS * selection.query.page_limit() as u64).min(self.items.end().doc().into());
+        ItemSearch::Pick(ItemPick { draw, draws_left, drawn: Vec::new(), is_complete: false })
+    }
+
+    /// Continues to draw items, and then to show them.
     pub(super) fn pick_on(
         &self,
         selection: &Selection<'_>,
@@ -53,51 +56,36 @@ impl Queues {
         rows: &mut usize,
     ) -> Option<ItemSearch> {
         let index = &self.state(selection.queue).index;
-        let picked = if let Some(ids) = &selection.ids {
-            let items: Vec<_> = self.named(selection, ids).collect();
-            items.get(pick.draw.below(items.len() as u64) as usize).copied()
-        } else if let Some(channels) = &mut pick.channels {
-            let (found, looked_at) = index.scan_on(channels, *rows);
-            *rows = rows.saturating_sub(looked_at.max(1));
-            for channel in found.into_iter().map(Slot::of_doc) {
-                let items = self.count_in(channel, selection);
-                pick.total += items;
-                if items > 0 && pick.draw.below(pick.total) < items {
-                    pick.picked = Some((self.channel_row(channel).id, pick.draw.below(items) as usize));
-                }
-            }
-            if !channels.is_done() {
-                return Some(ItemSearch::Pick(pick));
-            }
-            let channel = pick.picked.and_then(|(id, place)| Some((self.channel_of(selection.queue, id)?, place)));
-            channel.and_then(|(channel, place)| Some(self.entries_after(channel, None, selection).nth(place)?.item))
-        } else {
-            *rows = rows.saturating_sub(DRAWS as usize);
-            let drawn = self.draw_item(selection, &mut pick.draw);
-            if drawn.is_none() {
-                pick.channels = Some(index.scan(&selection.channels));
-                return Some(ItemSearch::Pick(pick));
-            }
-            drawn
-        };
-        if let Some(item) = picked {
-            page.show(selection.show(item, lookup));
-        }
-        self.end_page(selection, None, page, lookup)
-    }
-
-    /// Draws rows until one is selected. `None` if this takes too many draws.
-    fn draw_item(&self, selection: &Selection<'_>, draw: &mut Draw) -> Option<Slot<Item>> {
-        let index = &self.state(selection.queue).index;
         let compiled = index.compile(&selection.channels);
-        let end = u64::from(self.items.end().doc());
-        (0..DRAWS.min(end)).map(|_| Slot::of_doc(draw.below(end) as u32)).find(|slot| {
+        let is_selected = |slot: &Slot<Item>| {
             self.items.get(*slot).is_some_and(|item| {
                 self.channel_row(item.channel).queue == selection.queue
                     && index.matches(item.channel.doc(), &compiled)
                     && selection.holds(*slot)
             })
-        })
+        };
+        while *rows > 0 {
+            *rows = rows.saturating_sub(selection.rows_per_test() + compiled.rows_per_test());
+            if pick.is_complete {
+                let Some(id) = pick.drawn.pop().filter(|_| !page.is_large()) else {
+                    return self.end_page(selection, None, page, lookup);
+                };
+                if let Some(slot) = self.item_slot(selection.queue, id).filter(is_selected) {
+                    *rows = rows.saturating_sub(page.show(selection.show(slot, lookup)));
+                }
+            } else if pick.draws_left == 0 {
+                return Some(self.scan_to_draw(selection, pick.draw));
+            } else {
+                pick.draws_left -= 1;
+                let slot = Slot::of_doc(pick.draw.below(self.items.end().doc().into()) as u32);
+                let id = is_selected(&slot).then(|| self.item_row(slot).id);
+                if let Some(id) = id.filter(|id| !pick.drawn.contains(id)) {
+                    pick.drawn.push(id);
+                    pick.is_complete = pick.drawn.len() == selection.query.page_limit();
+                }
+            }
+        }
+        Some(ItemSearch::Pick(pick))
     }
 
     /// A step of a round-robin lookup. The order is by channel id, then by position in the channel. So a round visits
@@ -106,7 +94,7 @@ impl Queues {
         let limit = selection.query.page_limit();
         let find = |channel: Slot<Channel>, entry: ItemEntry| {
             let stop = Stop::within(self.channel_row(channel).id, (entry.inverse_priority, entry.position));
-            Match { id: self.item_row(entry.item).id, stop }
+            Match::new(self.item_row(entry.item).id, stop)
         };
         if let Some(ids) = &selection.ids {
             let named = self.named(selection, ids).map(|slot| {

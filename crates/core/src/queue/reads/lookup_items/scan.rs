@@ -66,9 +66,9 @@ impl Queues {
         self.scan_items(selection, FirstPositions::default())
     }
 
-    /// Starts to pick an item at random.
+    /// Starts to pick items at random.
     pub(super) fn scan_to_draw(&self, selection: &Selection<'_>, draw: Draw) -> ItemSearch {
-        self.scan_items(selection, FirstPositions::at_random(draw, 1))
+        self.scan_items(selection, FirstPositions::at_random(draw, selection.query.page_limit()))
     }
 
     fn scan_items(&self, selection: &Selection<'_>, places: FirstPositions) -> ItemSearch {
