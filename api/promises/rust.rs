@@ -498,3 +498,4 @@ fn _resolve_sources(it: &Items, request: &api::item::ResolveSourcesRequest, repl
 fn _source(it: &api::item::ItemSource, result: &api::item::SourceResult) { let _ = (&it.name, &it.position, &result.last_position, matches!(result.status, api::item::SourceStatus::Added | api::item::SourceStatus::NotAdded | api::item::SourceStatus::Forgotten), api::ErrorCode::PositionPassed); }
 fn _source_literal(name: String) { let _ = api::item::ItemSource { name, position: 1 }; }
 fn _source_id(it: &api::item::NewItem, sent: &api::item::SentItem) { let _ = (&it.source_id, &it.source_created_at, &sent.name, &sent.position, &sent.id); }
+fn _list_pages(a0: &Client, spaces: &api::space::Spaces, changes: &api::changes::Changes, request: &api::changes::QueryChangesRequest) { let _ = (Client::page_of_spaces(a0, Some(1), spaces.next_page_token.as_deref()), &changes.next_page_token, &request.page_token); }

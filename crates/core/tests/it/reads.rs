@@ -142,6 +142,35 @@ fn failure_16_no_step_of_a_read_looks_at_many_rows() {
         let query = Query { pick: Some(Pick::Random), ..query };
         let found = read(&machine, QueryCounters { query: query.clone() }).0.items.len();
         assert!(if text.starts_with("half") { found == 0 } else { found > 0 }, "{text}: {found}");
-        assert_eq!(read(&machine, items(&query)).0.items.len(), 1, "{text}, over items");
+        let found = if text.starts_with("tenth") { 1000 } else { 1 };
+        assert_eq!(read(&machine, items(&query)).0.items.len(), found, "{text}, over items");
     }
+}
+
+#[test]
+fn a_round_robin_with_a_large_limit_works_in_steps() {
+    let mut machine = machine();
+    let apply = |machine: &mut Machine, command: Command| {
+        let space = willow_core::SpaceNumber::DEFAULT;
+        let envelopes = vec![willow_core::Envelope { space, request_id: None, entropy: 1, command }];
+        machine.apply(willow_core::Batch { time_ms: support::EPOCH_MS, envelopes });
+    };
+    apply(&mut machine, willow_core::machine::Command::RaiseVersion { to: willow_core::LogVersion::NEWEST }.into());
+    let query: Query = "not (n < 20000) pick round robin \"c\" limit 1000".parse().expect("a well-formed query");
+    let mut reading = Reading::new(items(&query).into(), 0);
+    let page = loop {
+        let _before = visits::take();
+        let step = reading.step(&machine, 0).expect("no page token");
+        assert!(visits::take() <= 3 * limits::READ_ROWS as u64);
+        match step {
+            Step::MoveCursor(command) => {
+                let first = machine.read(&items(&query)).expect("the queue").items[0].id;
+                apply(&mut machine, command.into());
+                reading.cursor_moved(willow_core::cursor::Advanced { id: Some(first), more: 999 });
+            }
+            Step::Done(reply) => break QueryItems::reply(reply).expect("it belongs to the read"),
+            _ => {}
+        }
+    };
+    assert_eq!(page.items.len(), 1000);
 }
