@@ -15,7 +15,7 @@ use super::{
     admitted::{Admitted, Running, Via},
     connection::Connection,
     cross_origin::{self, FOR_ALLOWED_PAGES},
-    overflow,
+    host, overflow,
     record::{Record, method},
     routed::Routed,
     unread_replies,
@@ -69,6 +69,9 @@ impl hyper::service::Service<Request<Incoming>> for Admit {
 impl Admit {
     /// Starts to serve a request of this connection.
     pub(crate) fn start(&self, routed: Routed, via: Via) -> Admitted {
+        if let Err(failure) = host::check(&routed.request) {
+            return Admitted::refused(failure, Running::new(self, via));
+        }
         if !cross_origin::is_for_allowed_pages(&routed.request, &self.config) {
             return self.admit(routed, Running::new(self, via), false);
         }

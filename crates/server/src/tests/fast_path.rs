@@ -14,7 +14,7 @@ const SHORT: &str = "willow_http_short_way_requests_total";
 /// No row of the table, so hyper gets the connection.
 const TO_HYPER: &str = "GET /nothing HTTP/1.1\r\nhost: localhost\r\n\r\n";
 /// Ends the connection after its answer.
-const LAST: &str = "GET /livez HTTP/1.1\r\nconnection: close\r\n\r\n";
+const LAST: &str = "GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 
 fn post(path: &str, body: &Value) -> String {
     let (body, json) = (body.to_string(), "content-type: application/json");
@@ -55,11 +55,11 @@ impl Stage {
             8 => post("/v1/queues/q/dequeue", &json!({"max_items": random.random_range(1..30)})),
             9 => post("/v1/limiter/counters/query", &json!({})),
             10 => post("/v1/calls", &json!({"calls": [{"path": "/v1/limiter/counters/increment", "body": counter}]})),
-            _ => "GET /v1/limiter/rules/two HTTP/1.1\r\n\r\n".to_owned(),
+            _ => "GET /v1/limiter/rules/two HTTP/1.1\r\nhost: localhost\r\n\r\n".to_owned(),
         };
         let damages = [
-            ("host: localhost", "X-Request-Id: 7\r\nConnection: Keep-Alive"),
-            ("host: localhost", "idempotency-key: short"),
+            ("host: localhost", "host: localhost\r\nX-Request-Id: 7\r\nConnection: Keep-Alive"),
+            ("host: localhost", "host: localhost\r\nidempotency-key: short"),
             ("application/json", "text/plain"),
             ("\r\n", "\n"),
             ("POST", "\r\nPOST"),
@@ -68,7 +68,7 @@ impl Stage {
         // These are refused before the body is read. If a part of it has not arrived yet, hyper then ends the connection.
         let in_head = [
             ("localhost", "elsewhere"),
-            ("host: localhost", "origin: http://a"),
+            ("host: localhost", "host: localhost\r\norigin: http://a"),
             ("POST", "PUT"),
             (" HTTP", "?a=b HTTP"),
         ];
@@ -159,4 +159,26 @@ async fn nothing_passes_a_call_that_waits_and_it_holds_back_no_answer() {
     let mut answers = String::new();
     timeout(PATIENCE, stream.read_to_string(&mut answers)).await.unwrap().unwrap();
     assert_eq!((answers.matches("200 OK").count(), counted().await), (3, json!(2)));
+}
+
+#[tokio::test]
+async fn a_request_names_exactly_one_host() {
+    let server = Harness::start().await;
+    let (one, two) = ("host: localhost\r\n", "host: localhost\r\nhost: localhost\r\n");
+    for (version, hosts, status) in [("1.1", "", 400), ("1.1", two, 400), ("1.1", one, 200), ("1.0", "", 200)] {
+        // `connection: close` leaves the request to hyper.
+        for connection in ["keep-alive", "close"] {
+            let body = r#"{"key_values":{"a":1},"mode":"shared"}"#;
+            let request = format!(
+                "POST /v1/locks HTTP/{version}\r\n{hosts}connection: {connection}\r\n\
+                 content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
+            let mut stream = TcpStream::connect(server.addr).await.unwrap();
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut start = [0; 12];
+            stream.read_exact(&mut start).await.unwrap();
+            assert_eq!(String::from_utf8_lossy(&start), format!("HTTP/{version} {status}"), "{request}");
+        }
+    }
 }
