@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import calls
+import exact
 import golang
 import policy
 import records
@@ -19,6 +20,7 @@ HEADER = "Made by clients/generate from api/openapi.json. Do not change it by ha
 def main() -> None:
     document = json.loads((CLIENTS.parent / "api/openapi.json").read_text())
     schemas = document["components"]["schemas"]
+    exact.restore(schemas)
     codes = schemas["ErrorCode"]
     repeats = {code: codes["x-willow-retry"].get(code, "Never") for code in codes["enum"]}
     repeats = {code: kind for code, kind in repeats.items() if kind != "Never"}

@@ -118,14 +118,14 @@ func TestEveryTypeHasTheFieldsOfTheAPI(t *testing.T) {
 }
 
 func properties(schemas map[string]schema, of schema) map[string]bool {
+	if of.Ref != "" {
+		return properties(schemas, schemas[of.Ref[strings.LastIndexByte(of.Ref, '/')+1:]])
+	}
 	found := map[string]bool{}
 	for name := range of.Properties {
 		found[name] = true
 	}
 	for _, part := range of.AllOf {
-		if part.Ref != "" {
-			part = schemas[part.Ref[strings.LastIndexByte(part.Ref, '/')+1:]]
-		}
 		maps.Copy(found, properties(schemas, part))
 	}
 	return found

@@ -11,6 +11,7 @@ mod fuzz_http;
 mod go;
 mod installs;
 mod instructions;
+mod java;
 mod keycloak;
 mod kubernetes;
 mod packages;

@@ -42,7 +42,7 @@ pub(crate) fn rest_api(document: &Value) -> String {
     let mut parts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     while let Some((name, usage)) = pending.pop() {
         let mut fields = Fields { usage, parts: BTreeSet::new(), types: BTreeSet::new() };
-        fields.add("", &schemas[&name], true);
+        fields.add("", definition(document, &schemas[&name]), true);
         parts.entry(name).or_default().extend(fields.parts);
         pending.extend(fields.types.into_iter().filter(|used| types.insert(used.clone())));
     }
@@ -53,6 +53,12 @@ pub(crate) fn rest_api(document: &Value) -> String {
         }
     }
     text
+}
+
+/// A type keeps its promises under its first name, also if the document defines it under another.
+fn definition<'a>(document: &'a Value, schema: &'a Value) -> &'a Value {
+    let target = schema["$ref"].as_str().and_then(|reference| document.pointer(reference.strip_prefix('#')?));
+    target.filter(|target| target["x-willow-alias"].is_string()).unwrap_or(schema)
 }
 
 fn parts_of_call(document: &Value, call: &Value, types: &mut BTreeSet<(String, Use)>) -> BTreeSet<String> {
@@ -92,6 +98,10 @@ struct Fields {
 impl Fields {
     /// `is_certain` says whether the value is always there.
     fn add(&mut self, name: &str, schema: &Value, is_certain: bool) {
+        // Nothing matches this schema.
+        if schema["not"].as_object().is_some_and(serde_json::Map::is_empty) {
+            return;
+        }
         if let Some(reference) = schema["$ref"].as_str() {
             let type_ = reference.rsplit('/').next().unwrap_or_default();
             self.types.insert((type_.to_owned(), self.usage));

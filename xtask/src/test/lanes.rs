@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use xshell::{Shell, cmd};
 
-use crate::{clients, console, deploy, go, setup, simulate, site, skip};
+use crate::{clients, console, deploy, go, java, setup, simulate, site, skip};
 
 /// Takes two or three minutes on two cores, after the simulation was compiled.
 const SEEDS: &str = "50";
@@ -51,6 +51,8 @@ pub(crate) enum Lane {
     Sim,
     /// The Go client and the Kubernetes controllers. Needs Go
     Go,
+    /// A Java client that is generated from the API document. Needs Java and Maven
+    Java,
     /// The Helm charts, alerts, dashboard and runbook. Needs Go
     Deploy,
 }
@@ -62,7 +64,7 @@ impl Lane {
 
     /// Whether it uses the program that [`build_program`] makes.
     pub(super) fn needs_program(self) -> bool {
-        matches!(self, Self::Console | Self::Clients | Self::Docs | Self::Go | Self::Deploy)
+        matches!(self, Self::Console | Self::Clients | Self::Docs | Self::Go | Self::Java | Self::Deploy)
     }
 
     pub(crate) fn run(self, sh: &Shell) -> anyhow::Result<()> {
@@ -93,6 +95,7 @@ impl Lane {
             Self::Docs => site::test(sh),
             Self::Sim => simulate::run(sh, &["--seeds", SEEDS]),
             Self::Go => go::test(sh),
+            Self::Java => java::test(sh),
             Self::Deploy => deploy::test(sh),
         }
     }

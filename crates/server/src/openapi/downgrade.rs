@@ -6,6 +6,7 @@
 //! $ref beside other keywords   → allOf: [{$ref}] beside them
 //! examples: [E, …]             → example: E
 //! const: C                     → enum: [C]
+//! enum: []                     → not: {}
 //! exclusiveMinimum: N          → minimum: N, exclusiveMinimum: true
 //! propertyNames, license.identifier, info.summary: dropped
 //! ```
@@ -30,6 +31,10 @@ pub(super) fn to_30(mut document: Value) -> Value {
 
 fn schema(object: &mut Map<String, Value>) {
     object.remove("propertyNames");
+    if object.get("enum").and_then(Value::as_array).is_some_and(Vec::is_empty) {
+        object.remove("enum");
+        object.insert("not".to_owned(), json!({}));
+    }
     nullable_type(object);
     for keyword in ["oneOf", "anyOf"] {
         nullable_choice(object, keyword);
@@ -108,6 +113,7 @@ mod tests {
         check(json!({"$ref": "#/x", "description": "d"}), &json!({"allOf": [{"$ref": "#/x"}], "description": "d"}));
         check(json!({"$ref": "#/x"}), &json!({"$ref": "#/x"}));
         check(json!({"examples": [1, 2]}), &json!({"example": 1}));
+        check(json!({"enum": []}), &json!({"not": {}}));
         check(json!({"const": "a"}), &json!({"enum": ["a"]}));
         check(json!({"exclusiveMinimum": 0}), &json!({"minimum": 0, "exclusiveMinimum": true}));
         check(json!({"type": "object", "propertyNames": {"minLength": 1}}), &json!({"type": "object"}));

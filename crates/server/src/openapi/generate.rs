@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use utoipa::{PartialSchema, ToSchema};
 use willow_api::{ErrorCode, Problem};
 
-use super::{calls, exact, policy, share};
+use super::{calls, exact, policy, portable, share};
 use crate::routes::table;
 
 /// The document, OpenAPI 3.1, with all responses inline.
@@ -34,9 +34,16 @@ pub(crate) fn document() -> Value {
     document
 }
 
+/// The same in the forms that code generators need.
+pub(crate) fn for_generators() -> Value {
+    let mut document = document();
+    portable::rewrite(&mut document);
+    document
+}
+
 /// The document as it is served and checked in, with shared error responses.
 pub(crate) fn published() -> Value {
-    let mut document = document();
+    let mut document = for_generators();
     share::error_responses(&mut document);
     document
 }

@@ -9,6 +9,8 @@ mod exact;
 pub(crate) mod generate;
 #[cfg(test)]
 mod policy;
+#[cfg(test)]
+mod portable;
 mod share;
 mod visit;
 

@@ -101,7 +101,8 @@ pub(super) fn type_of(schema: &Value) -> String {
     }
     for keyword in ["oneOf", "anyOf", "allOf"] {
         if let Some(choices) = schema[keyword].as_array() {
-            let choices = choices.iter().filter(|choice| choice["type"] != "null").map(type_of);
+            let choices =
+                choices.iter().filter(|choice| choice["type"] != "null" && choice["not"].is_null()).map(type_of);
             return choices.collect::<Vec<_>>().join(" | ");
         }
     }

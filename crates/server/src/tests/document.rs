@@ -22,7 +22,7 @@ fn the_checked_in_document_is_that_of_the_code() {
 fn the_served_documents_are_those_of_the_code() {
     // The file is being replaced, and the next build embeds it.
     if std::env::var_os("REWRITE").is_none() {
-        let (served, generated) = (openapi::document(), openapi::generate::document());
+        let (served, generated) = (openapi::document(), openapi::generate::for_generators());
         assert!(openapi::pretty(&served) == openapi::pretty(&generated), "the embedded document differs");
     }
 }
@@ -58,7 +58,7 @@ fn shared_responses_resolve_to_the_inline_ones() {
             }
         }
     }
-    assert!(document == openapi::generate::document(), "sharing has changed a response");
+    assert!(document == openapi::generate::for_generators(), "sharing has changed a response");
 }
 
 #[test]
