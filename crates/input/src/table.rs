@@ -7,12 +7,14 @@
 //!  unit;main;                               an empty cell says nothing
 //! ```
 
+mod layout;
 mod separated;
 mod sheet;
 
-use std::{collections::BTreeSet, io::Cursor};
+use std::collections::BTreeSet;
 
 use crate::text;
+pub use layout::Layout;
 
 /// What spreadsheets write for a formula that has failed.
 const ERRORS: [&str; 7] = ["#DIV/0!", "#N/A", "#NAME?", "#NULL!", "#NUM!", "#REF!", "#VALUE!"];
@@ -46,10 +48,12 @@ pub struct Table {
     pub columns: Vec<String>,
     /// The lines below the header.
     pub rows: Vec<Row>,
-    /// The lines that are not empty, but are neither the header nor a row: titles, and repetitions of the header.
+    /// The lines that are not empty, but are neither the header nor a row: titles, repetitions of the header, and a code fence.
     pub skipped: Vec<usize>,
     /// Why this may be no header, with the cure. Only who expects certain columns knows better.
     pub doubt: Option<String>,
+    /// Lines that may be a title or a footer, but were not skipped.
+    pub layout: Layout,
 }
 
 /// What the user knows about the file.
@@ -68,14 +72,15 @@ pub struct Hints {
 /// # Errors
 /// If this is not a table, or if a line does not fit the header.
 pub fn read(bytes: &[u8], hints: &Hints) -> Result<Table, String> {
-    let (lines, read_as) = if sheet::is_spreadsheet(bytes) {
-        sheet::read(Cursor::new(bytes), hints.sheet.as_deref())?
+    let (lines, read_as, layout) = if sheet::is_spreadsheet(bytes) {
+        let (lines, name) = sheet::read(bytes, hints.sheet.as_deref())?;
+        (lines, name, Layout::default())
     } else {
         let (text, encoding) = text::decode_any(bytes, hints.encoding.as_deref())?;
-        let (lines, columns) = separated::read(&text, hints.header)?;
-        (lines, format!("{encoding}, with {columns}"))
+        let (lines, columns, layout) = separated::read(&text, hints.header)?;
+        (lines, format!("{encoding}, with {columns}"), layout)
     };
-    with_header(lines, hints.header, read_as)
+    with_header(lines, hints.header, read_as, layout)
 }
 
 /// What a cell of a text file says. `None` if a table with this cell is refused.
@@ -83,6 +88,16 @@ pub fn read(bytes: &[u8], hints: &Hints) -> Result<Table, String> {
 pub fn read_cell(text: &str) -> Option<Cell> {
     let cell = separated::cell(text);
     (!ERRORS.contains(&name(&cell))).then_some(cell)
+}
+
+impl Table {
+    /// The line of the first row that has this text in a cell, in any case.
+    #[must_use]
+    pub fn line_with(&self, text: &str) -> Option<usize> {
+        let text = text.to_lowercase();
+        let has_text = |cell: &Cell| name(cell).split([',', ';']).any(|part| part.trim().to_lowercase() == text);
+        self.rows.iter().find(|row| row.cells.iter().any(has_text)).map(|row| row.line)
+    }
 }
 
 fn filled(row: &Row) -> usize {
@@ -105,8 +120,26 @@ fn find_header(lines: &[Row]) -> Option<usize> {
     }
 }
 
-fn with_header(mut lines: Vec<Row>, header: Option<usize>, read_as: String) -> Result<Table, String> {
+/// Removes the code fence of Markdown around all other lines, and returns it.
+fn take_fence(lines: &mut Vec<Row>) -> Vec<Row> {
+    let is_fence = |row: &Row| filled(row) == 1 && layout::text(row).starts_with("```");
+    match &lines[..] {
+        [first, .., last] if is_fence(first) && is_fence(last) => {
+            let first = lines.remove(0);
+            std::iter::once(first).chain(lines.pop()).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn with_header(
+    mut lines: Vec<Row>,
+    header: Option<usize>,
+    read_as: String,
+    mut layout: Layout,
+) -> Result<Table, String> {
     lines.retain(|row| filled(row) > 0);
+    let fence = take_fence(&mut lines);
     let at = match header {
         Some(line) => {
             lines.iter().position(|row| row.line == line).ok_or("the line that you name as the header is empty")?
@@ -129,7 +162,13 @@ fn with_header(mut lines: Vec<Row>, header: Option<usize>, read_as: String) -> R
     let lower = |cell: &Cell| name(cell).to_lowercase();
     let is_header = |row: &Row| row.cells.iter().map(lower).eq(names.cells.iter().map(lower));
     let repeated: Vec<Row> = rows.extract_if(.., |row| is_header(row)).collect();
-    let (repeats, skipped) = (repeated.len(), lines.iter().chain(&repeated).map(|row| row.line).collect());
+    let mut skipped: Vec<usize> = lines.iter().chain(&repeated).chain(&fence).map(|row| row.line).collect();
+    skipped.sort_unstable();
+    if header.is_none() {
+        layout.check_title(&names, &rows);
+    }
+    layout.check_footer(&rows);
+    let repeats = repeated.len();
     let read_as = if repeats == 0 { read_as } else { format!("{read_as}, with the header in {} lines", repeats + 1) };
     let doubt = not_a_name(&columns, &rows).filter(|_| header.is_none()).map(|data| {
         format!(
@@ -150,7 +189,7 @@ fn with_header(mut lines: Vec<Row>, header: Option<usize>, read_as: String) -> R
         }
         row.cells.resize(columns.len(), Cell::Empty);
     }
-    Ok(Table { read_as, columns, rows, skipped, doubt })
+    Ok(Table { read_as, columns, rows, skipped, doubt, layout })
 }
 
 /// A cell of the header that is the value of an item: a number, a date, an address, or a value that other lines have, too.

@@ -66,7 +66,10 @@ pub fn decode_any(bytes: &[u8], encoding: Option<&str>) -> Result<(String, &'sta
         None => {
             match decode(bytes) {
                 _ if bytes.starts_with(b"%PDF") => return Err("this is not text".to_owned()),
-                Ok(text) if text.contains('\0') => return Err("this is not text".to_owned()),
+                Ok(text) if text.contains('\0') => {
+                    let line = text.split('\n').take_while(|line| !line.contains('\0')).count() + 1;
+                    return Err(format!("this is not text: line {line} has a NUL character"));
+                }
                 Ok(text) => return Ok((text, if is_utf16(bytes) { "UTF-16" } else { "UTF-8" })),
                 Err(_) => {}
             }

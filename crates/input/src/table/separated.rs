@@ -2,7 +2,7 @@
 
 use csv::{ReaderBuilder, StringRecord};
 
-use super::{Cell, Row, filled};
+use super::{Cell, Layout, Row, filled};
 
 const SEPARATORS: [(u8, &str); 4] = [(b',', "a comma"), (b';', "a semicolon"), (b'\t', "a tab"), (b'|', "a bar")];
 
@@ -13,17 +13,19 @@ const COMPARED: usize = 100;
 const NO_SEPARATOR: u8 = 0;
 
 /// All lines, and how they are divided, for people. `header` is the line of the header, if the user has named it.
-pub(super) fn read(text: &str, header: Option<usize>) -> Result<(Vec<Row>, String), String> {
+pub(super) fn read(text: &str, header: Option<usize>) -> Result<(Vec<Row>, String, Layout), String> {
     if ["<?xml", "<!doctype", "<html", "<table"].iter().any(|start| starts_like(text, start)) {
         return Err("this is XML or HTML, such as a flat ODS file; save it as XLSX, ODS or CSV".to_owned());
     }
     let (separator, name) = separator(text);
     let lines = rows(text, separator)?;
     if !text.starts_with("sep=") && is_one_column(text, separator, &lines, header)? {
-        return Ok((rows(text, NO_SEPARATOR)?, "one column".to_owned()));
+        let layout = if header.is_none() { Layout::of_punctuated_list(&lines, name) } else { Layout::default() };
+        return Ok((rows(text, NO_SEPARATOR)?, "one column".to_owned(), layout));
     }
     let is_divided = lines.iter().any(|row| row.cells.len() > 1);
-    Ok((lines, if is_divided { format!("{name} between the columns") } else { "one column".to_owned() }))
+    let columns = if is_divided { format!("{name} between the columns") } else { "one column".to_owned() };
+    Ok((lines, columns, Layout::default()))
 }
 
 fn starts_like(text: &str, start: &str) -> bool {

@@ -1,10 +1,15 @@
 //! Sheets of spreadsheets: XLSX, XLS, XLSB and ODS.
 
-use std::io::Cursor;
+use std::io::{Cursor, Write as _};
 
 use calamine::{Data, ExcelDateTime, Reader as _, Sheets, open_workbook_auto_from_rs};
+use zip::{CompressionMethod, ZipArchive, ZipWriter, write::SimpleFileOptions};
 
 use super::{Cell, Row};
+
+/// Entries of an ODS file that `calamine` requires, but that some programs leave out, with their usual content.
+const ODS_ENTRIES: [(&str, &str); 2] =
+    [("mimetype", "application/vnd.oasis.opendocument.spreadsheet"), ("META-INF/manifest.xml", "")];
 
 /// Whether the file is a ZIP archive or an old Office document. No text starts like this.
 pub(super) fn is_spreadsheet(bytes: &[u8]) -> bool {
@@ -12,8 +17,9 @@ pub(super) fn is_spreadsheet(bytes: &[u8]) -> bool {
 }
 
 /// All lines of a sheet, and its name.
-pub(super) fn read(file: Cursor<&[u8]>, wanted: Option<&str>) -> Result<(Vec<Row>, String), String> {
-    let mut book: Sheets<_> = open_workbook_auto_from_rs(file)
+pub(super) fn read(bytes: &[u8], wanted: Option<&str>) -> Result<(Vec<Row>, String), String> {
+    let completed = completed_ods(bytes);
+    let mut book: Sheets<_> = open_workbook_auto_from_rs(Cursor::new(completed.as_deref().unwrap_or(bytes)))
         .map_err(|error| format!("this is not a readable spreadsheet ({error}); save it as XLSX or CSV"))?;
     let names = book.sheet_names();
     if let Some(wanted) = wanted
@@ -50,6 +56,21 @@ pub(super) fn read(file: Cursor<&[u8]>, wanted: Option<&str>) -> Result<(Vec<Row
         lines.push(Row { line, cells: row });
     }
     Ok((lines, format!("the sheet {name:?}")))
+}
+
+/// A copy of an ODS file with the entries that it lacks. `None` for all other files.
+fn completed_ods(bytes: &[u8]) -> Option<Vec<u8>> {
+    let archive = ZipArchive::new(Cursor::new(bytes)).ok()?;
+    let missing: Vec<_> = ODS_ENTRIES.iter().filter(|(name, _)| archive.index_for_name(name).is_none()).collect();
+    if missing.is_empty() || archive.index_for_name("content.xml").is_none() {
+        return None;
+    }
+    let mut copy = ZipWriter::new_append(Cursor::new(bytes.to_vec())).ok()?;
+    for (name, content) in missing {
+        copy.start_file(*name, SimpleFileOptions::default().compression_method(CompressionMethod::Stored)).ok()?;
+        copy.write_all(content.as_bytes()).ok()?;
+    }
+    Some(copy.finish().ok()?.into_inner())
 }
 
 fn cell(value: &Data) -> Cell {

@@ -1,3 +1,7 @@
+use std::io::{Cursor, Write as _};
+
+use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
+
 use super::*;
 
 fn shown(table: &Table) -> String {
@@ -135,9 +139,72 @@ fn what_is_unclear_is_refused_with_the_line() {
         ("a,b\n1,\"5 inch\n2,a\n4,\"6 inch\n", "line 2: a cell starts with a quote and continues"),
         ("a,b\n", "there is nothing below the header in line 1"),
         ("<?xml version=\"1.0\"?>\n<office:document>\n", "this is XML or HTML"),
-        ("a\0b", "this is not text"),
+        ("a\nb\0c", "this is not text: line 2 has a NUL character"),
     ] {
         let error = read_text(text).unwrap_err();
         assert!(error.contains(reason), "{text:?}: {error}");
+    }
+}
+
+fn layout_of(text: &str) -> Layout {
+    read(text.as_bytes(), &Hints::default()).unwrap().layout
+}
+
+#[test]
+fn a_small_table_between_a_title_and_a_footer_is_ambiguous() {
+    let text = "Plan\nDecember\nDraft\napp, region\nshop, eu\nEnd of the plan\n";
+    assert!(layout_of(text).ambiguity.unwrap().contains("--header 4 if the lines above are a title"));
+    let table = read(text.as_bytes(), &Hints { header: Some(4), ..Hints::default() }).unwrap();
+    assert!(table.layout.ambiguity.is_none());
+    assert!(table.layout.notes[0].starts_with("line 6 has only \"End of the plan\""), "{table:?}");
+
+    let list = layout_of("customer\nAcme\nGlobex\nSmith, Jones and Partners\nMiller, Inc.\nUmbrella\n");
+    assert_eq!(list.ambiguity, None);
+    assert!(list.notes[0].starts_with("line 4 has a comma, but is read as one value"), "{list:?}");
+}
+
+#[test]
+fn a_title_above_one_column_is_ambiguous() {
+    for (title, line) in [
+        ("Customers\n\n", 3),
+        ("Sales report\nDecember 2026\n\n", 4),
+        ("Customers of December\n", 2),
+        ("# Exported: today\n# Source: shop\n", 3),
+    ] {
+        let ambiguity = layout_of(&format!("{title}customer\nAcme\nUmbrella\n")).ambiguity.unwrap_or_default();
+        assert!(ambiguity.ends_with(&format!("--header {line} if that is \"customer\"")), "{title}: {ambiguity}");
+    }
+    for plain in ["Company name\nAcme\nUmbrella\n", "branch\nmain\n\nv1\nv2\n", "a\n\nb\n\nc\n", "a,b\n1,\n2,3\n"] {
+        let layout = layout_of(plain);
+        assert!(layout.ambiguity.is_none() && layout.notes.is_empty(), "{plain}: {layout:?}");
+    }
+}
+
+#[test]
+fn a_code_fence_is_skipped() {
+    for (text, wanted) in [("app\nshop", "app\n3: shop"), ("app,region\nshop,eu", "app region\n3: shop eu")] {
+        let table = read(format!("```csv\n{text}\n```\n").as_bytes(), &Hints::default()).unwrap();
+        assert_eq!((shown(&table).as_str(), table.skipped), (wanted, vec![1, 4]));
+    }
+}
+
+#[test]
+fn an_ods_file_needs_only_its_content() {
+    let row = |text| {
+        let cell =
+            format!(r#"<table:table-cell office:value-type="string"><text:p>{text}</text:p></table:table-cell>"#);
+        format!("<table:table-row>{cell}</table:table-row>")
+    };
+    let sheet = format!(r#"<table:table table:name="Plan">{}{}</table:table>"#, row("app"), row("shop"));
+    let content = format!("<office:document-content>{sheet}</office:document-content>");
+    let entries = [("content.xml", content.as_str()), ("META-INF/manifest.xml", "<manifest:manifest/>")];
+    for count in 1..=entries.len() {
+        let mut file = ZipWriter::new(Cursor::new(Vec::new()));
+        for (name, text) in &entries[..count] {
+            file.start_file(*name, SimpleFileOptions::default().compression_method(CompressionMethod::Stored)).unwrap();
+            file.write_all(text.as_bytes()).unwrap();
+        }
+        let table = read(file.finish().unwrap().get_ref(), &Hints::default()).unwrap();
+        assert_eq!(shown(&table), "app\n2: \"shop\"");
     }
 }

@@ -100,10 +100,8 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
         return Ok(Read { items, read_as, notes, source: Source::default() });
     }
     notes.extend(choice.adopt_spelling(&mut table.columns));
-    if let Some(doubt) = table.doubt {
-        return Err(doubt);
-    }
-    choice.check(table.columns.iter().filter(|name| !name.is_empty()).map(String::as_str))?;
+    choice.check_header(&table)?;
+    notes.append(&mut table.layout.notes);
     let mut found = Vec::new();
     for row in &table.rows {
         let fields = table.columns.iter().map(String::as_str).zip(row.cells.iter().map(Field::Cell));
@@ -120,7 +118,8 @@ fn skipped(lines: &[usize]) -> Option<String> {
     let names: Vec<String> = lines.iter().map(usize::to_string).collect();
     let noun = if lines.len() == 1 { "line" } else { "lines" };
     let cure = "--header sets the line of the header";
-    (!lines.is_empty()).then(|| format!("skipped {noun} {} as a title or a repeated header; {cure}", names.join(", ")))
+    (!lines.is_empty())
+        .then(|| format!("skipped {noun} {} as a title, a code fence or a repeated header; {cure}", names.join(", ")))
 }
 
 /// Says that the items in these lines lack a key. `what` is in its place.
@@ -210,7 +209,11 @@ fn objects<'a>(text: &'a str) -> Result<Vec<(usize, &'a str)>, String> {
 fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let text = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
-    if error.is_eof() { format!("the JSON ends too early ({text})") } else { text.to_owned() }
+    match text {
+        _ if error.is_eof() => format!("the JSON ends too early ({text})"),
+        "expected value" => "expected a JSON value; JSON has no comments, code fences, NaN or Infinity".to_owned(),
+        _ => text.to_owned(),
+    }
 }
 
 /// The item of an object, and what it was before if it was listed.
@@ -255,6 +258,23 @@ impl Choice {
             Some(name) => Err(format!("there is no column {name:?}; there are: {}", columns.join(", "))),
             None => Ok(()),
         }
+    }
+
+    /// Rejects a header that is uncertain, or lacks a chosen column.
+    fn check_header(&self, table: &Table) -> Result<(), String> {
+        // A chosen column confirms the header.
+        let ambiguity = table.layout.ambiguity.as_ref().filter(|_| self.is_empty());
+        if let Some(doubt) = table.doubt.as_ref().or(ambiguity) {
+            return Err(doubt.clone());
+        }
+        self.check(table.columns.iter().filter(|name| !name.is_empty()).map(String::as_str)).map_err(|error| {
+            let missing =
+                self.keys.iter().chain(&self.data).chain(&self.text).find(|name| !table.columns.contains(name));
+            match missing.and_then(|name| table.line_with(name)) {
+                Some(line) => format!("{error}; use --header {line} if the lines above it are a title"),
+                None => error,
+            }
+        })
     }
 
     /// Renames columns that differ only in case from the chosen ones, such as `TENANT` for `--keys tenant`, and says so.

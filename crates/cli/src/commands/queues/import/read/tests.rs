@@ -63,7 +63,7 @@ fn capitals_from_spreadsheets_mean_the_same() {
     assert_eq!(
         notes(table, &["tenant"]),
         [
-            "skipped line 1 as a title or a repeated header; --header sets the line of the header",
+            "skipped line 1 as a title, a code fence or a repeated header; --header sets the line of the header",
             r#"the column "TENANT" is read as "tenant""#
         ]
     );
@@ -121,7 +121,7 @@ fn refusals_name_the_line() {
         ("{\"key_values\":{\"a\":1}}\n{\"key_values\":{}}", "", "line 2: key values need at least one pair"),
         ("{\"key_values\":{\"a\":1},\"dta\":1}", "", "line 1: unknown field `dta`"),
         ("[{\"key_values\":{\"a\":1}},\n\n{\"key_values\":{}}]", "", "line 3: key values need at least one pair"),
-        ("# tests\n{\"key_values\":{\"a\":1}}", "", "line 1: expected value"),
+        ("# tests\n{\"key_values\":{\"a\":1}}", "", "line 1: expected a JSON value"),
         (TABLE, "suit", "there is no column \"suit\"; there are: suite, branch, commit, wei"),
         (TABLE, "branch", "line 3: no column for key values is filled"),
     ] {
@@ -193,5 +193,17 @@ proptest! {
                 prop_assert_eq!(&item.after, &exported::earlier(old.after.clone()));
             }
         }
+    }
+}
+
+#[test]
+fn a_title_does_not_become_a_key() {
+    let list = "Customers of December\ncustomer\nAcme\n";
+    assert!(read(list, &[], &[]).unwrap_err().contains("may be a title"));
+    assert!(read(list, &["customer"], &[]).unwrap_err().ends_with("use --header 2 if the lines above it are a title"));
+    assert_eq!(read(list, &["Customers of December"], &[]).unwrap().len(), 2);
+    let table = "Plan\nDecember\nDraft\napp, region\nshop, eu\nEnd\n";
+    for keys in [&[][..], &["app"]] {
+        assert!(read(table, keys, &[]).unwrap_err().contains("--header 4"));
     }
 }
