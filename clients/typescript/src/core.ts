@@ -8,7 +8,7 @@ import type { Lease } from "./lease.js";
 import { explain, ownOptions, withNames } from "./names.js";
 import { fetchWith } from "./node.js";
 import { areRequestsObserved } from "./observers.js";
-import { after, type Duration, LinkedController, milliseconds, sleep } from "./time.js";
+import { afterSteps, type Duration, LinkedController, milliseconds, sleep } from "./time.js";
 import { inSpace, type ParseQueryReply, type Problem, type Query } from "./types.js";
 import { headerOf } from "./within.js";
 
@@ -181,6 +181,8 @@ export class Core {
   isStale = false;
   timeout: number;
   attemptTimeout: number;
+  /** An attempt does not time out before so many iterations of the event loop. */
+  timeoutSteps = 1;
   /**
    * A wait can take days, but consists of calls that take so many seconds. So proxies do not end them, and the client
    * notices if a server is gone.
@@ -434,7 +436,7 @@ export class Core {
     limit: number,
   ): Promise<Reply | Failure | typeof stillWaits> {
     const [sent, controller] = [performance.now(), new LinkedController(call.signal)];
-    const cancelTimer = after(limit, () =>
+    const cancelTimer = afterSteps(limit, this.timeoutSteps, () =>
       controller.abort(new NoAnswerError(`${url} did not answer in time; the call may have taken effect`)),
     );
     try {

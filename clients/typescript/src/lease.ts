@@ -20,6 +20,12 @@ declare global {
  */
 const triesPerLease = 6;
 
+/** A heartbeat takes up to half as many iterations of the event loop. If these are slow, the server is not at fault. */
+const timeoutSteps = 12;
+
+/** The event loop counts as busy if a timer is late by this part of the lease. */
+const busyLag = 1 / 20;
+
 /** How often a lease compares the clock by itself, in ms: a timer stands still while the machine sleeps. */
 const lookEvery = 1000;
 
@@ -66,6 +72,7 @@ export abstract class Lease {
   private roundBegan?: number;
   /** Whether the next heartbeat is sent at once. */
   private isUrgent = false;
+  private isLoopBusy = false;
   /** Ends the pause between two heartbeats. */
   private wake?: () => void;
   private cancelWatch?: () => void;
@@ -170,6 +177,11 @@ export abstract class Lease {
     lease.lose();
   }
 
+  /** Only for the client: returns whether a busy event loop puts the lease at risk. */
+  static isAtRisk(lease: Lease): boolean {
+    return lease.isLoopBusy;
+  }
+
   /** Only for the client: returns whether the work was cancelled. */
   static isCancelled({ trouble }: Lease): boolean {
     return trouble instanceof RefusedError && trouble.code === "ITEM_CANCELLED";
@@ -250,7 +262,7 @@ export abstract class Lease {
     const timeout = left > 0 ? Math.min(this.left / 3, left) : doubtTimeout;
     const attemptTimeout = Math.min(this.left / triesPerLease, this.core.attemptTimeout);
     try {
-      const renewed = await this.renew(this.core.with({ timeout, attemptTimeout }));
+      const renewed = await this.renew(this.core.with({ timeout, attemptTimeout, timeoutSteps }));
       if (!Lease.isCancelled(this)) this.extend(sent, renewed, roundBegan);
     } catch (error) {
       if (Lease.isCancelled(this)) return;
@@ -266,7 +278,14 @@ export abstract class Lease {
   private watch(age: number): void {
     const left = this.left - age;
     if (left <= 0 && this.sent.isCertainly(this.left)) return this.lose();
-    this.cancelWatch = after(left > 0 ? Math.min(left, lookEvery) : lookEvery, () => this.watch(this.sent.age));
+    // If this clock is set forward, or the machine sleeps, an early heartbeat does no harm.
+    const [began, pause] = [Date.now(), left > 0 ? Math.min(left, lookEvery) : lookEvery];
+    this.cancelWatch = after(pause, () => {
+      // Heartbeats are slow while the event loop is busy, so they follow each other without a pause.
+      this.isLoopBusy = Date.now() - began - pause > this.left * busyLag;
+      if (this.isLoopBusy) Lease.renewNow(this);
+      this.watch(this.sent.age);
+    });
   }
 }
 

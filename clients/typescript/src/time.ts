@@ -44,6 +44,17 @@ export function after(ms: number, call: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
+/**
+ * Like `after`, but the time passes in steps, and each takes an iteration of the event loop. So an iteration that is blocked
+ * counts as one step, however long it takes.
+ */
+export function afterSteps(ms: number, steps: number, call: () => void): () => void {
+  let cancel: () => void;
+  const wait = (left: number) => (cancel = after(ms / steps, () => (left > 1 ? wait(left - 1) : call())));
+  wait(steps);
+  return () => cancel();
+}
+
 /** Waits. It ends early if the signal is aborted, without an error. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {

@@ -83,6 +83,11 @@ export class Watch {
   private begin(): void {
     const now = performance.now();
     const items = [...this.running].filter(([, began]) => began + quickWork <= now).map(([item]) => item);
+    if (items.some(Lease.isAtRisk)) {
+      // The call would take the open connection from the heartbeats, and a new one costs several iterations of the loop.
+      this.notBefore = now + failurePause;
+      return;
+    }
     this.round?.end.abort();
     const round = (this.round = { items: new Set(items), end: new AbortController() });
     this.notBefore = now + restartPause;

@@ -215,6 +215,7 @@ class Core:
         self.retry = retry or RetryPolicy()
         self.space = ""
         self.is_stale = False
+        self.uses_side_loop = False
         self.texts: dict[str, Query] = {}
         self.noted: set[str] = set()
         self.support = ServerSupport()
@@ -330,6 +331,8 @@ class Core:
         A call can wait for days. It is then sent again and again, and keeps its position. The cluster recognizes
         it by its request id and its body, also at another server.
         """
+        if self.uses_side_loop:
+            return await self.runtime.on_side_loop(self.changed(uses_side_loop=False).send(call))
         began, total = now(), self.timeout + call.wait
         attempts = Attempts(self.retry, len(self.servers.urls), call.wait)
         body = b"" if call.body is None else json.dumps(call.body, ensure_ascii=False, allow_nan=False).encode()

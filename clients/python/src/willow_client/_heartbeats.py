@@ -80,7 +80,7 @@ async def send(due: Lease[Any], round: Round, sent: float) -> None:
         is_temporary = may_renew_later(error)
         for lease in round:
             if is_temporary:
-                lease._note_failure(error)
+                lease._note_failure(error, sent)
             else:
                 lease._renew_now()
         return

@@ -20,7 +20,7 @@ from ._runtime import GIVE_BACK_TIMEOUT, run
 from ._tasks import Tasks
 from ._threads import Threads
 from ._within import enter, forget_ended
-from .errors import LeaseLostError, RefusedError, WillowError
+from .errors import LeaseLostError, NoAnswerError, RefusedError, WillowError
 from .types import AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant
 
 Blocking = TypeVar("Blocking", bound="Held[Threads]")
@@ -37,6 +37,9 @@ PACE = 180.0
 
 POLL_PAUSE = 1.0
 """How often to look at the clock, in seconds. A timer would not count the time during which the computer slept."""
+
+LAGS_PER_CALL = 10
+"""A timer takes two iterations of the event loop, and a request up to 20. So a request is late by so many lags."""
 
 STOOD_STILL = "this program did not renew it in time, because it was suspended. The machine may have slept"
 LOOP_STOOD_STILL = (
@@ -73,6 +76,8 @@ class Lease(Part[R]):
         """When to send the next heartbeat."""
         self._interval = 0.0
         """The time between two heartbeats, in seconds."""
+        self._lag = 0.0
+        """The longest time by which a timer of the event loop was late since the last renewal, in seconds."""
         self._stood_still = LOOP_STOOD_STILL if core.runtime.has_turns else STOOD_STILL
         self._why = self._stood_still
         """Why it is lost, if its time ends now."""
@@ -128,7 +133,7 @@ class Lease(Part[R]):
 
     def _note_lease(self, sent: float, left: float) -> None:
         self._until, self._interval, self._why = sent + left, min(left, PACE) / 3, self._stood_still
-        self._due = sent + self._interval
+        self._due, self._lag = sent + self._interval, 0
 
     def _keep_in_background(self) -> None:
         """Renews it from now on. Only the first call counts."""
@@ -164,7 +169,7 @@ class Lease(Part[R]):
         while True:
             woken = self._woken = Event()
             if not (self._is_urgent or self._has_no_heartbeats()):
-                await self._core.runtime.wait(woken, min(min(self._due, self._until) - now(), POLL_PAUSE))
+                await self._pause(woken)
             if self._has_no_heartbeats():
                 return ""
             sent = now()
@@ -181,7 +186,18 @@ class Lease(Part[R]):
                     self._note_cancelled()
                 if not may_renew_later(error):
                     return await self._with_blocked_loop(str(error))
-                self._note_failure(error)
+                self._note_failure(error, sent)
+
+    async def _pause(self, woken: Event) -> None:
+        began = now()
+        pause = max(min(min(self._due, self._until) - began, POLL_PAUSE), 0)
+        await self._core.runtime.wait(woken, pause)
+        if self._core.runtime.has_turns:
+            lag = now() - began - pause
+            self._lag = max(self._lag, lag)
+            if not self._core.runtime.has_side_loop and LAGS_PER_CALL * lag > self._interval / 2:
+                # The heartbeat will be slow, so it has to start early.
+                self._due = min(self._due, now())
 
     async def _with_blocked_loop(self, why: str) -> str:
         """Adds that the event loop is blocked, if it is. The server is then probably not at fault."""
@@ -194,8 +210,13 @@ class Lease(Part[R]):
 
     def _heartbeat_core(self, sent: float, interval: float) -> Core:
         """Returns the client for a heartbeat. A connection can hang for ever, so there must be time for another one."""
-        limit = max(min(self._interval, self._until - sent), 0.001)
-        return self._core.changed(timeout=limit, attempt_timeout=min(3 * interval / TRIES, self._core.attempt_timeout))
+        core, delay = self._core, LAGS_PER_CALL * self._lag
+        attempt_timeout = min(3 * interval / TRIES, core.attempt_timeout)
+        if core.runtime.has_side_loop and delay > attempt_timeout / 2:
+            core, delay = core.changed(uses_side_loop=True), 0
+        # The time in which the event loop is blocked does not count against the server.
+        limit = max(min(self._interval + delay, self._until - sent), 0.001)
+        return core.changed(timeout=limit, attempt_timeout=attempt_timeout + delay)
 
     def _prolong(self, sent: float, left: float) -> None:
         if now() < self._until:
@@ -204,9 +225,11 @@ class Lease(Part[R]):
             # The response was late, so `is_lost` was true for a moment.
             self._why = self._stood_still
 
-    def _note_failure(self, error: Exception) -> None:
+    def _note_failure(self, error: Exception, sent: float) -> None:
+        # A timeout was pause enough, and its cause may be a blocked event loop.
+        since = sent if isinstance(error, NoAnswerError) else now()
         # This allows several tries in the rest of the lease, but does not overload a server in trouble.
-        self._why, self._due = str(error), now() + max(0.3 * self._interval, 0.01)
+        self._why, self._due = str(error), since + max(0.3 * self._interval, 0.01)
         self._wake()
 
     def _note_cancelled(self) -> None:

@@ -102,6 +102,15 @@ class Runtime(ABC):
     async def let_others_run(self) -> None:
         """Waits for one turn of the event loop, if there is one."""
 
+    @property
+    def has_side_loop(self) -> bool:
+        """Whether `on_side_loop` can use another thread."""
+        return False
+
+    async def on_side_loop(self, work: Work[T]) -> T:
+        """Runs a request in a way that does not depend on how busy the event loop is."""
+        return await work
+
     @abstractmethod
     def lines(self, stream: httpx.Response) -> AsyncIterator[str]:
         """Reads a stream, and closes it at the end."""

@@ -15,6 +15,7 @@ from ._certificates import Certificates
 from ._connections import close, forget, is_patched, pools
 from ._event import Event
 from ._runtime import CLOSE_TIMEOUT, GIVE_BACK_TIMEOUT, LIMITS, Reply, Request, Runtime, T, Work, check_size
+from ._side_loop import SideLoop
 
 
 @dataclass
@@ -63,7 +64,7 @@ class Tasks(Runtime):
         if here.http is None or here.closing is None:
             ended = [loop for loop in list(self._loops) if loop.is_closed()]
             for loop in ended:
-                del self._loops[loop]
+                self._loops.pop(loop, None)
             here.http = self._take_given(self._given, bool(ended)) if self._given else here.http or self._new()
             here.closing = close_at_end(here.http, is_given=self._given is not None)
             await anext(here.closing)
@@ -117,6 +118,14 @@ class Tasks(Runtime):
 
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)
+
+    @property
+    def has_side_loop(self) -> bool:
+        # The connections of the caller belong to one event loop.
+        return self._given is None
+
+    async def on_side_loop(self, work: Work[T]) -> T:
+        return await self.local(SideLoop).run(work)
 
     async def lines(self, stream: httpx.Response) -> AsyncIterator[str]:
         async with contextlib.aclosing(stream):
