@@ -2,6 +2,7 @@
 // Node.js are loaded only when they are needed, so that browsers can do without them.
 
 import type { Options } from "./core.js";
+import { traceHeaders } from "./observers.js";
 
 /** The files for encrypted connections. */
 type Files = Pick<Options, "caFile" | "certFile" | "keyFile">;
@@ -63,7 +64,7 @@ export function fetchWith({ caFile, certFile, keyFile }: Files): typeof fetch {
     const url = String(address);
     if (!url.startsWith("https:")) return fetch(url, init);
     const { method, body, signal } = init;
-    const headers = Object.fromEntries(new Headers(init.headers));
+    const headers = { ...traceHeaders(), ...Object.fromEntries(new Headers(init.headers)) };
     return new Promise((resolve, reject) => {
       const request = https.request(url, { agent, method, headers, signal: signal ?? undefined }, (message) => {
         const { statusCode: status = 0, headers } = message;

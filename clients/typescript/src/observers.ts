@@ -20,3 +20,12 @@ export function areRequestsObserved(): boolean {
   const isTraced = !!globals[openTelemetry]?.propagation || channels.some((channel) => channel.hasSubscribers);
   return !known.isOriginal || isTraced || !!globals[dispatcher]?.isMockActive;
 }
+
+/** Returns the headers of the active trace of OpenTelemetry. Its instrumentation of `fetch` does not see other requests. */
+export function traceHeaders(): Record<string, string> {
+  const { context, propagation } = (globalThis as any)[openTelemetry] ?? {};
+  const headers: Record<string, string> = {};
+  const setter = { set: (_: unknown, name: string, value: string) => void (headers[name] = value) };
+  if (context) propagation?.inject(context.active(), headers, setter);
+  return headers;
+}

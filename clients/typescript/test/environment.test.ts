@@ -1,6 +1,7 @@
 // Certificates, tokens and the variables of the command line.
 
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:https";
@@ -21,6 +22,7 @@ let server: Server;
 let url: string;
 /** Path, token and name of the last client. */
 let seen: unknown[];
+let traceparent: unknown;
 before(async () => {
   const willow = process.env.WILLOW_BIN || "willow";
   execFileSync(willow, ["tls", "server", folder, "--host", "127.0.0.1"], { stdio: "ignore" });
@@ -35,6 +37,7 @@ before(async () => {
   server = createServer(options, (request, response) => {
     const name = (request.socket as TLSSocket).getPeerCertificate().subject?.CN;
     seen = [request.url, request.headers.authorization, name];
+    ({ traceparent } = request.headers);
     if (request.url?.endsWith("slow")) response.write("{");
     else response.end("{}");
   });
@@ -63,6 +66,15 @@ test("a client knows the CA of its servers, and can have a certificate", async (
   await assert.rejects(new Willow(url, { caFile, timeout: 100 }).queue("slow").get(), NoAnswerError);
   server.closeAllConnections();
   await assert.rejects(new Willow("https://127.0.0.1:1", { caFile, retry }).queue("a").get(), ServerError);
+});
+
+test("a request with a CA file has the active trace of OpenTelemetry", async (context) => {
+  const [api, active] = [Symbol.for("opentelemetry.js.api.1"), new AsyncLocalStorage<string>()];
+  const inject = (trace: string, headers: unknown, setter: any) => setter.set(headers, "traceparent", trace);
+  Reflect.set(globalThis, api, { context: { active: () => active.getStore() }, propagation: { inject } });
+  context.after(() => Reflect.deleteProperty(globalThis, api));
+  await active.run("00-1-2-01", () => new Willow(url, { caFile }).queue("a").enqueue({ key_values: { a: 1 } }));
+  assert.equal(traceparent, "00-1-2-01");
 });
 
 test("the environment is that of the command line", async () => {
