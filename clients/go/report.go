@@ -22,6 +22,8 @@ const (
 	maxOutput = 16 << 10
 	// maxOutputError is how many bytes are kept of the reason for a missing output.
 	maxOutputError = 256
+	// maxStack is how many bytes of JSON a stack trace can have. It takes space from the results in the history.
+	maxStack = 4 << 10
 )
 
 // Report shows people how far the work is, such as 40%, or a link to its log. Call it as often as you like: it never waits,
@@ -129,6 +131,20 @@ func (w *Worker) output(item *Item) (output any) {
 		return w.reportOutput(item, err)
 	}
 	return json.RawMessage(text)
+}
+
+// stackOutput returns a stack trace as the output of a failed attempt. A long one loses its middle.
+func stackOutput(stack string) json.RawMessage {
+	short, kept := stack, min(len(stack), maxStack)/2
+	for {
+		// Every string can be encoded. Parts of a character are replaced.
+		text, _ := json.Marshal(short)
+		if len(text) <= maxStack {
+			return text
+		}
+		kept = kept * 9 / 10
+		short = fmt.Sprintf("%s\n… %d bytes omitted …\n%s", stack[:kept], len(stack)-2*kept, stack[len(stack)-kept:])
+	}
 }
 
 // An outputError is the output that tells the producer why the real one is missing.

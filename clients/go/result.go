@@ -148,7 +148,7 @@ func (r *ItemResult) soFar() string {
 	case r.State == ItemStateWaiting:
 		return "no worker has started it yet"
 	case r.State == ItemStateDelayed:
-		return "it is not due yet"
+		return "it waits for its due time or its dependencies"
 	default:
 		return "it is in flight"
 	}

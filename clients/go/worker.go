@@ -291,8 +291,9 @@ func (w *Worker) finish(run workerRun, prefetcher *prefetcher, item *Item, repla
 		if !hasReturned {
 			failed := Settlement{
 				Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionNack,
-				Reason: "the function has called runtime.Goexit",
+				Reason: "the function has called runtime.Goexit", Output: stackOutput(string(debug.Stack())),
 			}
+			w.logFor(item).Warn("willow: the work on an item has failed", "error", failed.Reason)
 			replace(prefetcher.exchange(&ending{item, failed}, time.Since(began)))
 		}
 	}()
@@ -393,9 +394,10 @@ func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
 	settlement = Settlement{Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionAck}
 	defer func() {
 		if cause := recover(); cause != nil {
-			w.log.Error("willow: the work on an item has panicked", "item", item.Delivery.Item, "cause", cause,
-				"stack", string(debug.Stack()))
-			settlement.Action, settlement.Reason = SettleActionNack, shortened(fmt.Sprint("panic: ", cause))
+			reason, stack := fmt.Sprint("panic: ", cause), string(debug.Stack())
+			w.logFor(item).Error("willow: the work on an item has panicked", "cause", cause, "stack", stack)
+			settlement.Action, settlement.Reason = SettleActionNack, shortened(reason)
+			settlement.Output = stackOutput(reason + "\n\n" + stack)
 		}
 	}()
 	item.reporter = &reporter{working: ctx, send: func(ctx context.Context, progress string) { w.tell(ctx, item, progress) }}
@@ -415,9 +417,16 @@ func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
 		return settlement
 	case isEnd:
 		settlement.Delay, settlement.GiveUp = end.retry, end.givesUp
+	default:
+		w.logFor(item).Warn("willow: the work on an item has failed", "error", err)
 	}
 	settlement.Action, settlement.Reason = SettleActionNack, shortened(err.Error())
 	return settlement
+}
+
+// logFor returns a log whose lines name the queue, and an attempt at this item.
+func (w *Worker) logFor(item *Item) *slog.Logger {
+	return w.log.With("item", item.Delivery.Item, "key_values", item.KeyValues, "attempt", item.Attempt)
 }
 
 // shortened returns as much of a text as the server accepts.

@@ -22,6 +22,8 @@ type fakeQueue struct {
 	given    int
 	dequeues int // Those that got an item.
 	settled  []string
+	// The output of the last settlement.
+	lastOutput any
 	// What it answers instead of settling.
 	trouble answer
 }
@@ -53,6 +55,7 @@ func (q *fakeQueue) answer(request *http.Request) (*http.Response, error) {
 		var results, next []string
 		for _, item := range settle.Items {
 			q.settled = append(q.settled, fmt.Sprint(item.Item, " ", item.Action, " ", item.Reason))
+			q.lastOutput = item.Output
 			results = append(results, `{"item": "`+string(item.Item)+`", "status": "done"}`)
 		}
 		for settle.Next != nil && len(next) < int(settle.Next.MaxItems) && q.given < q.items {

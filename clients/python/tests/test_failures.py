@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from willow_client import AsyncClient, AsyncItem, Client, Item, Retry, testing
+from willow_client import AsyncClient, AsyncItem, Client, Item, NotDoneError, Retry, UnfinishedError, testing
 
 
 class Unprintable(Exception):
@@ -78,3 +78,29 @@ def test_a_long_message_leaves_space_for_the_location(direct: Client) -> None:
     direct.worker("jobs")(work).run(until_empty=True)
     [letter] = direct.queue("jobs").dead_letters.find()
     assert re.fullmatch(r"ValueError: ü+… \(test_failures.py:\d+ in work\)", letter["reason"])
+
+
+@pytest.mark.parametrize("middle", ["", "ü\0\ud800" * 3000], ids=["short", "long"])
+def test_the_history_keeps_the_traceback(direct: Client, middle: str) -> None:
+    def work(item: Item) -> None:
+        try:
+            raise KeyError("subject")
+        except KeyError as error:
+            raise ValueError(f"no{middle} mail") from error
+
+    queue = direct.queue("jobs")
+    added = queue.enqueue(key_values={"a": 1}, max_attempts=1)
+    direct.worker("jobs")(work).run(until_empty=True)
+    [entry] = queue.history.find()
+    assert entry["output"].startswith("Traceback") and entry["output"].endswith(" mail")
+    assert "KeyError: 'subject'" in entry["output"] and "_worker.py" not in entry["output"]
+    assert len(entry["output"].encode()) <= 4096 and ("characters omitted" in entry["output"]) == bool(middle)
+    with pytest.raises(NotDoneError, match="ValueError: no"):
+        added.result(timeout=60)
+
+
+def test_a_timeout_names_dependencies(direct: Client) -> None:
+    first = direct.queue("jobs").enqueue(key_values={"a": 1})
+    second = direct.queue("jobs").enqueue(key_values={"a": 2}, after=[{"item": first["item"]}])
+    with pytest.raises(UnfinishedError, match="its dependencies"):
+        second.result(timeout=0)

@@ -68,6 +68,9 @@ function outputOf(item: Id, { result = "done", output, output_error, reason }: I
 function soFar(item: Id, known?: ItemResult): string {
   if (!known) return `no server reported whether the item ${item} is done`;
   const { state, progress } = known;
-  const states: Record<string, string> = { waiting: "no worker has started it yet", delayed: "it is not due yet" };
+  const states: Record<string, string> = {
+    waiting: "no worker has started it yet",
+    delayed: "it waits for its due time or its dependencies",
+  };
   return `the item ${item} is not done: ${progress || states[state ?? ""] || "it is in flight"}`;
 }

@@ -2,6 +2,7 @@
 
 import { type Core, withOwnOptions } from "./core.js";
 import { RefusedError, StoppingError, WillowError } from "./errors.js";
+import { reasonOf, stackOf } from "./failures.js";
 import { Item, shortened } from "./item.js";
 import { byteLength, parse, stringify } from "./json.js";
 import { Lease } from "./lease.js";
@@ -328,14 +329,16 @@ export class Worker<T> {
       if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
       const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
       const givesUp = error instanceof GiveUp || undefined;
-      if (delay === undefined && !givesUp) {
+      const isUnexpected = delay === undefined && !givesUp;
+      if (isUnexpected) {
         const about = `queue ${this.queue}, key values ${stringify(item.delivery.key_values)}, attempt ${item.delivery.attempt}`;
         this.core.warn(`the work on the item ${item.id} has failed (${about})`, error);
       }
       return {
         ...end,
         action: "nack",
-        reason: shortened(reasonOf(error)),
+        reason: shortened(reasonOf(error, isUnexpected)),
+        output: isUnexpected ? stackOf(error) : undefined,
         delay_ms: delay,
         give_up: givesUp,
       };
@@ -362,19 +365,6 @@ export class Worker<T> {
     const message = `cannot store the output of the worker of the queue ${this.queue}`;
     if (!this.hasComplained) this.core.warn(message, error);
     this.hasComplained = true;
-  }
-}
-
-/** Returns the type and message of whatever a function has thrown. A plain `Error` needs no type. */
-function reasonOf(thrown: unknown): string {
-  try {
-    if (!(thrown instanceof Error)) return String(thrown);
-    if (thrown instanceof Retry || thrown instanceof GiveUp) return thrown.message;
-    // Most subclasses do not set a name.
-    const type = thrown.name === "Error" ? thrown.constructor.name : thrown.name;
-    return type === "Error" && thrown.message ? String(thrown.message) : [type, thrown.message].filter(Boolean).join(": ");
-  } catch {
-    return "a value that cannot be converted to a string";
   }
 }
 

@@ -230,3 +230,26 @@ test("older servers settle the item without the rest", async () => {
   const nack = { ...end, action: "nack", reason: "no" };
   assert.deepEqual(settled, [{ ...end, action: "extend", progress: "40%" }, { ...nack, give_up: true }, nack]);
 });
+
+test("the history keeps the stack trace of a failure and its causes", async () => {
+  const { queue, work } = await newQueue("stacks");
+  for (const middle of ["", "😀\0".repeat(3000)]) {
+    const added = await queue.enqueue({ key_values, max_attempts: 1 });
+    await work(function sendMail() {
+      throw new TypeError(`no mail${middle}`, { cause: "no subject" });
+    });
+    await assert.rejects(added.result(), endsWith("dead", /TypeError: no mail/));
+    let output = "";
+    for await (const entry of queue.history.find({ ids: [added.item] })) output = entry.output;
+    assert.match(output, /^TypeError: no mail.* at .*sendMail.*\nCaused by: no subject$/s);
+    assert(Buffer.byteLength(output) <= 4096);
+    assert.equal(output.includes("characters omitted"), middle !== "");
+  }
+});
+
+test("a timeout names dependencies", async () => {
+  const { queue } = await newQueue("dependencies");
+  const { item } = await queue.enqueue({ key_values });
+  const added = await queue.enqueue({ key_values: { site: "b" }, after: [{ item }] });
+  await assert.rejects(added.result({ timeout: 0 }), /its dependencies/);
+});

@@ -136,6 +136,6 @@ def so_far(item: Id, known: ItemResult | None) -> str:
     """Says how far the work is, for people."""
     if known is None:
         return f"no server reported whether the item {item} is done"
-    states = {"waiting": "no worker has started it yet", "delayed": "it is not due yet"}
+    states = {"waiting": "no worker has started it yet", "delayed": "it waits for its due time or its dependencies"}
     state = states.get(known.get("state", ""), "it is in flight")
     return f"the item {item} is not done: {known.get('progress') or state}"

@@ -1,12 +1,16 @@
 """What an exception out of the function of a worker means: a failed attempt, or the end of the program."""
 
 import asyncio
+import json
 import math
 import os
 import traceback
 
 MAX_REASON = 256
 """How many bytes of an error or of a progress the server keeps."""
+
+MAX_TRACEBACK = 4096
+"""How many bytes of JSON a traceback can have. It takes space from the results in the history of the queue."""
 
 
 class ExitOfWork(Exception):
@@ -34,6 +38,27 @@ def reason(error: BaseException) -> str:
     frame, line = frames[-1]
     place = f" ({os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name})"
     return shortened(text, max(MAX_REASON - len(place.encode(errors="replace")), MAX_REASON // 2)) + place
+
+
+def traceback_of(error: BaseException) -> str:
+    """Returns the traceback of an error and its causes, from the function of the worker on."""
+    frames = error.__traceback__
+    while frames and frames.tb_next and frames.tb_frame.f_globals.get("__package__") == __package__:
+        frames = frames.tb_next
+    try:
+        text = "".join(traceback.format_exception(type(error), error, frames))
+    except Exception:
+        text = reason(error)
+    return both_ends(text.rstrip().encode(errors="replace").decode())
+
+
+def both_ends(text: str) -> str:
+    """Leaves out the middle of a long traceback. The first cause is at its start, and the last error at its end."""
+    short, kept = text, min(len(text), MAX_TRACEBACK) // 2
+    while len(json.dumps(short, ensure_ascii=False).encode()) > MAX_TRACEBACK:
+        kept = kept * 9 // 10
+        short = f"{text[:kept]}\n… {len(text) - 2 * kept} characters omitted …\n{text[-kept:]}"
+    return short
 
 
 def shortened(text: str, max_bytes: int = MAX_REASON) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import inspect
-import json
 import os
 import uuid
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -16,8 +15,9 @@ from ._clock import now
 from ._core import Call, Core, log
 from ._drain import NOT_YET, DrainTracker
 from ._event import Event
-from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason, shortened
+from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason, shortened, traceback_of
 from ._leases import CANCELLED, Lease
+from ._outputs import as_output
 from ._prefetch import Prefetcher
 from ._settling import SETTLE_PAUSE, Taken, output_error
 from ._signals import WORKERS, is_from_signal_handler
@@ -35,9 +35,6 @@ FIRST_WAIT_MS = 20_000
 
 MAX_PAUSE = 5.0
 """The longest pause between two tries to reach a server, in seconds."""
-
-MAX_OUTPUT = 16 * 1024
-"""How many bytes of JSON a function can return for the producer."""
 
 
 class Again:
@@ -123,6 +120,10 @@ class Item(Lease[R]):
         """
         self._progress = shortened(str(progress))
         self._has_news = True
+
+    def _context(self) -> str:
+        """Describes it for the log."""
+        return f"queue {self._queue}, key values {self.key_values}, attempt {self.attempt}"
 
     def _holdings(self) -> list[str]:
         return [f"item:{self.id}"]
@@ -433,7 +434,10 @@ class Run(Part[R]):
                 # The function has forked, and this is the child. Only its parent knows how the work ends.
                 raise SystemExit
             self._watch.end_work(item)
-            return await self._prefetcher.finish(item, end, now() - began)
+            ended = now()
+            if ended >= item._until and not item._is_cancelled:
+                log.warning("the item %s has lost its lease (%s): %s", item.id, item._context(), item._loss())
+            return await self._prefetcher.finish(item, end, ended - began)
         except BaseException as error:
             # In a forked process, threads that no longer exist may have the locks.
             if not item._is_of_parent:
@@ -485,9 +489,8 @@ class Run(Part[R]):
         elif isinstance(error, Retry) and is_duration(error.seconds):
             end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
         else:
-            end["reason"] = shortened(reason(error))
-            about = f"queue {self._queue}, key values {item.key_values}, attempt {item.attempt}"
-            log.warning("the work on the item %s has failed (%s)", item.id, about, exc_info=error)
+            end["reason"], end["output"] = shortened(reason(error)), traceback_of(error)
+            log.warning("the work on the item %s has failed (%s)", item.id, item._context(), exc_info=error)
 
     def _call_function(self, item: Item[R]) -> object:
         with working_on(item):
@@ -506,12 +509,7 @@ class Run(Part[R]):
     def _add_output(self, end: Settlement, result: object) -> None:
         """Adds what the function has returned, or else why the server cannot keep it."""
         try:
-            text = json.dumps(result, ensure_ascii=False, allow_nan=False)
-            size = len(text.encode())
-            if size > MAX_OUTPUT:
-                raise ValueError(f"it has {size} bytes, and at most {MAX_OUTPUT} are possible")
-            # The function may have kept it, and change it later.
-            end["output"] = json.loads(text)
+            end["output"] = as_output(result)
         except Exception as error:
             self.complain(error)
             end["output"] = output_error(error)

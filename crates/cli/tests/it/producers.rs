@@ -132,7 +132,15 @@ fn among_many_items_the_next_and_the_newest_are_found() {
     assert!(place.contains("no item is before it"), "{reasons}{place}");
     willow.ok(&["item", "enqueue", "q", "job=many", "--priority", "-5", "--delay", "1h"]);
     let (_, _, newest) = willow.run(&["item", "result", "q", "job=many"]);
-    assert!(newest.contains("not due yet"), "{newest}");
+    assert!(newest.contains("it waits for its due time or its dependencies"), "{newest}");
+}
+
+#[test]
+fn the_line_for_a_failure_names_queue_keys_and_attempt() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "job=a"]);
+    let said = willow.work("exit 65");
+    assert!(said.contains("(job=a) has failed: exit code 65 (queue q, attempt 1)"), "{said}");
 }
 
 #[test]

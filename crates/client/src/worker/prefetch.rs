@@ -214,7 +214,8 @@ impl Slots {
             return item.lease().end();
         }
         if let WorkEnd::Failed { reason, .. } = &end {
-            tracing::warn!(item = %id, reason, "the work on an item has failed");
+            let (queue, Delivery { key_values, attempt, .. }) = (&self.worker.items.queue, item.delivery());
+            tracing::warn!(item = %id, %queue, %key_values, attempt, reason, "the work on an item has failed");
         }
         self.add_finished(Finished { settlement: settlement(&item, end), item: Some(item) });
     }

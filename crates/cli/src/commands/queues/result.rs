@@ -70,7 +70,7 @@ async fn result(
 fn so_far(result: &ItemResult) -> String {
     let state = match result.state {
         Some(ItemState::Waiting) => "no worker has started it yet",
-        Some(ItemState::Delayed) => "the item is not due yet",
+        Some(ItemState::Delayed) => "it waits for its due time or its dependencies",
         _ => "it is in flight",
     };
     let progress = result.progress.as_ref().map_or_else(String::new, |progress| format!(", {progress}"));

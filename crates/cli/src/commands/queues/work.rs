@@ -281,7 +281,8 @@ impl Work {
                     count.failed += 1;
                     // The command has written the rest of the reason to stderr itself.
                     let how = reason.split(": ").next().unwrap_or_default();
-                    eprintln!("item {item} ({key_values}) has failed: {how}");
+                    let (queue, attempt) = (&self.queue, delivery.delivery().attempt);
+                    eprintln!("item {item} ({key_values}) has failed: {how} (queue {queue}, attempt {attempt})");
                 }
                 WorkEnd::Failed { reason: None, .. } => count.failed += 1,
             }

@@ -1,0 +1,55 @@
+// Describes what the function of a worker has thrown.
+
+import { byteLength } from "./json.js";
+
+/** How many bytes of JSON a stack trace can have. It takes space from the results in the history of the queue. */
+const maxStack = 4096;
+
+/** How many errors of a chain of causes are described. A chain can be a cycle. */
+const maxErrors = 10;
+
+/** Returns the type and message of whatever a function has thrown. A plain `Error` needs no type. */
+export function reasonOf(thrown: unknown, hasType = true): string {
+  try {
+    if (!(thrown instanceof Error)) return String(thrown);
+    if (!hasType) return thrown.message;
+    // Most subclasses do not set a name.
+    const type = thrown.name === "Error" ? thrown.constructor.name : thrown.name;
+    return type === "Error" && thrown.message ? String(thrown.message) : [type, thrown.message].filter(Boolean).join(": ");
+  } catch {
+    return "a value that cannot be converted to a string";
+  }
+}
+
+/** Returns the stack traces of an error and its causes. Other values have none. */
+export function stackOf(thrown: unknown): string | undefined {
+  try {
+    if (!(thrown instanceof Error)) return undefined;
+    const errors: unknown[] = [thrown];
+    for (const error of errors) {
+      const inner = error instanceof AggregateError ? error.errors.slice(0, maxErrors) : [];
+      for (const cause of [(error as Error).cause, ...inner])
+        if (cause != null && !errors.includes(cause) && errors.length < maxErrors) errors.push(cause);
+    }
+    return bothEnds(errors.map(traceOf).join("\nCaused by: "));
+  } catch {
+    return undefined;
+  }
+}
+
+function traceOf(error: unknown): string {
+  if (!(error instanceof Error) || typeof error.stack !== "string") return reasonOf(error);
+  // Only V8 begins a stack trace with the message, and does not follow later changes of it.
+  return error.stack.includes(error.message) ? error.stack : `${reasonOf(error)}\n${error.stack}`;
+}
+
+/** Leaves out the middle of a long text. */
+function bothEnds(text: string): string {
+  let [short, kept] = [text, Math.min(text.length, maxStack) / 2];
+  while (byteLength(JSON.stringify(short)) > maxStack) {
+    kept = Math.floor(kept * 0.9);
+    short = `${text.slice(0, kept)}\n… ${text.length - 2 * kept} characters omitted …\n${text.slice(-kept)}`;
+  }
+  // Half of a surrogate pair would be refused.
+  return short.replace(/\p{Surrogate}/gu, "?");
+}
