@@ -63,6 +63,33 @@ test('the form and its command make the same rule', async () => {
   assert.match(byForm, /9007199254740993/)
 })
 
+test('a rate limit and a concurrency limit can have the same keys', async () => {
+  await go('#/limits')
+  for (const [name, limit, per] of [['tokens', '60000', '1m'], ['at-once', '3', '']]) {
+    const form = await fillIn(page, 'New rule', { 'Name': name, 'For each': 'tenant=*', 'Limit': limit })
+    await form.getByLabel('Type').selectOption(per)
+    await send(form)
+  }
+  const rules = await Promise.all(['tokens', 'at-once'].map((name) => get(`/limiter/rules/${name}`)))
+  assert.deepEqual(rules.map(({ limit, per_ms }) => [limit, per_ms]), [[60_000, 60_000], [3, undefined]])
+})
+
+test('an item that waited for a dependency does not hide this time', async () => {
+  const path = await addQueue(server.url, 'chained', 1)
+  const take = async () => (await call(server.url, `${path}/dequeue`, { consumer: 'ann', lease_ms: 3_600_000, wait_ms: 60_000 })).items[0]
+  const ack = ({ item, lease_token }) => call(server.url, `${path}/items/${item}/ack`, { lease_token })
+  const first = await take()
+  const { item } = await call(server.url, `${path}/items`, { key_values: { kind: 'merge' }, after: [{ item: first.item }] })
+  await go(`#/queues/chained/item/${item}`)
+  await page.getByRole('heading', { name: /^Lifecycle: [\d.]+ (s|min).*without an attempt/ }).waitFor()
+  await ack(first)
+  const second = await take()
+  await page.getByRole('heading', { name: /^Lifecycle: .* of which it was delayed/ }).waitFor()
+  await ack(second)
+  await page.getByRole('heading', { name: /^Lifecycle: .* since it was ready/ }).waitFor()
+  await page.getByText('Any wait for dependencies or a due time before that is not recorded.').waitFor()
+})
+
 test('a queue is made with its settings, and gets its first item and a schedule', async () => {
   await go('#/queues')
   let form = await fillIn(page, 'New queue', { Name: 'reports' })

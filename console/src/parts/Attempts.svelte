@@ -18,26 +18,28 @@
     <li>
       <b class="quiet">{isWork ? `${attempt}.` : ''}</b>
       <Time at={from} isBare />
-      <span>{isWork ? (consumer ?? 'an unnamed worker') : 'no worker had it'}</span>
-      <span class="quiet">waited {duration(waited_ms)}{#if isWork}, {kind === 'running' ? 'runs for' : 'ran'} {duration(to - from)}{/if}</span>
+      <span class="worker">{isWork ? (consumer ?? 'an unnamed worker') : 'no worker had it'}</span>
+      <span class="quiet">waited {duration(waited_ms)} once ready{#if isWork}, {kind === 'running' ? 'runs for' : 'ran'} {duration(to - from)}{/if}</span>
       <div class="end">
         <span class="pill {kind}">{kind === 'running' ? 'in flight' : RESULTS[kind as keyof typeof RESULTS]}</span>
         {#if reason}<span class="bad"><Linked text={reason} /></span>{/if}
         {#if progress}<span><Linked text={progress} /></span>{/if}
-        {#if output !== undefined}<pre><Linked text={written(output)} /></pre>{/if}
       </div>
+      <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
+      {#if output !== undefined}<pre tabindex="0"><Linked text={written(output)} /></pre>{/if}
     </li>
   {/each}
 </ol>
 
 <style>
-  ol { list-style: none; margin: 0; padding: 0; display: grid; grid-template-columns: repeat(4, max-content) minmax(0, 1fr); gap: 0 1.75rem; }
+  ol { list-style: none; margin: 0; padding: 0; display: grid; grid-template-columns: repeat(2, max-content) fit-content(16rem) max-content minmax(0, 1fr); gap: 0 1.75rem; }
   li { display: grid; grid-column: 1 / -1; grid-template-columns: subgrid; padding: .5rem 0; border-top: 1px solid var(--line); align-items: baseline; }
   b { font-weight: 550; }
+  .worker { overflow-wrap: anywhere; }
   .end { display: flex; flex-wrap: wrap; gap: .3rem .7rem; align-items: baseline; overflow-wrap: anywhere; }
-  pre { flex-basis: 100%; max-height: 20rem; overflow: auto; }
+  pre { grid-column: 2 / -1; margin-top: .4rem; max-height: 20rem; overflow: auto; contain: inline-size; }
   @media (max-width: 60rem) {
-    ol { grid-template-columns: repeat(3, max-content) minmax(0, 1fr); gap: 0 1rem; }
+    ol { grid-template-columns: repeat(2, max-content) fit-content(45%) minmax(0, 1fr); gap: 0 1rem; }
     .end { grid-column: 2 / -1; margin-top: .25rem; }
   }
   @media (max-width: 32rem) {

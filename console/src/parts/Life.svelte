@@ -6,7 +6,8 @@
   import { duration } from '../lib/text'
   import Marks from './Marks.svelte'
 
-  let { steps }: { steps: Step[] } = $props()
+  /** `isFinished`: only the history knows the item, and it begins when the item was ready. */
+  let { steps, isFinished }: { steps: Step[]; isFinished: boolean } = $props()
   const HEIGHT = 34
   const TOP = 26
   /** About the width of a letter, in pixels. */
@@ -19,7 +20,10 @@
   const x = (at: number) => ((at - begin) / length) * (width - 2) + 1
   const sum = (kinds: string[]) => steps.filter(({ kind }) => kinds.includes(kind)).reduce((sum, { from, to }) => sum + to - from, 0)
   const worked = $derived(steps.filter(({ attempt }) => attempt).reduce((sum, { from, to }) => sum + to - from, 0))
-  const summary = $derived(worked ? `${duration(length)}, of which it waited ${duration(sum(['waited']))} and ran ${duration(worked)}` : `${duration(length)}, without an attempt`)
+  const times = $derived(Object.entries({ 'was delayed': sum(['later']), 'waited': sum(['waited']), 'ran': worked }).filter(([, ms]) => ms))
+  const spent = $derived(new Intl.ListFormat('en-GB').format(times.map(([what, ms]) => `${what} ${duration(ms)}`)))
+  const parts = $derived(worked ? `of which it ${spent}` : 'without an attempt')
+  const summary = $derived(`${duration(length)}${isFinished ? ' since it was ready' : ''}, ${parts}`)
 
   interface Drawn extends Step {
     left: number
@@ -71,6 +75,7 @@
     </svg>
   {/if}
 </figure>
+{#if isFinished}<p class="quiet">Any wait for dependencies or a due time before that is not recorded.</p>{/if}
 
 <style>
   figure { margin: 0; }

@@ -42,7 +42,7 @@
   .limit { overflow-wrap: anywhere; }
   p { margin: 0; }
   .taken { font-size: .87rem; margin-top: .35rem; }
-  ul { list-style: none; margin: .2rem 0 0; padding: 0 0 0 .75rem; border-left: 2px solid var(--line); display: grid; gap: .3rem; }
+  ul { list-style: none; margin: .2rem 0 0; padding: 0 0 0 .75rem; border-left: 2px solid var(--line); display: grid; grid-template-columns: minmax(0, 1fr); gap: .3rem; }
   li { display: flex; flex-wrap: wrap; gap: .15rem .4rem; align-items: baseline; }
   li a, b { font-weight: 550; }
   small, .limit :global(.pairs) { font-size: .87rem; }

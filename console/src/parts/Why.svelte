@@ -52,5 +52,5 @@
 
 <style>
   p { margin: .2rem 0; }
-  ul { margin: 0; padding: 0; list-style: none; display: grid; gap: .8rem; }
+  ul { margin: 0; padding: 0; list-style: none; display: grid; grid-template-columns: minmax(0, 1fr); gap: .8rem; }
 </style>

@@ -152,7 +152,7 @@
 
 <style>
   .tools { margin-bottom: 1rem; }
-  .pill { background: none; border: 1px solid var(--line); padding: .05rem .7rem; }
+  .pill { background: none; border: 1px solid var(--line); padding: .05rem .7rem; overflow: hidden; text-overflow: ellipsis; }
   .pill[aria-current='true'] { background: var(--accent-back); color: var(--accent); border-color: transparent; font-weight: 600; }
   @media (max-width: 40rem) { .pill { padding-inline: .35rem; } .tools .row { gap: .25rem; font-size: .82rem; } }
   select { padding: .05rem .4rem; font-size: .85rem; }

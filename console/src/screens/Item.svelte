@@ -111,7 +111,7 @@
       {/if}
     </div>
   {/if}
-  {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} /></section>{/if}
+  {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} isFinished={!item || item.state === 'dead'} /></section>{/if}
   {#if attempts.length}
     <section class="card">
       <Attempts {attempts} />
