@@ -278,11 +278,12 @@ export abstract class Lease {
   private watch(age: number): void {
     const left = this.left - age;
     if (left <= 0 && this.sent.isCertainly(this.left)) return this.lose();
-    // If this clock is set forward, or the machine sleeps, an early heartbeat does no harm.
-    const [began, pause] = [Date.now(), left > 0 ? Math.min(left, lookEvery) : lookEvery];
+    const [steady, wall, pause] = [performance.now(), Date.now(), left > 0 ? Math.min(left, lookEvery) : lookEvery];
     this.cancelWatch = after(pause, () => {
+      // A blocked event loop shows on both clocks, unlike a jump of one of them.
+      const lag = Math.min(performance.now() - steady, Date.now() - wall) - pause;
       // Heartbeats are slow while the event loop is busy, so they follow each other without a pause.
-      this.isLoopBusy = Date.now() - began - pause > this.left * busyLag;
+      this.isLoopBusy = lag > this.left * busyLag;
       if (this.isLoopBusy) Lease.renewNow(this);
       this.watch(this.sent.age);
     });
