@@ -25,7 +25,7 @@ pub struct Query {
     pub order_by: Vec<OrderBy>,
     /// Most results on a page. After the check, from 1 to [`limits::PAGE_LIMIT`].
     pub limit: u32,
-    /// Whether a round robin asks for exactly the default limit. False in all other queries. See [`Query::set_limit`].
+    /// Whether the query names a limit that equals the default. See [`Query::set_limit`].
     pub asks_default_limit: bool,
     /// Where the previous page ended.
     pub page_token: Option<String>,
@@ -161,12 +161,11 @@ impl Query {
         self.limit.clamp(1, limits::PAGE_LIMIT) as usize
     }
 
-    /// Sets the limit. Call it after setting `pick`. Without a limit, a round robin has one result, so only this can make it
-    /// ask for [`limits::PAGE_LIMIT_DEFAULT`].
+    /// Sets the limit. Only this can ask for exactly [`limits::PAGE_LIMIT_DEFAULT`], which differs from no limit in a round robin and
+    /// in a bulk operation.
     pub fn set_limit(&mut self, limit: u32) {
         self.limit = limit;
-        self.asks_default_limit =
-            limit == limits::PAGE_LIMIT_DEFAULT && matches!(self.pick, Some(Pick::RoundRobin { .. }));
+        self.asks_default_limit = limit == limits::PAGE_LIMIT_DEFAULT;
     }
 
     /// The limit, unless the query leaves it out.

@@ -164,5 +164,5 @@ fn a_round_robin_keeps_a_limit_that_equals_the_default() {
         assert_eq!((query.explicit_limit(), query.to_string().as_str()), (limit, text));
         assert_eq!(Query::from_json(&query.to_json()).unwrap(), query);
     }
-    assert_eq!("limit 100".parse::<Query>().unwrap(), Query::default());
+    assert_eq!("limit 100".parse::<Query>().unwrap().explicit_limit(), Some(100), "a bulk operation must reject it");
 }

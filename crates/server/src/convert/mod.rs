@@ -91,7 +91,10 @@ pub(crate) fn some_query_with(input: Option<&QueryInput>, fields: &Fields) -> Re
 
 fn checked(input: &QueryInput, fields: &Fields, at: &str) -> Result<Query, Failure> {
     let checked = input.check().and_then(|query| query.check_fields(fields).map(|()| query));
-    checked.map_err(|error| invalid::query(&error, at).into())
+    let mut query = checked.map_err(|error| invalid::query(&error, at))?;
+    // Only a round robin needs this, and older nodes cannot read it.
+    query.asks_default_limit &= matches!(query.pick, Some(Pick::RoundRobin { .. }));
+    Ok(query)
 }
 
 /// Whether the query has nothing that orders or limits what it selects.
@@ -102,7 +105,8 @@ pub(crate) fn has_only_conditions(query: &Query) -> bool {
 /// Checks the query of a command that acts on everything that matches. A user who writes `limit 1` expects one.
 pub(crate) fn condition(input: Option<&QueryInput>, fields: &Fields) -> Result<Option<Query>, Failure> {
     let query = some_query_with(input, fields)?;
-    if query.as_ref().is_none_or(has_only_conditions) {
+    let has_limit = input.is_some_and(|input| input.check().is_ok_and(|query| query.explicit_limit().is_some()));
+    if !has_limit && query.as_ref().is_none_or(has_only_conditions) {
         return Ok(query);
     }
     let detail = "this acts on everything that matches, so the query can have only conditions; leave out `limit`, `order by`, \

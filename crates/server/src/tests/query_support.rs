@@ -284,3 +284,14 @@ async fn pages_of_spaces_and_changes_belong_to_their_request() {
     next["of"] = json!("queue");
     assert_eq!(labels(&server.post("/v1/changes/query", &next).await.ok(200)).len(), 2);
 }
+
+#[tokio::test]
+async fn a_bulk_operation_rejects_every_limit() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    server.post("/v1/queues/q/items", &json!({"key_values": {"a": 1}})).await.ok(201);
+    for limit in [99, 100] {
+        server.post("/v1/queues/q/purge", &json!({"query": {"limit": limit}})).await.problem(ErrorCode::InvalidQuery);
+    }
+    assert_eq!(server.get("/v1/queues/q").await.ok(200)["counts"]["waiting"], 1);
+}
