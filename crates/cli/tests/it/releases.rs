@@ -136,5 +136,5 @@ fn what_earlier_versions_have_stored_opens_whole() {
         }
         releases += 1;
     }
-    assert!(releases >= 6, "there are recordings of versions 1, 2, 5, 6, 7 and 8 of the log");
+    assert!(releases >= 7, "there are recordings of versions 1, 2, 5, 6, 7, 8 and 9 of the log");
 }
