@@ -23,6 +23,9 @@ type modelQueue struct {
 	// The most that were held at once, and how many went back.
 	mostHeld, released int
 	done               []int
+	// How many went back as unstarted, and whether the last settle asked for a prefetch.
+	unstarted  int
+	isPrefetch bool
 	// The answers to settle, by request id.
 	recorded map[string]any
 	// Is closed by the next change.
@@ -112,8 +115,6 @@ func (q *modelQueue) answer(request *http.Request) (*http.Response, error) {
 		reply = DequeueReply{Items: q.take(1)}
 	case "settle":
 		reply = q.settle(body.SettleRequest)
-	case "release":
-		q.end(item, SettleActionRelease)
 	case "extend":
 		if q.cancelled[item] {
 			return refuses(ErrItemCancelled, 409, "")(request)
@@ -138,13 +139,16 @@ func (q *modelQueue) answer(request *http.Request) (*http.Response, error) {
 }
 
 func (q *modelQueue) settle(request SettleRequest) any {
-	if q.recorded[request.RequestID] == nil {
+	if request.RequestID == "" || q.recorded[request.RequestID] == nil {
 		var reply SettleReply
 		for _, end := range request.Items {
 			q.end(numberOf(end.Item), end.Action)
+			if end.Unstarted {
+				q.unstarted++
+			}
 		}
 		if request.Next != nil {
-			reply.Next = q.take(request.Next.MaxItems)
+			reply.Next, q.isPrefetch = q.take(request.Next.MaxItems), request.Next.Prefetch
 		}
 		q.recorded[request.RequestID] = reply
 	}
@@ -277,7 +281,7 @@ func TestWithPrefetchASlotDoesNotWaitAndKeepsTheOrder(t *testing.T) {
 			queue := newModelQueue(100)
 			took := queue.servers().empty(t, takes(2*time.Millisecond), Prefetch(prefetch))
 			queue.expectDone(t, 100)
-			if took > 100*each+5*roundTrip || queue.mostHeld != 1+prefetch || queue.released > 0 || !slices.IsSorted(queue.done) {
+			if took > 100*each+5*roundTrip || queue.mostHeld != 1+prefetch || queue.isPrefetch != (prefetch > 0) || queue.released > 0 || !slices.IsSorted(queue.done) {
 				t.Error(prefetch, took, queue.mostHeld, queue.released, queue.done)
 			}
 		})
@@ -317,7 +321,7 @@ func TestItemsThatWaitForABusyWorkerGoToAnIdleOne(t *testing.T) {
 			}, Prefetch(20)).Run(ctx)
 		})
 		queue.expectDone(t, 10)
-		if errs[0] != nil || errs[1] != nil || queue.released != 8 || begun["1"] != "0 false" || begun["9"] != "1 false" {
+		if errs[0] != nil || errs[1] != nil || queue.released != 8 || queue.unstarted != 8 || begun["1"] != "0 false" || begun["9"] != "1 false" {
 			t.Error(errs, queue.released, begun)
 		}
 	})

@@ -28,7 +28,7 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 	}
 	if wanted > 0 && run.taking.Err() == nil {
 		request.Next = new(run.request)
-		request.Next.MaxItems = uint32(wanted)
+		request.Next.MaxItems, request.Next.Prefetch = uint32(wanted), w.prefetch > 0
 	}
 	for {
 		sent := now()
@@ -94,9 +94,10 @@ func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []tak
 	return next
 }
 
-// release returns an item that has no result.
+// release returns an item whose work has not started. It costs neither an attempt nor quota.
 func (w *Worker) release(run workerRun, delivery Delivery) {
-	if err := w.queue.Release(run.settling, delivery.Item, LeaseRequest{LeaseToken: delivery.LeaseToken}); err != nil {
+	unstarted := Settlement{Item: delivery.Item, LeaseToken: delivery.LeaseToken, Action: SettleActionRelease, Unstarted: true}
+	if _, err := w.queue.Settle(run.settling, SettleRequest{Items: []Settlement{unstarted}}); err != nil {
 		w.log.Debug("willow: could not release an item; its lease will expire", "error", err)
 	}
 }

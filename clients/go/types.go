@@ -215,7 +215,7 @@ type Bucket struct {
 	Per *Millis `json:"per_ms,omitzero"`
 	// How much of the limit is used, in percent. Absent if it is unlimited.
 	Fullness *uint64 `json:"fullness,omitzero"`
-	// How many callers and channels wait for capacity in this bucket.
+	// How many callers and items wait for capacity in this bucket.
 	Waiting uint64 `json:"waiting"`
 	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
@@ -800,10 +800,14 @@ type DequeueRequest struct {
 	Lease Millis `json:"lease_ms,omitzero"`
 	// The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not wait.
 	Wait Millis `json:"wait_ms,omitzero"`
-	// A display name for the worker. At most 256 bytes.
+	// The name of the worker's process, at most 256 bytes. Willow displays it, and uses it to keep apart items that may
+	// have crashed a worker.
 	Consumer string `json:"consumer,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// The worker may hold the items before it starts them. It then gets no item that has only one attempt left, nor any
+	// behind such an item: dequeue without prefetch when a slot is free. Cannot be combined with wait_ms.
+	Prefetch bool `json:"prefetch,omitzero"`
 }
 
 // Direction is the direction of an order.
@@ -2736,6 +2740,8 @@ type Settlement struct {
 	// With extend: the progress of the work, as human-readable text, such as 40%, or a link to its log. At most 256
 	// bytes.
 	Progress string `json:"progress,omitzero"`
+	// With release: the work has not started, so rate limits do not count this delivery.
+	Unstarted bool `json:"unstarted,omitzero"`
 }
 
 // SourceResult is the outcome for one item of a source.

@@ -117,7 +117,7 @@ func Concurrency(items int) WorkerOption {
 // server between two items. The default is 0, because such items count under limits, and cost an attempt if the program dies.
 //
 // The worker only prefetches while its items end quickly. An item that has not begun within 100 ms goes back to the queue, and
-// this does not count as an attempt. But under a rule with a window, an item counts even if it goes back.
+// this costs neither an attempt nor quota. An item is not prefetched for its last attempt.
 func Prefetch(items int) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.prefetch = min(max(items, 0), math.MaxInt32) })
 }

@@ -206,6 +206,8 @@ def test_another_worker_gets_what_a_slow_one_has_prefetched(
             idle.stop()
             go_on.set()
 
+    # The returned items must not use up the quota.
+    direct.rules.create(name="quota", key_values={"a": 1}, limit=7, per_ms=3_600_000)
     fill(direct, 7)
     with ThreadPoolExecutor() as threads:
         running = threads.submit(slow.run, until_empty=True)
@@ -215,7 +217,7 @@ def test_another_worker_gets_what_a_slow_one_has_prefetched(
         idle.stop()
     assert attempts == dict.fromkeys(range(2, 7), 1)
     first, *later = relay.bodies("settle")
-    assert first["next"]["max_items"] == 6
+    assert (first["next"]["max_items"], first["next"]["prefetch"]) == (6, True)
     assert not any("max_items" in body.get("next", {}) for body in later), "it no longer asks ahead"
 
 

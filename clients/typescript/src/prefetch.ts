@@ -13,7 +13,6 @@ export type Taken = { delivery: Delivery; sent: Moment } | undefined;
 /** What a prefetcher needs to know of its worker. The functions never throw. */
 export interface Setup extends Settling {
   concurrency: number;
-  prefetch: number;
   /** Is aborted when the worker takes nothing new. */
   taking: AbortSignal;
   /** Hears that the server has not accepted a result. */
@@ -176,14 +175,13 @@ export class Prefetcher {
     }
   }
 
-  /** Returns an item to its queue. This does not count as an attempt. */
+  /** Returns an item whose work has not started. It costs neither an attempt nor quota. */
   private async release({ item, lease_token }: Delivery): Promise<void> {
     const { core, queue } = this.setup;
     this.calls++;
+    const items: Settlement[] = [{ item, lease_token, action: "release", unstarted: true }];
     // If this fails, its lease ends by itself.
-    await core
-      .change("POST /v1/queues/{queue}/items/{item}/release", [queue, item], { lease_token }, {})
-      .catch(() => {});
+    await core.change("POST /v1/queues/{queue}/settle", [queue], { items }, {}).catch(() => {});
     this.calls--;
     this.dismiss();
   }

@@ -18,6 +18,8 @@ export interface Settling {
   queue: string;
   /** How to dequeue the next items. */
   request: DequeueRequest;
+  /** How many items the worker may hold beyond its slots. */
+  prefetch: number;
   /** Is called if the server has refused the output of an item. It never throws. */
   complain: (error: unknown) => void;
 }
@@ -30,11 +32,12 @@ export interface Ending {
 
 /** Sends a call until a server answers, and also returns when it was sent last. */
 export async function settle(
-  { core, queue, request }: Settling,
+  { core, queue, request, prefetch }: Settling,
   part: Ending[],
   wanted: number,
 ): Promise<{ reply: SettleReply; sent: Moment }> {
-  const next = wanted ? { ...request, max_items: wanted > 1 ? wanted : undefined } : undefined;
+  const max_items = wanted > 1 ? wanted : undefined;
+  const next = wanted ? { ...request, max_items, prefetch: prefetch > 0 || undefined } : undefined;
   // With a request id of our own, a retry gets the recorded response, however late it comes.
   const body = { items: part.map(({ end }) => end), request_id: crypto.randomUUID(), next };
   const stillOurs = () => part.find(({ item }) => !item.signal.aborted)?.item;

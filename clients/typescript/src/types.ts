@@ -219,7 +219,7 @@ export interface Bucket {
   rule_name: string;
   /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
-  /** How many callers and channels wait for capacity in this bucket. */
+  /** How many callers and items wait for capacity in this bucket. */
   waiting: number;
 }
 
@@ -842,7 +842,10 @@ export interface DequeueReply {
 
 /** Takes items of the channels that match. */
 export interface DequeueRequest {
-  /** A display name for the worker. At most 256 bytes. */
+  /**
+   * The name of the worker's process, at most 256 bytes. Willow displays it, and uses it to keep apart items that may
+   * have crashed a worker.
+   */
   consumer?: string;
   /** The lease (visibility timeout), in ms. The default is that of the item. */
   lease_ms?: number;
@@ -856,6 +859,11 @@ export interface DequeueRequest {
    * {"cursor": …}}`, `{"order_by": […]}` or `{"fair": "namespace"}`.
    */
   order?: DequeueOrder;
+  /**
+   * The worker may hold the items before it starts them. It then gets no item that has only one attempt left, nor any
+   * behind such an item: dequeue without `prefetch` when a slot is free. Cannot be combined with `wait_ms`.
+   */
+  prefetch?: boolean;
   /** Selects channels. Leave it out for all channels. Only the filter of the query matters here. */
   query?: Query | string;
   /**
@@ -3213,6 +3221,8 @@ export interface Settlement {
   progress?: string;
   /** With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
+  /** With `release`: the work has not started, so rate limits do not count this delivery. */
+  unstarted?: boolean;
 }
 
 /** The outcome for one item of a source. */

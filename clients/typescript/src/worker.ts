@@ -51,7 +51,10 @@ export class GiveUp extends Error {}
 export class Release extends Error {}
 
 /** The options of a worker. Those of a dequeue, such as `query`, are options, too. */
-export interface WorkerOptions extends Omit<DequeueRequest, "max_items" | "wait_ms" | "request_id" | "lease_ms"> {
+export interface WorkerOptions extends Omit<
+  DequeueRequest,
+  "max_items" | "wait_ms" | "request_id" | "lease_ms" | "prefetch"
+> {
   /** A name for people who look at the queue. With Node.js, the default names this process, such as ann@build-7:4711. */
   consumer?: string;
   /** On how many items it works at the same time. The default is 1. */

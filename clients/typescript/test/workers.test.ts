@@ -131,6 +131,9 @@ test("items that arrive after the stop go back", async () => {
   await willow.worker(name, meet, { concurrency: 3, prefetch: 5 }).run(enough.signal);
   const { waiting, in_flight } = await counts();
   assert.deepEqual([waiting, in_flight], [17, 0]);
+  const sent = JSON.stringify(relay.seen.map(({ body }) => body));
+  assert.match(sent, /"prefetch":true/);
+  assert.match(sent, /"action":"release","unstarted":true/);
 });
 
 test("with prefetch, a slot works while its last item is being settled, within its credit", async (t) => {
@@ -140,7 +143,6 @@ test("with prefetch, a slot works while its last item is being settled, within i
   let [held, most] = [0, 0];
   relay.handle = async ({ path, body }, pass) => {
     if (path.endsWith("/settle")) held -= body.items.length;
-    held -= JSON.stringify([path, body]).match(/\/release"/g)?.length ?? 0;
     const reply = await pass();
     const { items = [], next = [] } = reply === "hang up" ? {} : JSON.parse(reply.text);
     most = Math.max(most, (held += items.length + next.length));

@@ -219,10 +219,15 @@ pub struct DequeueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(maximum = 2592000000_i64))]
     pub wait_ms: Option<u64>,
-    /// A display name for the worker. At most 256 bytes.
+    /// The name of the worker's process, at most 256 bytes. Willow displays it, and uses it to keep apart items that may have
+    /// crashed a worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub consumer: Option<String>,
+    /// The worker may hold the items before it starts them. It then gets no item that has only one attempt left, nor any behind
+    /// such an item: dequeue without `prefetch` when a slot is free. Cannot be combined with `wait_ms`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prefetch: bool,
     /// Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header
     /// `Idempotency-Key` does the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]

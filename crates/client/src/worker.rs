@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 use willow_api::{
     ErrorCode,
-    item::{Delivery, DequeueReply, DequeueRequest, LeaseRequest, RawJson, SettleAction, SettleResult, Settlement},
+    item::{Delivery, DequeueReply, DequeueRequest, RawJson, SettleAction, SettleRequest, SettleResult, Settlement},
 };
 
 use crate::{
@@ -161,9 +161,9 @@ impl Worker {
 
     fn first_of(&self, deliveries: Vec<Delivery>, sent: Moment) -> Option<Next> {
         let delivery = deliveries.into_iter().next()?;
-        let (items, item) = (self.items.clone(), delivery.item);
-        let request = LeaseRequest { lease_token: delivery.lease_token, request_id: None };
-        let release = move |_| async move { items.release(item, &request).await.map(drop) };
+        let (items, unstarted) = (self.items.clone(), Settlement::unstarted(delivery.item, delivery.lease_token));
+        let request = SettleRequest { items: vec![unstarted], next: None, request_id: None };
+        let release = move |_| async move { items.settle(&request).await.map(drop) };
         Some(Next { delivery, sent, release: ReleaseOnDrop::new(&self.items.client, release) })
     }
 

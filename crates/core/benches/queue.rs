@@ -177,6 +177,7 @@ fn dequeue(query: &str, order: Order) -> Dequeue {
         lease_ms: None,
         wait_ms: 0,
         consumer: None,
+        is_prefetch: false,
     }
 }
 

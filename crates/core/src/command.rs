@@ -175,10 +175,14 @@ impl Command {
     }
 
     /// The first version of the log that keeps everything of this command. An older one lacks the traces of new items, who has a
-    /// hold, or what a call waits within.
+    /// hold, what a call waits within, or which work is only prefetched.
     #[must_use]
     pub fn complete_since(&self) -> LogVersion {
         match self.itself() {
+            Self::Queue(queue::Command::Settle(settle)) if settle.has_unstarted_work() => {
+                Feature::UnstartedWork.since()
+            }
+            Self::Queue(queue::Command::Dequeue(dequeue)) if dequeue.is_prefetch => Feature::UnstartedWork.since(),
             _ if !self.within().is_empty() => Feature::DeadlockDetection.since(),
             Self::Limit(limiter::Command::Increment(increment)) if increment.owner.is_some() => {
                 Feature::HoldOwners.since()
@@ -196,6 +200,9 @@ impl Command {
             command = &mut on_behalf.command;
         }
         match command {
+            _ if version.has(Feature::UnstartedWork) => {}
+            Self::Queue(queue::Command::Settle(settle)) => settle.forget_unstarted_work(),
+            Self::Queue(queue::Command::Dequeue(dequeue)) => dequeue.is_prefetch = false,
             _ if version.has(Feature::DeadlockDetection) => {}
             Self::Lock(locker::Command::Acquire(acquire)) => acquire.within = Box::default(),
             Self::Limit(limiter::Command::Increment(increment)) => {

@@ -159,6 +159,10 @@ features! {
     IsolatedCursors = 10,
     /// Every node can query rules and overrides by their fields.
     RuleFields = 10,
+    /// An item that returns before its work has started is refunded to its rate limits. A last attempt is not prefetched.
+    UnstartedWork = 10,
+    /// Items whose leases have expired are kept apart before they run out of attempts.
+    CrashSuspects = 10,
 }
 
 /// This build is too old for the log.

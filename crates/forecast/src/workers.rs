@@ -160,6 +160,7 @@ impl Pool {
 fn request(queue: &QueueCopy, asked: Option<&Dequeue>) -> Dequeue {
     let everything = || vec![Toleration { key: None, operator: TolerationOperator::Exists, effect: None }];
     Dequeue {
+        is_prefetch: false,
         queue: Selector::Name(queue.view.name.clone()),
         query: asked.map_or_else(Query::default, |asked| asked.query.clone()),
         order: asked.map_or(Order::Priority, |asked| asked.order.clone()),

@@ -713,11 +713,12 @@ class Queue(Part[R]):
         lease.
 
         Arguments:
-            consumer (str): A display name for the worker.
+            consumer (str): The name of the worker's process, at most 256 bytes.
             lease_ms (int): The lease (visibility timeout), in ms.
             max_items (int): The batch size: the maximum number of items to take, 1 to 1000.
             order (DequeueOrder): Which of them goes first: `"priority"` (the default), `"oldest"`, `"random"`,
                 `"longest_idle"`, `{"round_robin": {"cursor": …}}`, `{"order_by": […]}` or `{"fair": "namespace"}`.
+            prefetch (bool): The worker may hold the items before it starts them.
             query (Query | str): Selects channels.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             tolerations (list[Toleration]): Taints that the worker tolerates, at most 32.

@@ -187,7 +187,7 @@ class Calls(Part[R]):
 
         With `prefetch`, the worker takes up to so many more items ahead while its work is quick, so that it does not
         wait for the server between two items. These count under limits, and cost an attempt if the program dies. An
-        item that has not begun after 100 ms goes back to the queue. Under a rule with a window, it counts even then.
+        item that has not begun after 100 ms goes back to the queue. This costs neither an attempt nor quota.
         """
         request = {
             "query": query or None,

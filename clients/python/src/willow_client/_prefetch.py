@@ -19,7 +19,7 @@ from ._policy import (
     SETTLE_MAX_BYTES,
     SETTLE_MAX_ITEMS,
 )
-from ._settling import Ending, Owner, Settler, Taken, size
+from ._settling import Ending, Owner, Settler, Taken, size, unstarted
 from .errors import WillowError
 from .types import Settlement
 
@@ -42,7 +42,7 @@ class Prefetcher:
         self, core: Core, queue: str, request: dict[str, Any], stopping: Event, owner: Owner, slots: int, prefetch: int
     ) -> None:
         self._core, self._stopping, self._owner = core, stopping, owner
-        self._settler = Settler(core, queue, request, owner)
+        self._settler = Settler(core, queue, request | {"prefetch": True} if prefetch else request, owner)
         self._slots, self._prefetch = slots, prefetch
         # Responses to calls that overlap can overtake each other, and a single slot gets its items in order.
         max_in_flight, delay = (1, math.inf) if slots == 1 else (MAX_IN_FLIGHT, MAX_DELAY)
@@ -117,12 +117,7 @@ class Prefetcher:
         with self._lock:
             while self._ready and self._ready[0][1] <= latest:
                 (delivery, _), _ = self._ready.popleft()
-                release: Settlement = {
-                    "item": delivery["item"],
-                    "lease_token": delivery["lease_token"],
-                    "action": "release",
-                }
-                endings.append(Ending(release, None))
+                endings.append(Ending(unstarted(delivery), None))
                 self._work_time = PREFETCH_HOLD
             self._unattended.update(endings)
         for ending in endings:

@@ -26,10 +26,11 @@ Taken = tuple[Delivery, float]
 SETTLE_PAUSE = 0.5
 """The pause between two tries to settle an item, in seconds."""
 
-NEWER = {"output", "give_up"}
+NEWER = {"output", "give_up", "unstarted"}
+"""Parts of a settlement that older servers refuse."""
+
 OUTPUT_ERROR = "_willow_result_error"
 """The only field of an output that stands for one that cannot be stored."""
-"""Parts of a settlement that older servers refuse."""
 
 
 class Owner(Protocol):
@@ -87,6 +88,11 @@ class Settler:
             if item and not (item.is_lost or await self._core.runtime.wait(item._lost, end - now()) or item.is_lost):
                 return True
         return False
+
+
+def unstarted(delivery: Delivery) -> Settlement:
+    """Returns the settlement for an item whose work has not started. It costs neither an attempt nor quota."""
+    return {"item": delivery["item"], "lease_token": delivery["lease_token"], "action": "release", "unstarted": True}
 
 
 def size(settlement: Settlement) -> int:

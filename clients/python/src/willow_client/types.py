@@ -288,7 +288,7 @@ class Bucket(TypedDict):
     """The amount in use. If there is a window, this has started within it."""
 
     waiting: int
-    """How many callers and channels wait for capacity in this bucket."""
+    """How many callers and items wait for capacity in this bucket."""
 
 
 CalendarPeriod: TypeAlias = Literal["hour", "day", "week", "month"]
@@ -1025,7 +1025,9 @@ class DequeueRequest(TypedDict):
     """Takes items of the channels that match."""
 
     consumer: NotRequired[str]
-    """A display name for the worker. At most 256 bytes."""
+    """The name of the worker's process, at most 256 bytes. Willow displays it, and uses it to keep apart items that may
+    have crashed a worker.
+    """
 
     lease_ms: NotRequired[int]
     """The lease (visibility timeout), in ms. The default is that of the item."""
@@ -1038,6 +1040,11 @@ class DequeueRequest(TypedDict):
     order: NotRequired[DequeueOrder]
     """Which of them goes first: `"priority"` (the default), `"oldest"`, `"random"`, `"longest_idle"`, `{"round_robin":
     {"cursor": …}}`, `{"order_by": […]}` or `{"fair": "namespace"}`.
+    """
+
+    prefetch: NotRequired[bool]
+    """The worker may hold the items before it starts them. It then gets no item that has only one attempt left, nor any
+    behind such an item: dequeue without `prefetch` when a slot is free. Cannot be combined with `wait_ms`.
     """
 
     query: NotRequired[Query | str]
@@ -3934,6 +3941,9 @@ class Settlement(TypedDict):
 
     reason: NotRequired[str]
     """With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes."""
+
+    unstarted: NotRequired[bool]
+    """With `release`: the work has not started, so rate limits do not count this delivery."""
 
 
 class SourceResult(TypedDict):

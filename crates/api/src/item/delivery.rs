@@ -204,6 +204,9 @@ pub struct Settlement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub progress: Option<String>,
+    /// With `release`: the work has not started, so rate limits do not count this delivery.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unstarted: bool,
 }
 
 impl Settlement {
@@ -211,8 +214,27 @@ impl Settlement {
     #[must_use]
     pub fn new(item: Id, lease_token: LeaseToken, action: SettleAction) -> Self {
         let (again_in_ms, delay_ms, position, reason, lease_ms) = (None, None, None, None, None);
-        let (output, give_up, progress) = (None, false, None);
-        Self { item, lease_token, action, again_in_ms, delay_ms, position, reason, lease_ms, output, give_up, progress }
+        let (output, give_up, progress, unstarted) = (None, false, None, false);
+        Self {
+            item,
+            lease_token,
+            action,
+            again_in_ms,
+            delay_ms,
+            position,
+            reason,
+            lease_ms,
+            output,
+            give_up,
+            progress,
+            unstarted,
+        }
+    }
+
+    /// Releases a delivery whose work has not started.
+    #[must_use]
+    pub fn unstarted(item: Id, lease_token: LeaseToken) -> Self {
+        Self { unstarted: true, ..Self::new(item, lease_token, SettleAction::Release) }
     }
 }
 

@@ -50,7 +50,7 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub fullness: Option<u64>,
-    /// How many callers and channels wait for capacity in this bucket.
+    /// How many callers and items wait for capacity in this bucket.
     pub waiting: u64,
     /// How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count
     /// once a worker has asked for them.

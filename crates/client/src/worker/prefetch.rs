@@ -19,7 +19,7 @@ use tokio::{
     task::{self, JoinError, JoinSet},
     time::{Instant, sleep_until},
 };
-use willow_api::item::{Delivery, DequeueReply, SettleAction, Settlement};
+use willow_api::item::{Delivery, DequeueReply, Settlement};
 
 use super::{
     Item, WorkEnd, Worker, known_start, settlement,
@@ -221,7 +221,7 @@ impl Slots {
     }
 
     fn release(&mut self, delivery: &Delivery) {
-        let settlement = Settlement::new(delivery.item, delivery.lease_token, SettleAction::Release);
+        let settlement = Settlement::unstarted(delivery.item, delivery.lease_token);
         self.add_finished(Finished { settlement, item: None });
     }
 

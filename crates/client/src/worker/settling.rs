@@ -61,7 +61,8 @@ impl Worker {
         wanted: u32,
         is_valid: impl Fn() -> bool,
     ) -> Result<SettleReply, Error> {
-        let next = || DequeueRequest { wait_ms: None, max_items: Some(wanted), ..self.request.clone() };
+        let prefetch = self.prefetch > 0;
+        let next = || DequeueRequest { wait_ms: None, max_items: Some(wanted), prefetch, ..self.request.clone() };
         let mut request = SettleRequest { items, next: (wanted > 0).then(next), request_id: None };
         loop {
             let reply = self.send_until_response(self.items.settle_call(&request)?, PAUSE, |_| is_valid()).await;

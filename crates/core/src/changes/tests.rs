@@ -119,8 +119,17 @@ impl World {
     fn take(&mut self) {
         let (order, max_items) = (Order::Oldest, 1 + self.below(4) as u32);
         let (query, tolerations) = (Query::default(), vec![]);
-        let take =
-            Dequeue { queue: q(), query, order, tolerations, max_items, lease_ms: None, wait_ms: 0, consumer: None };
+        let take = Dequeue {
+            queue: q(),
+            query,
+            order,
+            tolerations,
+            max_items,
+            lease_ms: None,
+            wait_ms: 0,
+            consumer: None,
+            is_prefetch: false,
+        };
         let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = self.apply(take) else { panic!("not refused") };
         self.delivered.extend(deliveries.iter().map(|one| Delivered { item: one.item, token: one.token }));
     }

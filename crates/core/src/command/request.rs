@@ -120,10 +120,16 @@ impl Fingerprint {
     /// The fingerprint of this command.
     #[must_use]
     pub fn of(command: &Command) -> Self {
-        // Times, traces and what a call waits within may differ when a client retries a request.
+        // Times, traces, what a call waits within and hints about prefetch may differ when a request is retried.
         let lasting = match command {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {
                 Some(Command::from(enqueue.clone().without_times()).without_extras(LogVersion::FIRST))
+            }
+            Command::Queue(queue::Command::Settle(settle)) if settle.has_unstarted_work() => {
+                Some(command.clone().without_extras(LogVersion::FIRST))
+            }
+            Command::Queue(queue::Command::Dequeue(dequeue)) if dequeue.is_prefetch => {
+                Some(command.clone().without_extras(LogVersion::FIRST))
             }
             command if !command.within().is_empty() => {
                 Some(command.clone().without_extras(Feature::HoldOwners.since()))

@@ -165,6 +165,7 @@ fn dequeue(order: Order, wait_ms: u64) -> Command {
         lease_ms: None,
         wait_ms,
         consumer: None,
+        is_prefetch: false,
     };
     queue::Command::Dequeue(dequeue).into()
 }

@@ -4,6 +4,7 @@ pub(super) mod background_search;
 pub(super) mod blocked_sets;
 pub(super) mod channel_order;
 pub(super) mod consumer_groups;
+pub(super) mod crash_suspects;
 pub(super) mod fair_cache;
 pub(super) mod fair_keys;
 pub(super) mod fair_search;

@@ -114,6 +114,7 @@ use crate::{
 };
 use dispatch::background_search::SearchOrders;
 use dispatch::blocked_sets::BlockedSets;
+use dispatch::crash_suspects::CrashSuspects;
 use dispatch::fair_keys::FairKeys;
 use dispatch::heavy_items::HeavyChannels;
 use dispatch::serve::Offers;
@@ -168,6 +169,7 @@ pub struct Queues {
 
     // The parts in `dispatch`.
     blocked_sets: BlockedSets,
+    crash_suspects: CrashSuspects,
     heavy_channels: HeavyChannels,
     offers: Offers,
     waiting_claims: WaitingClaims,

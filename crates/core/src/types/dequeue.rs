@@ -23,8 +23,12 @@ pub struct Dequeue {
     pub lease_ms: Option<u64>,
     /// How long to wait for the first item, in ms.
     pub wait_ms: u64,
-    /// The name of the consumer, shown to people.
+    /// The name of the consumer. It is shown to people, and tells which items share a process.
     pub consumer: Option<Box<str>>,
+    /// The consumer may hold the items before it starts them. It then gets no item for its last attempt, which could be lost
+    /// without having run. Such a request never waits.
+    #[serde(rename = "+10 is_prefetch")]
+    pub is_prefetch: bool,
 }
 
 /// The order of the channels.

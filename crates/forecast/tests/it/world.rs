@@ -111,6 +111,7 @@ impl World {
                 lease_ms: None,
                 wait_ms: WAIT_MAX_MS,
                 consumer: Some(format!("{name}-{number}").into()),
+                is_prefetch: false,
             };
             change(&mut request);
             self.dequeue(request);

@@ -55,6 +55,7 @@ pub(crate) fn dequeue(wait_ms: u64) -> Dequeue {
         lease_ms: None,
         wait_ms,
         consumer: None,
+        is_prefetch: false,
     }
 }
 

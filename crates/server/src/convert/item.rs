@@ -285,6 +285,9 @@ pub(crate) fn dequeue(request: DequeueRequest, queue: Selector) -> Result<core::
     if request.tolerations.len() > limits::TOLERATIONS {
         return Err(out_of_bounds("tolerations", &format!("at most {}", limits::TOLERATIONS)));
     }
+    if request.prefetch && request.wait_ms.is_some_and(|wait_ms| wait_ms > 0) {
+        return Err(misplaced("prefetch", "a prefetch never waits; leave out `prefetch` or `wait_ms`"));
+    }
     let tolerations = request.tolerations.into_iter().enumerate().map(|(at, toleration)| tolerate(toleration, at));
     Ok(core::Dequeue {
         queue,
@@ -295,6 +298,7 @@ pub(crate) fn dequeue(request: DequeueRequest, queue: Selector) -> Result<core::
         lease_ms: request.lease_ms,
         wait_ms: request.wait_ms.unwrap_or(0),
         consumer: label(request.consumer, "consumer")?,
+        is_prefetch: request.prefetch,
     })
 }
 
@@ -412,7 +416,7 @@ pub(crate) fn nacked(nacked: core::Nacked) -> NackReply {
 
 pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core::Settlement, Failure> {
     let wire::Settlement { item, lease_token, action, again_in_ms, delay_ms, position, .. } = settlement;
-    let wire::Settlement { reason, lease_ms, output, give_up, progress, .. } = settlement;
+    let wire::Settlement { reason, lease_ms, output, give_up, progress, unstarted, .. } = settlement;
     let options = [
         ("again_in_ms", SettleAction::Ack, again_in_ms.is_some()),
         ("output", SettleAction::Ack, output.is_some() && action != SettleAction::Nack),
@@ -420,6 +424,7 @@ pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core
         ("position", SettleAction::Nack, position.is_some()),
         ("reason", SettleAction::Nack, reason.is_some()),
         ("give_up", SettleAction::Nack, give_up),
+        ("unstarted", SettleAction::Release, unstarted),
         ("lease_ms", SettleAction::Extend, lease_ms.is_some()),
         ("progress", SettleAction::Extend, progress.is_some()),
     ];
@@ -435,6 +440,7 @@ pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core
             let reason = label(reason, &field("reason"))?;
             core::Settling::Nack { delay_ms, position, reason, gives_up: give_up, output }
         }
+        SettleAction::Release if unstarted => core::Settling::ReleaseUnstarted,
         SettleAction::Release => core::Settling::Release,
         SettleAction::Extend => core::Settling::Extend { lease_ms, progress: label(progress, &field("progress"))? },
     };

@@ -123,6 +123,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
             lease_ms: Some(*lease_ms),
             wait_ms: *wait_ms,
             consumer: Some(format!("c{client}").into()),
+            is_prefetch: false,
         }),
         Action::Ack { queue, item, token } => {
             queue::Command::Ack(Ack { queue: selector(queue), items: vec![delivered(item, token)?] })
@@ -158,7 +159,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
             queue::Command::Settle(Settle {
                 queue: selector(queue),
                 settlements: vec![Settlement { delivered: delivered(item, token)?, how }],
-                next: Some(Box::new(next)),
+                next: Some(Box::new(Dequeue { is_prefetch: client.is_multiple_of(2), ..next })),
             })
         }
         _ => return None,

@@ -169,7 +169,9 @@ fn note_change(key_values: &KeyValues, before: &[(String, u64)], after: &[(Strin
     if before.is_empty() {
         eprintln!("note: this changes nothing, because no rate limit applies to {key_values}");
     } else if changed.is_empty() {
-        eprintln!("note: this has changed nothing; give all key values with which the work was counted");
+        eprintln!(
+            "note: this has changed nothing; give exactly the keys of the rule, because its window is shared by all counters with their values"
+        );
     } else {
         eprintln!("note: this has changed what counts under {}", changed.join(", and "));
     }

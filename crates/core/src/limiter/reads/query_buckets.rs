@@ -57,7 +57,7 @@ pub struct BucketView {
     pub limit: Limit,
     /// How much of the limit is used, in percent. `None` if it is unlimited.
     pub fullness: Option<u64>,
-    /// Callers and channels that wait for capacity here.
+    /// Callers and items that wait for capacity here.
     pub waiting: u64,
     /// Items and callers that wait because there is no capacity.
     #[serde(rename = "+7 held_back")]
@@ -167,7 +167,10 @@ impl Limiter {
             values: Cow::Borrowed(&bucket.values),
             long_values: self.buckets.long_values(slot),
             used: clamp(self.begun(bucket.limit, &bucket.values, now_ms).unwrap_or(bucket.used)),
-            waiting: bucket.line.as_ref().map_or(0, |line| line.waiting() as u64),
+            waiting: bucket.line.as_deref().map_or(0, |line| {
+                let items = line.bucket_id.map_or(0, |id| queues.items_blocked_by(id));
+                (line.waiting() as u64).max(self.callers_in(line).0 + items)
+            }),
         })
     }
 

@@ -92,6 +92,9 @@ pub(crate) struct BucketStarts {
     pub(in crate::limiter) awaited_by: Vec<(LimitRef, Box<[u8]>)>,
     /// When to look at this row again.
     pub(in crate::limiter) due_ms: u64,
+    /// The latest revision when the row was created, or its usage was set. It has nothing that was granted up to then.
+    #[serde(rename = "+10 reset")]
+    pub(in crate::limiter) reset: Revision,
 }
 
 impl Row for BucketStarts {

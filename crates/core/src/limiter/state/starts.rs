@@ -82,6 +82,18 @@ impl Starts {
         }
     }
 
+    /// Takes back a part of what started at `at_ms`, unless that has left the window.
+    pub(in crate::limiter) fn take_back(&mut self, at_ms: u64, amount: u64, window: Window, now_ms: u64) {
+        // It may count together with a later start, or with an earlier one of the same calendar period.
+        let start = self.0.iter_mut().find(|start| {
+            start.at_ms >= at_ms || window.ends_both(start.at_ms, at_ms) && start.at_ms >= window.from_ms
+        });
+        if let Some(start) = start.filter(|_| window.contains(at_ms, now_ms)) {
+            start.amount = start.amount.saturating_sub(amount);
+            self.0.retain(|start| start.amount > 0);
+        }
+    }
+
     /// Lets neighbours count together, until at least a fifth of the slots is free.
     fn merge(&mut self, per_ms: u64) {
         let mut part_ms = per_ms.div_ceil(limits::WINDOW_PARTS).max(1);
@@ -176,6 +188,26 @@ mod tests {
         // The time of the machine may be behind that of its log.
         starts.add(2_003, 1, first, 1_999);
         assert_eq!((starts.begun(first, 1_999), starts.begun(next, 2_003)), (2_001, 1));
+    }
+
+    #[test]
+    fn a_refund_takes_only_what_its_own_start_has_added() {
+        let mut starts = Starts::default();
+        for (at_ms, amount) in [(1_000, 2), (2_000, 3), (3_000, 4)] {
+            starts.add(at_ms, amount, WINDOW, at_ms);
+        }
+        starts.take_back(2_000, 3, WINDOW, 3_000);
+        assert_eq!([3_000, 61_000, 62_000, 63_000].map(|now_ms| starts.begun(WINDOW, now_ms)), [6, 4, 4, 0]);
+        starts.add(61_500, 1, WINDOW, 61_500);
+        starts.take_back(1_000, 2, WINDOW, 61_500);
+        assert_eq!(starts.begun(WINDOW, 61_500), 5, "the start has left the window");
+
+        let month = Window { per_ms: 1_000, from_ms: 1_000, until_ms: Some(2_000) };
+        let mut starts = Starts::default();
+        starts.add(1_100, 2, month, 1_100);
+        starts.add(1_200, 3, month, 1_200);
+        starts.take_back(1_200, 3, month, 1_300);
+        assert_eq!(starts.begun(month, 1_300), 2);
     }
 
     /// Compares with a list of all starts.

@@ -82,18 +82,52 @@ impl Limiter {
         if self.rule_set.windows.is_empty() {
             return;
         }
+        let keys = self.starts_keys_of(counter, cx.now_ms);
+        cx.work.spend(keys.len() * limits::STARTS_COST);
+        for (key, window, limit) in keys {
+            let counted = self.counters.row(counter).key_values.clone();
+            self.add_start(key, window, (limit, &counted), amount, cx);
+        }
+    }
+
+    /// The windows that count a counter, each once.
+    fn starts_keys_of(&self, counter: Slot<Counter>, now_ms: u64) -> Vec<(StartsKey, Window, LimitRef)> {
         let keys = self.counters.buckets_of(counter).iter().filter_map(|bucket| {
             let of = self.buckets.get(*bucket);
-            let (key, window) = self.starts_key(of.limit, &of.values, cx.now_ms)?;
+            let (key, window) = self.starts_key(of.limit, &of.values, now_ms)?;
             Some((key, window, of.limit))
         });
         let mut keys: Vec<_> = keys.collect();
         keys.sort_unstable_by_key(|(key, ..)| *key);
         keys.dedup_by_key(|(key, ..)| *key);
-        cx.work.spend(keys.len() * limits::STARTS_COST);
-        for (key, window, limit) in keys {
-            let counted = self.counters.row(counter).key_values.clone();
-            self.add_start(key, window, (limit, &counted), amount, cx);
+        keys
+    }
+
+    /// The windows that have just counted a claim, for [`Limiter::refund_start`].
+    pub(crate) fn windows_of(&self, key_values: &KeyValues, cx: &Context) -> Box<[Id]> {
+        if self.rule_set.windows.is_empty() || !cx.has(Feature::UnstartedWork) {
+            return Box::default();
+        }
+        let counter = self.counters.rows.slot(&Counter::id_of(key_values));
+        counter
+            .into_iter()
+            .flat_map(|counter| self.starts_keys_of(counter, cx.now_ms))
+            .map(|(key, ..)| key.id)
+            .collect()
+    }
+
+    /// Takes an amount out of the windows that counted it at this time and revision, and serves those who wait for capacity. A window
+    /// that has been reset since no longer has it.
+    pub(crate) fn refund_start(&mut self, windows: &[Id], (at_ms, at): (u64, Revision), amount: u64, cx: &mut Context) {
+        for id in windows {
+            cx.work.spend(limits::STARTS_COST);
+            let Some(slot) = self.starts.slot(id) else { continue };
+            let row = self.starts.get_mut(slot).expect("its slot was just found");
+            let window = self.rule_set.window(row.rule, cx.now_ms);
+            let Some((_, window)) = window.filter(|(since, _)| *since == row.since && row.reset < at) else { continue };
+            row.starts.take_back(at_ms, amount, window, cx.now_ms);
+            cx.timers.clear(row.due_ms, Timer::Starts(slot.tag()));
+            self.starts_due(slot, cx);
         }
     }
 
@@ -115,7 +149,9 @@ impl Limiter {
                     || (cx.has(Feature::LongBucketValues) && key_values.as_bytes().len() <= STORED_BYTES_MAX)
             });
             let (starts, awaited_by) = (Starts::default(), Vec::new());
-            let slot = self.starts.insert(BucketStarts { id, rule, since, key_values, starts, awaited_by, due_ms });
+            let reset = if cx.has(Feature::UnstartedWork) { cx.revision() } else { Revision(0) };
+            let slot =
+                self.starts.insert(BucketStarts { id, rule, since, key_values, starts, awaited_by, due_ms, reset });
             cx.timers.set(due_ms, Timer::Starts(slot.tag()));
             slot
         });
@@ -143,6 +179,9 @@ impl Limiter {
             let before = self.starts.slot(&key.id);
             if let Some(row) = before.and_then(|slot| self.starts.get_mut(slot)) {
                 row.starts = Starts::default();
+                if cx.has(Feature::UnstartedWork) {
+                    row.reset = cx.revision();
+                }
             }
             if amount > 0 {
                 self.add_start(key, window, (limit, key_values), amount, cx);

@@ -33,6 +33,10 @@ impl Queues {
         let queue = self.active_queue(&dequeue.queue)?;
         check(&dequeue, cx.version)?;
         self.recent_requests.note(self.queue_row(queue).created, &dequeue, cx.now_ms);
+        if dequeue.is_prefetch {
+            validate::range("wait_ms", dequeue.wait_ms, 0, 0)?;
+            return Ok(Outcome::Dequeued(self.take_next(queue, &dequeue, limiter, cx)).into());
+        }
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
@@ -154,8 +158,7 @@ impl Queues {
             let Some(slot) = self.items.slot(&delivered.item) else { continue };
             let queue = self.channel_row(self.item_row(slot).channel).queue;
             if let Ok(slot) = self.delivery(queue, delivered, cx.now_ms) {
-                let delivery = self.end_delivery(slot, false, limiter, cx);
-                self.return_item(slot, delivery, cx, limiter);
+                self.release_unstarted(slot, limiter, cx);
             }
         }
         0

@@ -206,7 +206,7 @@ impl Queues {
         (item.state, item.after) = (state, held);
         let priority = item.options.priority;
         item.revision = revision;
-        item.attempts = 0;
+        (item.attempts, item.expired_leases) = (0, 0);
         item.reason = None;
         item.data = new.data;
         item.content_type = content_type;
@@ -285,6 +285,7 @@ impl Queues {
                 trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
                 after: held,
                 is_oversized: false,
+                expired_leases: 0,
             },
             cx,
         );

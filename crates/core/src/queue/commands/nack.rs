@@ -34,7 +34,7 @@ impl Queues {
         let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
         let delivery = self.end_delivery(slot, false, limiter, cx);
         let wishes = Wishes { delay_ms: command.delay_ms, position: command.position, gives_up: false };
-        self.item_mut(slot).reason = command.reason;
+        self.item_mut(slot).note_nack(command.reason);
         let nacked = self.fail(slot, delivery, wishes, cx, limiter);
         Ok(Outcome::Nacked(nacked).into())
     }

@@ -6,8 +6,12 @@ use crate::{
     Context, Reply,
     ids::Selector,
     limiter::Limiter,
-    queue::Queues,
-    types::queue_outcome::{Delivered, Outcome},
+    queue::{
+        Queues,
+        state::rows::{Item, State},
+    },
+    table::Slot,
+    types::queue_outcome::{Delivered, Outcome, Settled},
 };
 
 /// Returns an item to its channel.
@@ -27,5 +31,21 @@ impl Queues {
         let delivery = self.end_delivery(slot, false, limiter, cx);
         self.return_item(slot, delivery, cx, limiter);
         Ok(Outcome::Released.into())
+    }
+
+    /// Returns an item whose work has not started. It costs neither an attempt nor the quota of a rate limit.
+    pub(in crate::queue) fn release_unstarted(
+        &mut self,
+        slot: Slot<Item>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Settled {
+        if let (Item { state: State::InFlight(lease), options, .. }, Some(at_ms)) =
+            (self.item_row(slot), self.started_ms(slot))
+        {
+            limiter.refund_start(&lease.windows, (at_ms, lease.token.revision), options.weight.into(), cx);
+        }
+        let delivery = self.end_delivery(slot, false, limiter, cx);
+        self.return_item(slot, delivery, cx, limiter)
     }
 }

@@ -85,6 +85,23 @@ pub enum How {
         #[serde(rename = "+5 progress")]
         progress: Option<Box<str>>,
     },
+    /// Like `Release`, for work that has not started. Rate limits do not count the delivery either.
+    ReleaseUnstarted,
+}
+
+impl Settle {
+    /// Whether it needs [`crate::Feature::UnstartedWork`].
+    pub(crate) fn has_unstarted_work(&self) -> bool {
+        self.next.as_ref().is_some_and(|next| next.is_prefetch)
+            || self.settlements.iter().any(|settlement| settlement.how == How::ReleaseUnstarted)
+    }
+
+    /// Makes it a command of a log without that feature.
+    pub(crate) fn forget_unstarted_work(&mut self) {
+        self.next.iter_mut().for_each(|next| next.is_prefetch = false);
+        let unstarted = self.settlements.iter_mut().filter(|settlement| settlement.how == How::ReleaseUnstarted);
+        unstarted.for_each(|settlement| settlement.how = How::Release);
+    }
 }
 
 impl Queues {
@@ -124,13 +141,14 @@ impl Queues {
             }
             How::Nack { delay_ms, position, reason, gives_up, output } => {
                 let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
-                self.item_mut(slot).reason = reason;
+                self.item_mut(slot).note_nack(reason);
                 self.fail(slot, delivery, Wishes { delay_ms, position, gives_up }, cx, limiter).into()
             }
             How::Release => {
                 let delivery = self.end_delivery(slot, false, limiter, cx);
                 self.return_item(slot, delivery, cx, limiter)
             }
+            How::ReleaseUnstarted => self.release_unstarted(slot, limiter, cx),
             How::Extend { lease_ms, progress } => match self.renew(slot, lease_ms, limiter, cx) {
                 Ok(Renewal { expires_in_ms, is_wanted_back }) => {
                     self.note_progress(slot, progress);
@@ -197,7 +215,7 @@ impl Queues {
     }
 
     /// Takes the next items, after consumers that were waiting for them.
-    fn take_next(
+    pub(super) fn take_next(
         &mut self,
         queue: Slot<QueueRow>,
         dequeue: &Dequeue,
@@ -228,6 +246,6 @@ fn check(how: &How, version: LogVersion) -> Result<(), Error> {
             validate::label("progress", progress.as_deref())?;
             lease_ms.map_or(Ok(()), |lease_ms| validate::lease(lease_ms, version))
         }
-        How::Release => Ok(()),
+        How::Release | How::ReleaseUnstarted => Ok(()),
     }
 }

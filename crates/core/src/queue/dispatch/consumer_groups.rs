@@ -240,7 +240,13 @@ impl Groups {
 
     /// The oldest consumer that wants the same as this dequeue.
     pub(in crate::queue) fn first_like(&self, dequeue: &Dequeue) -> Option<WaiterId> {
-        self.groups.get(self.by_key.get(&key(dequeue))?)?.waiters.first().copied()
+        self.all_like(dequeue).next()
+    }
+
+    /// The consumers that want the same as this dequeue, the oldest first.
+    pub(in crate::queue) fn all_like(&self, dequeue: &Dequeue) -> impl Iterator<Item = WaiterId> {
+        let group = self.by_key.get(&key(dequeue)).and_then(|number| self.groups.get(number));
+        group.into_iter().flat_map(|group| group.waiters.iter().copied())
     }
 
     /// The number of the group whose oldest consumer this is.

@@ -65,6 +65,7 @@ fn anything(queue: Selector) -> Dequeue {
         lease_ms: None,
         wait_ms: 0,
         consumer: None,
+        is_prefetch: false,
     }
 }
 

@@ -166,11 +166,14 @@ impl Queues {
             match taker {
                 Taker::Nobody => return,
                 Taker::AskFrom(next) => return self.offer_later(slot, next, cx),
-                Taker::Consumer(consumer) => match self.serve_consumer(consumer, Some(slot), None, limiter, cx) {
-                    Served::Items => from = consumer,
-                    Served::Nothing => return,
-                    Served::Later(_) => return self.offer_later(slot, consumer, cx),
-                },
+                Taker::Consumer(oldest) => {
+                    let consumer = self.consumer_for(slot, oldest, cx);
+                    match self.serve_consumer(consumer, Some(slot), None, limiter, cx) {
+                        Served::Items => from = oldest,
+                        Served::Nothing => return,
+                        Served::Later(_) => return self.offer_later(slot, oldest, cx),
+                    }
+                }
             }
         }
     }

@@ -63,6 +63,16 @@ pub(in crate::queue) struct Taken {
     pub(in crate::queue) scan: Option<Box<ChannelScan>>,
 }
 
+/// What has come of a picked channel.
+enum Claim {
+    /// Its next item counts under this counter.
+    Granted(KeyValues),
+    /// The channel is blocked, or has another next item now.
+    PickAgain,
+    /// Its next item must not be prefetched. No later item is either, or it might never get a free slot.
+    NeedsFreeSlot,
+}
+
 impl Dequeue {
     /// Rows that are needed to deliver `max_items` items which are easy to find.
     pub(crate) fn rows_for_items(&self) -> usize {
@@ -116,13 +126,18 @@ impl Queues {
             tries += 1;
             let owner = if only.is_none() { self.owner_before(queue, channel, dequeue, limiter, cx) } else { None };
             let channel = owner.unwrap_or(channel);
-            let Some(counter) = self.try_channel(channel, &dequeue.order, &mut picker, limiter, cx) else { continue };
+            let counter = match self.try_channel(channel, dequeue, &mut picker, limiter, cx) {
+                Claim::Granted(counter) => counter,
+                Claim::PickAgain => continue,
+                Claim::NeedsFreeSlot => break,
+            };
+            let windows = limiter.windows_of(&counter, cx);
             cx.work.spend(DELIVERED);
             self.forget_limits(channel);
             self.channel_mut(channel).state.counter = Some(counter);
             let stop = owner.is_none().then(|| picker.stop_after(self.channel_row(channel)));
             let nonce = mix(u128::from(picker.entropy), tries);
-            let Some(item) = self.deliver_next_item(channel, dequeue, request.clone(), nonce, cx) else {
+            let Some(item) = self.deliver_next_item(channel, dequeue, (request.clone(), windows), nonce, cx) else {
                 debug_assert!(false, "a channel in a pool has an item to deliver");
                 break;
             };
@@ -139,37 +154,45 @@ impl Queues {
         taken
     }
 
-    /// Claims capacity for the next item of a picked channel, and returns its counter. `None` if the consumer must pick again, because
-    /// the channel is blocked or has another next item now.
+    /// Claims capacity for the next item of a picked channel.
     fn try_channel(
         &mut self,
         channel: Slot<Channel>,
-        order: &Order,
+        dequeue: &Dequeue,
         picker: &mut Picker<'_>,
         limiter: &mut Limiter,
         cx: &mut Context,
-    ) -> Option<KeyValues> {
-        if self.restore_oversized_item(channel, limiter, cx) {
+    ) -> Claim {
+        if self.restore_oversized_item(channel, limiter, cx) || self.delay_suspect(channel, dequeue, limiter, cx) {
             picker.forget_found();
-            return None;
+            return Claim::PickAgain;
         }
-        self.reserve_for_heavier(channel, order, limiter, cx);
+        if dequeue.is_prefetch && self.is_on_last_attempt(channel) {
+            return Claim::NeedsFreeSlot;
+        }
+        self.reserve_for_heavier(channel, &dequeue.order, limiter, cx);
         let blocked_by = match self.claim(channel, limiter, cx) {
-            Ok(counter) => return Some(counter),
+            Ok(counter) => return Claim::Granted(counter),
             Err(blocked_by) => blocked_by,
         };
         cx.work.spend(DENIED);
         if let BlockedBy::Limit { bucket, .. } = blocked_by {
             if self.set_aside_next_item(channel, limiter, cx) {
                 picker.forget_found();
-                return None;
+                return Claim::PickAgain;
             }
             self.wait_if_limits_alternate(channel, bucket, limiter, cx);
             self.want_back(channel, limiter, cx);
         }
         self.block_channel(channel, blocked_by, limiter);
         picker.blocked(self.channel_row(channel));
-        None
+        Claim::PickAgain
+    }
+
+    /// Whether the next item of a channel has only one attempt left.
+    fn is_on_last_attempt(&self, channel: Slot<Channel>) -> bool {
+        let next = self.next_item(self.channel_row(channel)).map(|next| self.item_row(next));
+        next.is_some_and(|item| item.is_last_attempt(item.attempts.saturating_add(1)))
     }
 
     /// Claims capacity for the next item of a channel, or returns what blocks it.

@@ -24,7 +24,9 @@ impl Queues {
             self.return_item(slot, delivery, cx, limiter);
             return;
         }
-        self.item_mut(slot).reason = Some("the lease expired".into());
+        let item = self.item_mut(slot);
+        item.reason = Some("the lease expired".into());
+        item.expired_leases = item.expired_leases.saturating_add(cx.has(Feature::CrashSuspects).into());
         self.fail(slot, delivery, Wishes::default(), cx, limiter);
     }
 

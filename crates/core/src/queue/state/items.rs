@@ -115,6 +115,7 @@ impl Queues {
                 channel.state.in_flight.insert(entry, item.revision);
                 state.counts.in_flight += 1;
                 cx.timers.set(lease.expires_ms, Timer::ItemLease(slot.tag()));
+                self.crash_suspects.insert(slot, item);
                 false
             }
         };
@@ -155,6 +156,7 @@ impl Queues {
             State::InFlight(lease) => {
                 channel.state.in_flight.remove(entry, item.revision);
                 state.counts.in_flight -= 1;
+                self.crash_suspects.remove(slot, item);
                 Some((lease.expires_ms, Timer::ItemLease(slot.tag())))
             }
         };
@@ -244,7 +246,7 @@ impl Queues {
     ) -> Nacked {
         let (item, extra) = (self.item_row(slot), self.extra(slot));
         let (id, channel) = (item.id, item.channel);
-        let exhausted = item.options.max_attempts.is_some_and(|max| item.attempts >= max);
+        let exhausted = item.is_last_attempt(item.attempts);
         let failures = item.attempts.saturating_add(extra.earlier_failures);
         let delay_ms = delay_ms
             .unwrap_or_else(|| backoff_ms(&item.options.backoff, failures, mix(cx.entropy, id.to_u128() as u64)));
@@ -352,7 +354,7 @@ impl Queues {
             let sequence = cx.next_revision();
             let now_ms = cx.now_ms;
             let item = self.item_mut(slot);
-            (item.attempts, item.reason) = (0, None);
+            (item.attempts, item.reason, item.expired_leases) = (0, None, 0);
             // It stands behind the others, as if it had just been enqueued.
             (item.sequence, item.enqueued_ms) = (sequence, now_ms);
             self.put_into_list(slot, Some(Position::Back), delay_ms, cx);
@@ -434,7 +436,7 @@ impl Queues {
         &mut self,
         channel: Slot<Channel>,
         dequeue: &Dequeue,
-        request: Option<Arc<Dequeue>>,
+        (request, windows): (Option<Arc<Dequeue>>, Box<[Id]>),
         nonce: u64,
         cx: &mut Context,
     ) -> Option<Slot<Item>> {
@@ -457,6 +459,7 @@ impl Queues {
             consumer: dequeue.consumer.clone(),
             progress: None,
             request,
+            windows,
         }));
         self.link_item(slot, cx);
         let row = self.channel_mut(channel);

@@ -324,6 +324,9 @@ pub(crate) struct Item {
     /// it is in strict order.
     #[serde(rename = "+9 is_oversized")]
     pub(in crate::queue) is_oversized: bool,
+    /// How many of its latest attempts in a row ended with an expired lease: see [`crate::queue::dispatch::crash_suspects`].
+    #[serde(rename = "+10 expired_leases")]
+    pub(in crate::queue) expired_leases: u8,
 }
 
 /// The state of an item.
@@ -347,6 +350,9 @@ pub(in crate::queue) struct Lease {
     /// What its consumer has asked for, if limits have shares and it does not simply take everything.
     #[serde(rename = "+9 request")]
     pub(in crate::queue) request: Option<Arc<Dequeue>>,
+    /// The windows of rate limits that count this delivery.
+    #[serde(rename = "+10 windows")]
+    pub(in crate::queue) windows: Box<[Id]>,
 }
 
 impl Lease {
@@ -372,6 +378,16 @@ impl Item {
         // In a channel that is done in order, a priority is only for the whole channel.
         let priority = if self.options.in_order { 0 } else { self.priority() };
         ItemEntry { inverse_priority: !priority, position: self.position, item }
+    }
+
+    /// Whether it is dead-lettered if the attempt with this number fails.
+    pub(in crate::queue) fn is_last_attempt(&self, attempt: u32) -> bool {
+        self.options.max_attempts.is_some_and(|max| attempt >= max)
+    }
+
+    /// Its worker has reported a failure, and so has survived the attempt.
+    pub(in crate::queue) fn note_nack(&mut self, reason: Option<Box<str>>) {
+        (self.reason, self.expired_leases) = (reason, 0);
     }
 
     /// Whether no other item of its channel is in flight beside it.

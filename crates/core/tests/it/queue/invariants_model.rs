@@ -4,6 +4,9 @@
 //! - **Strict order.** No item in strict order starts while an older one of its channel is unfinished.
 //! - **Limits.** No item starts that its limit has no capacity for.
 //! - **Preemption.** Work is asked to stop only while the share has an item that waits.
+//! - **Quota.** A rate limit counts exactly the deliveries whose work has started.
+//! - **Prefetch.** No item is prefetched for its last attempt.
+//! - **Crashes.** A worker never has two items whose leases have expired if one of them is on its last attempt.
 //! - **Progress.** A worker that gets nothing has left no item that could run, and every item ends in the end.
 //!
 //! The model knows only what producers, workers and reads can see.
@@ -16,15 +19,16 @@ use proptest::{
 };
 use willow_core::{
     Feature, LogVersion, Outcome, Reply,
-    limiter::{CreateOverride, Limit, Selector},
+    limiter::{CreateOverride, Limit, QueryBuckets, Selector},
     queue::{
         self, After, Cancel, CancelItem, Corrected, CreateQueue, Delivery, Dequeue, How, ItemChange, ItemState,
         ItemView, NewItem, Order, Other, Pause, PauseKind, Purge, PurgeDeadLetters, QueryDeadLetters, QueryItems,
-        Redrive, Reschedule, RescheduleTo, Resume, Settle, Settled, Settlement, Settling, Timing,
+        Redrive, Reschedule, RescheduleTo, Resume, Settle, Settled, Settlement, Settling, Taint, TaintChannels,
+        TaintEffect, Timing,
     },
 };
-use willow_model::{Id, KeyValues, visits};
-use willow_query::Query;
+use willow_model::{Id, Key, KeyValues, visits};
+use willow_query::{Filter, Query};
 
 use crate::support::{
     Logged, check_replay_and_restore, kv, pattern,
@@ -34,6 +38,8 @@ use crate::support::{
 /// The first channel has a share.
 const CHANNELS: usize = 3;
 const LIMIT: u64 = 3;
+const LEASE_MS: u64 = 1000;
+const ATTEMPTS: u32 = 2;
 
 #[derive(Clone, Debug)]
 struct New {
@@ -48,12 +54,14 @@ struct New {
     after: Option<usize>,
     behind: Option<usize>,
     ignores_failures: bool,
+    idempotency_key: Option<u8>,
 }
 
 #[derive(Clone, Debug)]
 enum Op {
     Enqueue(New),
     Take { channel: Option<usize>, order: usize, waits: bool },
+    Prefetch,
     Settle(usize, Settling),
     Front(usize),
     RunNow(usize),
@@ -65,6 +73,8 @@ enum Op {
     Bury,
     Pause { channel: usize, on: bool },
     Limit(u64),
+    Taint { channel: usize, on: bool },
+    Backlog(u64),
     Isolate,
     Pass(u64),
 }
@@ -74,9 +84,27 @@ fn new() -> impl Strategy<Value = New> {
     let options = (flag(0.2), flag(0.5), prop_oneof![4 => Just(1), 2 => 2u32..5], -1..2);
     let times = (prop_oneof![4 => Just(0), 1 => 1u64..400], flag(0.1));
     let after = (prop::option::weighted(0.35, 0usize..4), prop::option::weighted(0.15, 0..CHANNELS), flag(0.2));
-    (0..CHANNELS, options, times, after).prop_map(
-        |(channel, (updatable, in_order, weight, priority), (delay_ms, expires), (after, behind, ignores_failures))| {
-            New { channel, updatable, in_order, weight, priority, delay_ms, expires, after, behind, ignores_failures }
+    (0..CHANNELS, options, times, after, prop::option::weighted(0.1, 0u8..2)).prop_map(
+        |(
+            channel,
+            (updatable, in_order, weight, priority),
+            (delay_ms, expires),
+            (after, behind, ignores_failures),
+            idempotency_key,
+        )| {
+            New {
+                channel,
+                updatable,
+                in_order,
+                weight,
+                priority,
+                delay_ms,
+                expires,
+                after,
+                behind,
+                ignores_failures,
+                idempotency_key,
+            }
         },
     )
 }
@@ -86,14 +114,16 @@ fn op() -> impl Strategy<Value = Op> {
     let nack = |gives_up| Settling::Nack { delay_ms: Some(50), position: None, reason: None, gives_up, output: None };
     let how = prop_oneof![
         5 => Just(ack(None)), 1 => Just(ack(Some(5))), 2 => Just(nack(false)), 3 => Just(nack(true)),
-        1 => Just(Settling::Release), 2 => Just(Settling::Extend { lease_ms: None, progress: None }),
+        1 => Just(Settling::Release), 2 => Just(Settling::ReleaseUnstarted),
+        2 => Just(Settling::Extend { lease_ms: None, progress: None }),
     ];
     let some_channel = || prop::option::weighted(0.3, 0..CHANNELS);
     let change = (prop::option::of(0u64..300), prop::option::of(-1..3));
     prop_oneof![
         12 => new().prop_map(Op::Enqueue),
-        10 => (some_channel(), 0usize..3, any::<bool>()).prop_map(|(channel, order, waits)| Op::Take { channel, order, waits }),
+        10 => (some_channel(), 0usize..6, any::<bool>()).prop_map(|(channel, order, waits)| Op::Take { channel, order, waits }),
         12 => (0usize..4, how).prop_map(|(at, how)| Op::Settle(at, how)),
+        2 => Just(Op::Prefetch),
         2 => (0usize..9).prop_map(Op::Front),
         1 => (0usize..9).prop_map(Op::RunNow),
         1 => (0usize..9, change).prop_map(|(at, (delay_ms, priority))| Op::Change(at, ItemChange { delay_ms, due_ms: None, priority })),
@@ -104,8 +134,12 @@ fn op() -> impl Strategy<Value = Op> {
         1 => Just(Op::Bury),
         1 => (0..CHANNELS, any::<bool>()).prop_map(|(channel, on)| Op::Pause { channel, on }),
         1 => (1..=LIMIT + 1).prop_map(Op::Limit),
+        1 => (0..CHANNELS, any::<bool>()).prop_map(|(channel, on)| Op::Taint { channel, on }),
+        1 => (1u64..9).prop_map(Op::Backlog),
         1 => Just(Op::Isolate),
         3 => (1u64..700).prop_map(Op::Pass),
+        // The worker crashes.
+        2 => Just(Op::Pass(LEASE_MS + 200)),
     ]
 }
 
@@ -117,6 +151,7 @@ struct Known {
     strict_since: Option<u64>,
     /// The items that must succeed before it starts.
     needs: Vec<Id>,
+    weight: u64,
 }
 
 /// A broken promise.
@@ -131,6 +166,8 @@ struct Run {
     asked_to_stop: BTreeSet<queue::LeaseToken>,
     paused: BTreeSet<usize>,
     limit: u64,
+    /// The weight of each delivery that has started, or may still start.
+    started: BTreeMap<queue::LeaseToken, u64>,
     events: u64,
 }
 
@@ -151,10 +188,14 @@ impl Run {
         let mut bench = Bench { logged: Logged::with_version(version) };
         bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
         bench.rule("pool", "_willow_queue_name=q pool=p", LIMIT);
+        bench.rule_with("quota", "pool=p", Limit::new(Some(1_000_000), Some(86_400_000)));
+        bench.rule("backlog", "c=* _willow_queue_waiting=true", 100);
         let (rule, key_values) = (Selector::Name("pool".into()), pattern("c=0"));
         let share =
             CreateOverride { rule, name: "share".into(), key_values, limit: Limit::Unlimited, guarantee: Some(1) };
         bench.apply(share).expect("a new share");
+        bench.logged.finish_jobs();
+        bench.logged.take_resolved();
         Self {
             bench,
             known: BTreeMap::new(),
@@ -164,6 +205,7 @@ impl Run {
             asked_to_stop: BTreeSet::new(),
             paused: BTreeSet::new(),
             limit: LIMIT,
+            started: BTreeMap::new(),
             events: 0,
         }
     }
@@ -194,16 +236,22 @@ impl Run {
         let after = (!others.is_empty()).then_some(After { others, ignores_failures: new.ignores_failures });
         let item = with(item(&format!("pool=p c={}", new.channel), "x"), |options| {
             (options.updatable, options.in_order) = (Some(new.updatable), Some(new.in_order));
+            (options.lease_ms, options.max_attempts) = (Some(LEASE_MS), Some(Some(ATTEMPTS)));
             (options.weight, options.priority) = (Some(new.weight), Some(new.priority));
         });
         let timing = Some(Timing { after, ..Timing::default() }.into());
         let item = NewItem { timing, delay_ms: new.delay_ms, expires_in_ms: new.expires.then_some(500), ..item };
-        let Some(Ok(added)) = self.bench.try_enqueue(vec![item]).pop() else { return };
+        let item = NewItem { idempotency_key: new.idempotency_key.map(|key| key.to_string().into()), ..item };
+        let added = self.bench.try_enqueue(vec![item]).pop().and_then(Result::ok);
+        let Some(added) = added.filter(|added| added.how != How::Duplicate) else { return };
         needs.retain(|other| *other != added.item && !new.ignores_failures);
         let before = self.known.get(&added.item).filter(|_| added.how == How::Updated);
         let strict_since = new.in_order.then(|| before.and_then(|known| known.strict_since).unwrap_or(self.events));
         let updatable = new.updatable || before.is_some();
-        self.known.insert(added.item, Known { channel: channel(new.channel), updatable, strict_since, needs });
+        self.known.insert(
+            added.item,
+            Known { channel: channel(new.channel), updatable, strict_since, needs, weight: new.weight.into() },
+        );
         self.added.push(added.item);
     }
 
@@ -238,6 +286,7 @@ impl Run {
             ensure(used <= self.limit || !items.iter().any(is_running), || {
                 format!("limits: {used} of {} are used", self.limit)
             })?;
+            self.started.insert(delivery.token, known.weight);
             self.running.push(delivery);
         }
         Ok(())
@@ -249,9 +298,11 @@ impl Run {
         }
         let delivery = self.running.remove(at % self.running.len());
         let is_ack = matches!(how, Settling::Ack { .. });
+        let is_unstarted = how == Settling::ReleaseUnstarted;
         let settlements = vec![Settlement { delivered: of(&delivery), how }];
         let reply = self.bench.logged.call(Settle { queue: q(), settlements, next: None });
         match reply.results[0] {
+            Ok(_) if is_unstarted => drop(self.started.remove(&delivery.token)),
             Ok(Settled::Extended { is_wanted_back, .. }) => {
                 if is_wanted_back && self.asked_to_stop.insert(delivery.token) {
                     let waits = |item: &ItemView| item.key_values == channel(0) && item.state == ItemState::Waiting;
@@ -283,10 +334,24 @@ impl Run {
         match op.clone() {
             Op::Enqueue(new) => self.enqueue(&new),
             Op::Take { channel, order, waits } => {
-                let order = [Order::Priority, Order::Oldest, Order::Random][order].clone();
+                let (fair, round_robin) =
+                    (Order::fair(Key::new("c").expect("a key"), vec![]), Order::RoundRobin { cursor: "c".into() });
+                let order = [Order::Priority, Order::Oldest, Order::Random, Order::LongestIdle, fair, round_robin]
+                    [order]
+                    .clone();
                 let query = channel.map(only).unwrap_or_default();
-                let reply = self.bench.apply(Dequeue { order, query, ..dequeue("", 1, if waits { 600 } else { 0 }) });
+                let (consumer, wait_ms) = (Some("worker".into()), if waits { 600 } else { 0 });
+                let reply = self.bench.apply(Dequeue { order, query, consumer, ..dequeue("", 1, wait_ms) });
                 self.start(reply)?;
+            }
+            Op::Prefetch => {
+                let consumer = Some("worker".into());
+                let (before, request) =
+                    (self.running.len(), Dequeue { is_prefetch: true, consumer, ..dequeue("", 1, 0) });
+                let reply = self.bench.apply(request);
+                self.start(reply)?;
+                let last = self.running[before..].iter().find(|delivery| delivery.attempt >= ATTEMPTS);
+                ensure(last.is_none(), || format!("prefetch: this is a last attempt: {last:?}"))?;
             }
             Op::Settle(at, how) => self.settle(at, how)?,
             Op::Front(at) => drop(self.reschedule(at, RescheduleTo::Front, None)),
@@ -330,6 +395,12 @@ impl Run {
                 self.limit = limit;
                 self.bench.set_limit("pool", limit);
             }
+            Op::Taint { channel, on } => {
+                let taint = Taint { key: "t".into(), value: "".into(), effect: TaintEffect::NoSchedule };
+                let taints = if on { vec![taint] } else { vec![] };
+                drop(self.bench.apply(TaintChannels { queue: q(), filter: only(channel).filter, taints }));
+            }
+            Op::Backlog(limit) => self.bench.set_limit("backlog", limit),
             Op::Isolate => drop(self.bench.logged.isolate("q")),
             Op::Pass(ms) => self.bench.logged.pass(ms),
         }
@@ -342,9 +413,25 @@ impl Run {
         self.bench.logged.finish_jobs();
         self.bench.logged.pass(0);
         self.bench.logged.take_resolved().into_iter().try_for_each(|(_, reply)| self.start(reply))?;
+        self.check_quota()?;
         let items = self.items();
+        let is_suspect = |item: &&ItemView| {
+            item.state == ItemState::InFlight
+                && item.attempts == ATTEMPTS
+                && item.reason.as_deref() == Some("the lease expired")
+        };
+        ensure(items.iter().filter(is_suspect).count() <= 1, || {
+            format!("crashes: suspects share a worker: {items:?}")
+        })?;
         let lost = items.iter().find(|item| item.after.iter().any(|other| items.iter().all(|item| item.id != *other)));
         ensure(lost.is_none(), || format!("progress: it waits for an item that is gone: {lost:?}"))
+    }
+
+    fn check_quota(&self) -> Checked {
+        let query = "@rule = \"quota\"".parse().expect("a query");
+        let buckets = self.bench.logged.look(&QueryBuckets { query, of_rules: Filter::all() }).items;
+        let (used, started): (u64, u64) = (buckets.iter().map(|bucket| bucket.used).sum(), self.started.values().sum());
+        ensure(used == started, || format!("quota: {used} are counted, and {started} have started"))
     }
 
     /// One worker does all that it can get.
@@ -353,6 +440,7 @@ impl Run {
         for channel in self.paused.clone() {
             self.step(&Op::Pause { channel, on: false })?;
         }
+        (0..CHANNELS).try_for_each(|channel| self.step(&Op::Taint { channel, on: false }))?;
         self.step(&Op::Pass(1000))?;
         loop {
             self.step(&Op::Take { channel: None, order: 0, waits: false })?;
@@ -404,13 +492,20 @@ proptest! {
 
 /// An older log keeps its behaviour, so it has the known bugs.
 #[test]
-fn the_model_catches_what_an_older_log_does_wrong() {
+fn failure_78_the_model_catches_what_an_older_log_does_wrong() {
     let old = LogVersion(Feature::VerifiedDependencies.since().0 - 1);
-    for promise in ["dependencies", "strict order", "progress"] {
+    for promise in ["dependencies", "strict order", "progress", "crashes"] {
         let mut runner = TestRunner::new(ProptestConfig { max_shrink_iters: 0, ..settings(1000) });
         let found = runner.run(&prop::collection::vec(op(), 1..60), |mut ops| {
-            // An older log cannot carry this option.
-            ops.retain(|op| !matches!(op, Op::Redrive { ignores_failures: true, .. }));
+            // An older log cannot carry these.
+            ops.retain(|op| {
+                !matches!(
+                    op,
+                    Op::Redrive { ignores_failures: true, .. }
+                        | Op::Prefetch
+                        | Op::Settle(_, Settling::ReleaseUnstarted)
+                )
+            });
             let broken = run(old, &ops).err().filter(|broken| broken.starts_with(promise));
             broken.map_or(Ok(()), |broken| Err(TestCaseError::fail(broken)))
         });

@@ -149,7 +149,7 @@ fn run_block(block: &str, vocabulary: &mut impl Vocabulary, logged: &mut Logged)
     let mut output = Vec::new();
     let commands = || input.iter().filter(|line| !line.starts_with('#') && !line.is_empty());
     for line in commands() {
-        let words = Words::parse(line, &["shared", "any", "updatable", "in-order", "anyway", "skip"]);
+        let words = Words::parse(line, &["shared", "any", "updatable", "in-order", "anyway", "skip", "prefetch"]);
         if words.verb == "pass" {
             logged.pass(words.text().parse().unwrap_or_else(|_| panic!("{line}: pass how many ms?")));
         } else {

@@ -9,11 +9,11 @@
 //!         [+ KEY=VALUE… …]
 //!                         a period is given in ms since the beginning of the script
 //! resolve KEY=VALUE… --from SOURCE/POSITION [--id ID] [+ …]       whether these items were added
-//! take [QUERY] [--max N] [--wait MS] [--lease MS] [--tolerate KEY,…] [--consumer WHO] [--request ID]
+//! take [QUERY] [--max N] [--wait MS] [--lease MS] [--tolerate KEY,…] [--consumer WHO] [--request ID] [--prefetch]
 //!         [--order oldest|priority|idle|random|round:CURSOR|by:KEY[:desc]|fair:KEY[:VALUE=WEIGHT,…]]
 //!                         each delivery gets a name: d1, d2, …
 //! ack | release | extend DELIVERY… [--lease MS]
-//! settle DELIVERY ack|again|nack|release|extend [--in MS] [+ …] [--next N]
+//! settle DELIVERY ack|again|nack|release|unstarted|extend [--in MS] [+ …] [--next N]
 //! stop ITEM              cancels the item of this delivery, or with this data
 //! stop-all [QUERY]       also items in flight
 //! front | now [QUERY] [--item ITEM]       brings items forward
@@ -223,6 +223,7 @@ impl Vocabulary {
                     Settling::Nack { delay_ms: None, position: None, reason, gives_up: true, output: None }
                 }
                 "release" => Settling::Release,
+                "unstarted" => Settling::ReleaseUnstarted,
                 "extend" => Settling::Extend { lease_ms: ms, progress: text("progress").map(Into::into) },
                 other => return Err(format!("{other}: ack, again, nack, give-up, release or extend")),
             };

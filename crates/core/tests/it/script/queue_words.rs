@@ -128,6 +128,7 @@ pub(super) fn dequeue(words: &Words) -> Result<Dequeue, String> {
         lease_ms: words.number("lease")?,
         wait_ms: words.number("wait")?.unwrap_or(0),
         consumer: words.option("consumer").map(Into::into),
+        is_prefetch: words.option("prefetch").is_some(),
     })
 }
 

@@ -67,6 +67,7 @@ pub(crate) fn dequeue(query: &str, max_items: u32, wait_ms: u64) -> Dequeue {
         lease_ms: None,
         wait_ms,
         consumer: None,
+        is_prefetch: false,
     }
 }
 

@@ -216,5 +216,6 @@ pub(crate) fn request_of(by: &Waiting, wait_ms: u64) -> Dequeue {
         lease_ms: None,
         wait_ms,
         consumer: None,
+        is_prefetch: false,
     }
 }

@@ -150,7 +150,7 @@ impl Run {
                 Nacked::Superseded => Settled::Superseded,
                 Nacked::Cancelled => Settled::Cancelled,
             },
-            Settling::Release => {
+            Settling::Release | Settling::ReleaseUnstarted => {
                 let settled = match &self.items[at] {
                     Item { cancelled: true, .. } => Settled::Cancelled,
                     _ if self.is_superseded(at) => Settled::Superseded,

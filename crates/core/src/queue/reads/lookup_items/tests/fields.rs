@@ -64,6 +64,7 @@ impl World {
     /// Takes some items. Some of them fail, and some are done.
     fn work(&mut self) {
         let dequeue = Dequeue {
+            is_prefetch: false,
             queue: q(),
             query: Query::default(),
             order: Order::Random,
