@@ -19,6 +19,7 @@ pub(crate) const PROGRAM_PACKAGES: [&str; 4] =
 /// Parts of the names of library tests that take many seconds each: random models, large states and simulated clusters.
 const SLOW: &[&str] = &[
     "_model::",
+    "tests::placement::",
     "work::",
     "queue::shares::",
     "backups::tests::",

@@ -35,7 +35,8 @@ impl Stream {
         let stream = TcpStream::connect(server.addr).await.unwrap();
         let (mut sender, driver) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
         let driver = AbortOnDropHandle::new(tokio::spawn(driver));
-        let request = Request::get(path).header(header::HOST, "localhost").header("last-event-id", id);
+        let request =
+            Request::get(&*super::placement::place(path)).header(header::HOST, "localhost").header("last-event-id", id);
         let request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         let response = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
         assert_eq!(

@@ -26,6 +26,7 @@ use willow_node::{
     ReadError, SpaceRead,
 };
 
+use super::placement::{self, OTHER_SPACE, PLACEMENT, Placement};
 use crate::{
     Config, Control, RunError, Server,
     backend::{Backend, BoxFuture},
@@ -93,7 +94,12 @@ impl Harness {
             let _stop = stopped.await;
         }));
         let (stop, task) = (Some(stop), Some(task));
-        Self { addr, clock, faults, token: String::new(), tls: None, config, control, stop, task, _dir: dir }
+        let server =
+            Self { addr, clock, faults, token: String::new(), tls: None, config, control, stop, task, _dir: dir };
+        if *PLACEMENT == Placement::OtherSpace {
+            server.post("/v1/spaces", &serde_json::json!({"name": OTHER_SPACE})).await.ok(201);
+        }
+        server
     }
 
     /// Changes settings for new connections. So a test can end a short timeout before it makes calls that must succeed.
@@ -116,7 +122,13 @@ impl Harness {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Reply {
-        let Some(tls) = &self.tls else { return send(self.addr, method, path, headers, body.into()).await };
+        let Some(tls) = &self.tls else {
+            let reply = send(self.addr, method, path, headers, body.into()).await;
+            if *PLACEMENT == Placement::IsolatedQueues && path == "/v1/queues" && reply.status == StatusCode::CREATED {
+                placement::isolate(&self.faults.node, reply.json()["name"].as_str().unwrap()).await;
+            }
+            return reply;
+        };
         let stream = TcpStream::connect(self.addr).await.unwrap();
         let name = ServerName::from(self.addr.ip());
         exchange(tls.connect(name, stream).await.unwrap(), method, path, headers, body.into()).await
@@ -186,7 +198,7 @@ async fn exchange(
 ) -> Reply {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     let driver = tokio::spawn(connection);
-    let mut request = Request::builder().method(method).uri(path);
+    let mut request = Request::builder().method(method).uri(&*placement::place(path));
     if headers.iter().all(|(name, _)| *name != "host") {
         request = request.header(header::HOST, "localhost");
     }

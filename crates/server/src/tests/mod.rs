@@ -18,6 +18,7 @@ mod limits;
 mod locks;
 mod other_values;
 mod pages;
+mod placement;
 mod query_support;
 mod queue;
 mod security;

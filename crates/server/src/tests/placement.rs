@@ -1,0 +1,102 @@
+//! Runs the API's tests again in another space, and with their queues isolated. Each run lists the tests that see a difference.
+//!
+//! Each run is a child process of this test binary. Its harness reads the placement from the environment.
+
+use std::{borrow::Cow, process::Command, sync::LazyLock};
+
+use willow_core::{SpaceNumber, space_list::QueueOfSpace};
+use willow_node::Node;
+
+use super::harness::{PATIENCE, POLL_INTERVAL};
+
+const VARIABLE: &str = "WILLOW_TEST_PLACEMENT";
+pub(super) const OTHER_SPACE: &str = "other";
+/// The parts of the API that belong to a space.
+const IN_SPACE: [&str; 9] =
+    ["changes", "deadlocks", "limiter", "locks", "overview", "queues", "requests", "sessions", "what-if"];
+/// The modules whose tests use queues.
+const WITH_QUEUES: [&str; 7] = ["queue", "chains", "events", "facets", "in_use", "other_values", "query_support"];
+
+/// Where a test's resources are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Placement {
+    Default,
+    /// All of them are in [`OTHER_SPACE`].
+    OtherSpace,
+    /// Each queue is isolated as soon as it is created.
+    IsolatedQueues,
+}
+
+pub(super) static PLACEMENT: LazyLock<Placement> = LazyLock::new(|| match std::env::var(VARIABLE).as_deref() {
+    Ok("OtherSpace") => Placement::OtherSpace,
+    Ok("IsolatedQueues") => Placement::IsolatedQueues,
+    _ => Placement::Default,
+});
+
+/// The path to which a request of a test goes.
+pub(super) fn place(path: &str) -> Cow<'_, str> {
+    let rest = path.strip_prefix("/v1/").filter(|rest| IN_SPACE.iter().any(|part| rest.starts_with(part)));
+    match rest {
+        Some(rest) if *PLACEMENT == Placement::OtherSpace => format!("/v1/spaces/{OTHER_SPACE}/{rest}").into(),
+        _ => path.into(),
+    }
+}
+
+/// Isolates a queue of the default space, and waits until it has moved.
+pub(super) async fn isolate(node: &Node, queue: &str) {
+    let of = QueueOfSpace { space: SpaceNumber::DEFAULT, queue: queue.into() };
+    let space = node.isolate_queue(of, &format!("of-{queue}"), &[], None).await.unwrap().space;
+    let has_moved = async {
+        loop {
+            let spaces = node.spaces().await.unwrap();
+            if spaces.iter().any(|other| other.space == space && other.moving_to.is_none()) {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, has_moved).await.expect("the queue moves");
+}
+
+fn run(placement: Placement, modules: &[&str], except: &[&str]) {
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.env(VARIABLE, format!("{placement:?}")).args(modules.iter().map(|module| format!("tests::{module}::")));
+    let output = command.args(except.iter().map(|test| format!("--skip={test}"))).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "with {VARIABLE}={placement:?}: {printed}");
+    let passed = printed.lines().filter(|line| line.ends_with("... ok")).count();
+    assert!(passed >= 30, "only {passed} tests have run: {printed}");
+}
+
+#[test]
+fn the_api_is_the_same_in_another_space() {
+    let except = [
+        // These have grants for the default space.
+        "callers_hear_only_of_what_they_may_see",
+        "callers_see_only_what_is_theirs",
+        "hidden_resources_are_not_counted",
+        // These name or list spaces.
+        "an_overview_is_shared_for_a_moment",
+        "pages_of_spaces_and_changes",
+        "the_header_of_the_call_is_the_trace_of_its_items",
+    ];
+    run(Placement::OtherSpace, &[&WITH_QUEUES[..], &["limits", "locks"]].concat(), &except);
+}
+
+#[test]
+fn the_api_is_the_same_with_isolated_queues() {
+    let except = [
+        // These list spaces, or the rules of all spaces.
+        "every_cell_of_the_table_of_resources_is_true",
+        "pages_of_spaces_and_changes",
+        // A rule that is created after the isolation does not apply to the queue.
+        "a_producer_does_not_see_the_rules",
+        "a_rule_limits_how_many_items_wait",
+        "explain_names_who_has_the_slot",
+        // Wait chains, bucket lists and what-if analyses of a rule end at the boundary of a space.
+        "a_deadlock_is_described_as_far_as_the_caller_may_see_it",
+        "only_work_that_has_started_counts",
+        "what_if_finds_the_queues_of_a_rule",
+    ];
+    run(Placement::IsolatedQueues, &WITH_QUEUES, &except);
+}
