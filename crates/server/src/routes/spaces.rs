@@ -62,7 +62,7 @@ pub(crate) async fn list_spaces(
         all.iter().filter(|space| after.as_ref().is_none_or(|after| space.name > *after) && app.shows(&space.name));
     let page = shown.by_ref().take(limit.map_or(usize::MAX, |limit| limit as usize));
     let spaces: Vec<_> = page.map(|space| to::space(space.clone(), &all)).collect();
-    let next_page_token = shown.next().and(spaces.last()).map(|last| tokens.seal(&last.name));
+    let next_page_token = shown.next().and_then(|_| spaces.last()).map(|last| tokens.seal(&last.name));
     Ok(reply::json(&Spaces { spaces, next_page_token }))
 }
 

@@ -330,6 +330,15 @@ impl Run {
         self.known.get_mut(&item).expect("it was added").needs.clear();
     }
 
+    fn prefetch(&mut self) -> Checked {
+        let consumer = Some("worker".into());
+        let (before, request) = (self.running.len(), Dequeue { is_prefetch: true, consumer, ..dequeue("", 1, 0) });
+        let reply = self.bench.apply(request);
+        self.start(reply)?;
+        let last = self.running[before..].iter().find(|delivery| delivery.attempt >= ATTEMPTS);
+        ensure(last.is_none(), || format!("prefetch: this is a last attempt: {last:?}"))
+    }
+
     fn act(&mut self, op: &Op) -> Checked {
         match op.clone() {
             Op::Enqueue(new) => self.enqueue(&new),
@@ -344,15 +353,7 @@ impl Run {
                 let reply = self.bench.apply(Dequeue { order, query, consumer, ..dequeue("", 1, wait_ms) });
                 self.start(reply)?;
             }
-            Op::Prefetch => {
-                let consumer = Some("worker".into());
-                let (before, request) =
-                    (self.running.len(), Dequeue { is_prefetch: true, consumer, ..dequeue("", 1, 0) });
-                let reply = self.bench.apply(request);
-                self.start(reply)?;
-                let last = self.running[before..].iter().find(|delivery| delivery.attempt >= ATTEMPTS);
-                ensure(last.is_none(), || format!("prefetch: this is a last attempt: {last:?}"))?;
-            }
+            Op::Prefetch => self.prefetch()?,
             Op::Settle(at, how) => self.settle(at, how)?,
             Op::Front(at) => drop(self.reschedule(at, RescheduleTo::Front, None)),
             Op::RunNow(at) => {
