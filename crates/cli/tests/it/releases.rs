@@ -136,5 +136,5 @@ fn what_earlier_versions_have_stored_opens_whole() {
         }
         releases += 1;
     }
-    assert!(releases >= 7, "there are recordings of versions 1, 2, 5, 6, 7, 8 and 9 of the log");
+    assert!(releases >= 8, "there are recordings of versions 1, 2 and 5 to 10 of the log");
 }
