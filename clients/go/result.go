@@ -119,6 +119,7 @@ func (q *Queue) GetItemResult(ctx context.Context, item ID, options ...WaitOptio
 func (q *Queue) askForResult(ctx context.Context, item ID, wait time.Duration, isQueued bool) (*ItemResult, error) {
 	sent, part := time.Now(), min(wait, q.client.core.waitPart)
 	call := q.call("GET /v1/queues/{queue}/items/{item}/result", string(item)).waits(MillisOf(wait))
+	call.isForResult = true
 	call.parameter("wait_ms", strconv.FormatUint(uint64(MillisOf(part)), 10)).isQueued = isQueued
 	result, err := sendIdempotent[ItemResult](ctx, q.client, call)
 	if err == nil && !result.Ended && part < wait {

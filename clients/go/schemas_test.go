@@ -11,6 +11,7 @@ var schemaTypes = map[string]any{
 	"AcquireReply":            AcquireReply{},
 	"AcquireRequest":          AcquireRequest{},
 	"Activity":                Activity{},
+	"AwaitedItem":             AwaitedItem{},
 	"AwaitedLimit":            AwaitedLimit{},
 	"AwaitedLock":             AwaitedLock{},
 	"Backoff":                 Backoff{},

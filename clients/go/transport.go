@@ -155,6 +155,8 @@ type call struct {
 	stream   *stream
 	// How long the call asks the server to wait.
 	wait time.Duration
+	// Whether it waits for the result of an item.
+	isForResult bool
 	// What its caller runs within, at the latest try.
 	within string
 	// The call goes on with a wait that a server knows.
@@ -245,7 +247,7 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 	server := c.core.servers[index]
 	if call.wait > 0 {
 		// Only the context of the caller shows whether the call ends with the work around it.
-		call.within = c.within(ctx, call.request)
+		call.within = c.within(ctx, call)
 	}
 	limited, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(limit, func() { cancel(ErrNoAnswer) })

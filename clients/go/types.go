@@ -102,6 +102,16 @@ type ActivityMinute struct {
 	Worked Millis `json:"worked_ms"`
 }
 
+// AwaitedItem is an item whose result a client waits for.
+type AwaitedItem struct {
+	// Its id.
+	Item ID `json:"item"`
+	// Its key values.
+	KeyValues KV `json:"key_values"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+}
+
 // AwaitedLimit is a limit that has no capacity for a waiter.
 type AwaitedLimit struct {
 	// The values for which it counts.
@@ -205,7 +215,7 @@ type Bucket struct {
 	Override ID `json:"override,omitzero"`
 	// The override's name.
 	OverrideName string `json:"override_name,omitzero"`
-	// The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out.
+	// The values that the bucket has for the keys of the limit.
 	KeyValues KV `json:"key_values"`
 	// The amount in use. If there is a window, this has started within it.
 	Used uint64 `json:"used"`
@@ -222,6 +232,8 @@ type Bucket struct {
 	// How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count once
 	// a worker has asked for them.
 	HeldBack *uint64 `json:"held_back,omitzero"`
+	// Set if the bucket counts only the items of this isolated queue, under its copy of the rule.
+	IsolatedQueue string `json:"isolated_queue,omitzero"`
 }
 
 // CalendarPeriod is a calendar period.
@@ -363,16 +375,19 @@ const (
 	ChainEndHidden   ChainEnd = "hidden"
 )
 
-// ChainLink is a limit or a lock that a client waits for, and the party that blocks it.
+// ChainLink is a limit, a lock or a result that a client waits for, and the party that blocks it.
 type ChainLink struct {
-	// The limit, unless it is a lock.
+	// The limit, if the wait is for one.
 	Limit *AwaitedLimit `json:"limit,omitzero"`
-	// The lock, unless it is a limit.
+	// The lock, if the wait is for one.
 	Lock *AwaitedLock `json:"lock,omitzero"`
 	// How many other parties hold a part of it, and are also blocked forever.
 	OthersStuck uint64 `json:"others_stuck"`
 	// The blocking party. It can only be absent in the last link.
 	Party *Party `json:"party,omitzero"`
+	// Set if the client waits for the result of this item. With limit, the item cannot start because of that limit.
+	// Otherwise, the party is the item's worker, if it has one.
+	ResultOf *AwaitedItem `json:"result_of,omitzero"`
 }
 
 // Change is a change in the journal.
@@ -1152,6 +1167,9 @@ type HistoryEntry struct {
 	Output json.RawMessage `json:"output,omitzero"`
 	// The last progress that the worker reported, such as a link to its log.
 	Progress string `json:"progress,omitzero"`
+	// The time from the enqueue until the work ended, in ms. It includes delays, dependencies and earlier attempts.
+	// Absent in entries that an older server recorded.
+	Age *Millis `json:"age_ms,omitzero"`
 }
 
 // HistoryGroup has the number of entries with the same values.

@@ -145,9 +145,9 @@ func WithinText(ctx context.Context) string {
 }
 
 // within returns the header Willow-Within for a call that waits.
-func (c *Client) within(ctx context.Context, request any) string {
+func (c *Client) within(ctx context.Context, call *call) string {
 	var needs func(scope) bool
-	switch request := request.(type) {
+	switch request := call.request.(type) {
 	case AcquireRequest:
 		wanted := append([]LockSpec{{KeyValues: request.KeyValues}}, request.Locks...)
 		needs = func(s scope) bool {
@@ -156,7 +156,11 @@ func (c *Client) within(ctx context.Context, request any) string {
 	case IncrementRequest:
 		needs = func(s scope) bool { return pairsInCommon(s.counter, request.KeyValues) > 0 }
 	default:
-		return ""
+		if !call.isForResult {
+			return ""
+		}
+		// The server reports a deadlock of this call, but never refuses it.
+		needs = func(scope) bool { return false }
 	}
 	// If a call in doubt needs what the work has, it may be meant to run after the work.
 	return surroundingsOf(ctx).text(func(s scope) bool { return c.hasSpaceOf(s.client) && !(s.isInDoubt && needs(s)) })

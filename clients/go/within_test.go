@@ -41,6 +41,26 @@ func TestEachRetryOfAWaitSaysWithinWhatAndNoOtherCall(t *testing.T) {
 	})
 }
 
+func TestAWaitForAResultSaysWithinWhat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent string
+		server := func(request *http.Request) (*http.Response, error) {
+			if !strings.HasSuffix(request.URL.Path, "/result") {
+				return answers(200, acquired)(request)
+			}
+			sent = request.Header.Get("Willow-Within")
+			return answers(200, `{"ended": true, "result": "done"}`)(request)
+		}
+		client := newFakes(map[string]answer{"a": server}).client(t, "a")
+		err := client.WithLock(t.Context(), KV{"a": 1}, func(ctx context.Context, _ *Lock) error {
+			return client.Queue("builds").Result(ctx, lockID, nil)
+		})
+		if err != nil || sent != "lock:"+lockID+":17:"+session[28:] {
+			t.Errorf("%v, %q", err, sent)
+		}
+	})
+}
+
 func errorOf[T any](_ T, err error) error { return err }
 
 func TestTheInnermostHoldingsCount(t *testing.T) {

@@ -86,8 +86,8 @@ test('an item that waited for a dependency does not hide this time', async () =>
   const second = await take()
   await page.getByRole('heading', { name: /^Lifecycle: .* of which it was delayed/ }).waitFor()
   await ack(second)
-  await page.getByRole('heading', { name: /^Lifecycle: .* since it was ready/ }).waitFor()
-  await page.getByText('Any wait for dependencies or a due time before that is not recorded.').waitFor()
+  await page.reload()
+  await page.getByRole('heading', { name: /^Lifecycle: .* of which it was delayed/ }).waitFor()
 })
 
 test('a queue is made with its settings, and gets its first item and a schedule', async () => {

@@ -103,6 +103,24 @@ def test_a_wait_that_would_deadlock_is_refused(client: Client) -> None:
     assert client.queue("builds").result(first) == "deployed"
 
 
+def test_a_wait_for_a_result_under_the_workers_own_limit_is_a_deadlock(client: Client) -> None:
+    @client.worker("builds", consumer="worker-3")
+    def build(item: Item) -> str:
+        return str(client.queue("builds").result(add(client, 2))) if item.key_values["build"] == 1 else "child"
+
+    parent = add(client)
+    with ThreadPoolExecutor() as threads:
+        threads.submit(build.run, until_empty=True)
+        try:
+            testing.wait_until(lambda: client.queue("builds").item_chain(parent)["end"] == "circle", "a deadlock")
+            chain = client.queue("builds").item_chain(parent)
+        finally:
+            build.stop()
+            client.queue("builds").cancel()
+    assert steps(chain) == [("gpu", "worker-3")]
+    assert chain["links"][0]["result_of"]["key_values"]["build"] == 2
+
+
 @pytest.mark.asyncio
 async def test_a_task_of_an_item_can_cause_a_deadlock(server: testing.Server, client: Client, space: str) -> None:
     has_item, circles = asyncio.Event(), list[Chain | None]()

@@ -287,7 +287,7 @@ export class Core {
   }
 
   async call(call: Call): Promise<any> {
-    if (waitOf(call)) call.within = headerOf(this, call);
+    if (waitOf(call) || call.parameters?.wait_ms) call.within = headerOf(this, call);
     call.body = await this.withQueries(call.body);
     try {
       return valueOf(await this.send(call));

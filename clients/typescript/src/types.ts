@@ -92,6 +92,16 @@ export interface Activity {
   minutes: ActivityMinute[];
 }
 
+/** An item whose result a client waits for. */
+export interface AwaitedItem {
+  /** Its id. */
+  item: Id;
+  /** Its key values. */
+  key_values: KeyValues;
+  /** The name of its queue. */
+  queue: string;
+}
+
 /** A limit that has no capacity for a waiter. */
 export interface AwaitedLimit {
   /** The values for which it counts. */
@@ -201,7 +211,9 @@ export interface Bucket {
    * once a worker has asked for them.
    */
   held_back?: number;
-  /** The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out. */
+  /** Set if the bucket counts only the items of this isolated queue, under its copy of the rule. */
+  isolated_queue?: string;
+  /** The values that the bucket has for the keys of the limit. */
   key_values: KeyValues;
   /** The limit. `used` can be larger if the limit was lowered. */
   limit: Limit;
@@ -334,16 +346,21 @@ export interface Chain {
 /** Why a chain ends. */
 export type ChainEnd = "works" | "circle" | "unnamed" | "unlinked" | "nobody" | "too_long" | "hidden";
 
-/** A limit or a lock that a client waits for, and the party that blocks it. */
+/** A limit, a lock or a result that a client waits for, and the party that blocks it. */
 export interface ChainLink {
-  /** The limit, unless it is a lock. */
+  /** The limit, if the wait is for one. */
   limit?: AwaitedLimit;
-  /** The lock, unless it is a limit. */
+  /** The lock, if the wait is for one. */
   lock?: AwaitedLock;
   /** How many other parties hold a part of it, and are also blocked forever. */
   others_stuck: number;
   /** The blocking party. It can only be absent in the last link. */
   party?: Party;
+  /**
+   * Set if the client waits for the result of this item. With `limit`, the item cannot start because of that limit.
+   * Otherwise, the party is the item's worker, if it has one.
+   */
+  result_of?: AwaitedItem;
 }
 
 /** A change in the journal. */
@@ -1419,6 +1436,11 @@ export interface HistoryCounts {
 
 /** A finished attempt. If an item is retried, each attempt has an entry. */
 export interface HistoryEntry {
+  /**
+   * The time from the enqueue until the work ended, in ms. It includes delays, dependencies and earlier attempts.
+   * Absent in entries that an older server recorded.
+   */
+  age_ms?: number;
   /** Which attempt it was, from 1. */
   attempt: number;
   /** The name of the worker, if it gave one. */

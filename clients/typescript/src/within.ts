@@ -110,8 +110,10 @@ export function withinText(): string {
 /** Returns a function that makes `Willow-Within` for each attempt of a call that waits. */
 export function headerOf(core: Core, { operation, body }: Call): (() => string) | undefined {
   const isAcquire = operation === "POST /v1/locks";
-  if (!isAcquire && operation !== "POST /v1/limiter/counters/increment") return undefined;
-  const wanted: KeyValues[] = [body.locks ?? body].flat().map((spec: Partial<LockSpec>) => spec.key_values ?? {});
+  const isResult = operation === "GET /v1/queues/{queue}/items/{item}/result";
+  if (!isAcquire && !isResult && operation !== "POST /v1/limiter/counters/increment") return undefined;
+  const specs: Partial<LockSpec>[] = isResult ? [] : [body.locks ?? body].flat();
+  const wanted: KeyValues[] = specs.map((spec) => spec.key_values ?? {});
   // It is unknown whether the work awaits this call. If the call needs what the work has, it may be meant to run after it.
   const needs = ({ locks = [], counter = {} }: Possession) =>
     wanted.some((pairs) => (isAcquire ? locks.some((lock) => areSame(lock, pairs)) : pairsInCommon(counter, pairs)));

@@ -47,6 +47,21 @@ const line = () =>
 const waiterForCapacity = () =>
   waitUntil(async () => (await willow.buckets.find().page()).items.some((one) => one.waiting), "a wait for room");
 
+test("a wait for a result under the worker's own limit is a deadlock", async () => {
+  const [builds, parent] = [willow.queue("builds"), await add()];
+  let isParent = true;
+  const working = work(async () => {
+    if (!isParent) return;
+    isParent = false;
+    await builds.result(await add(2)).catch(() => undefined);
+  });
+  await waitUntil(async () => (await builds.itemChain(parent)).end === "circle", "a deadlock");
+  const chain = await builds.itemChain(parent);
+  assert.deepEqual(steps(chain), ["gpu worker-3"]);
+  await builds.cancelItem(chain.links[0]!.result_of!.item);
+  await working;
+});
+
 test("a wait that would deadlock is refused", async () => {
   const first = await add();
   let working: Promise<void> | undefined;

@@ -27,12 +27,17 @@
 <ol aria-label="Wait chain" class:has-circle={chain.end === 'circle'}>
   {#if first}<li><i class="dot party"></i><div><b>{first}</b></div></li>{/if}
   {#each chain.links as link, index (index)}
-    {@const { limit, lock, party, others_stuck } = link}
+    {@const { limit, lock, result_of, party, others_stuck } = link}
     {@const isInCircle = index >= backTo}
     <li class:circle={isInCircle} class:back={index === backTo}>
-      <i class="dot" style:background="var(--cause-{limit ? 'limit' : 'lock'})"></i>
+      <i class="dot" style:background="var(--cause-{lock ? 'lock' : 'limit'})"></i>
       <div>
-        <span class="quiet">{index ? 'who waits for the' : first ? 'waits for the' : 'The'}{limit ? ' limit' : ''}</span>
+        <span class="quiet">{index ? 'who waits for the' : first ? 'waits for the' : 'The'}{result_of ? ' result of' : limit ? ' limit' : ''}</span>
+        {#if result_of}
+          <a href={route.to(['queues', result_of.queue, 'item', result_of.item])}>an item of {result_of.queue}</a>
+          <Pairs pairs={otherPairs(result_of.key_values, limit?.key_values ?? {})} most={PAIRS} />
+          {#if limit}<span class="quiet">which waits for the limit</span>{/if}
+        {/if}
         {#if limit}
           <a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>
           {#if Object.keys(pairsOf(link)).length}<Pairs pairs={pairsOf(link)} most={PAIRS} />{/if}

@@ -9,14 +9,17 @@ const UNNAMED: Partial<Record<Party['kind'], string>> = { item: 'an unnamed work
 
 export const partyName = ({ name, kind }: Party) => (name ? visible(name) : (UNNAMED[kind] ?? 'an unnamed client'))
 
-export const awaitedName = ({ limit, lock }: ChainLink) => (limit ? `the limit ${limit.rule_name}` : `the lock ${pairsText(lock?.key_values ?? {})}`)
+export function awaitedName({ limit, lock, result_of }: ChainLink): string {
+  if (result_of) return `the result of an item of ${result_of.queue}`
+  return limit ? `the limit ${limit.rule_name}` : `the lock ${pairsText(lock?.key_values ?? {})}`
+}
 
 /** How a chain ends. */
 export function endOf({ end, links }: Chain): { title: string; text: string } {
   const party = links.at(-1)?.party
   const who = party?.name ? visible(party.name) : 'It'
   const ends: Record<Chain['end'], [title: string, text: string]> = {
-    works: [`${who} is working.`, 'It is not waiting for a lock or limit.'],
+    works: links.length && !party ? ['That item has not started.', 'It is not blocked by a limit.'] : [`${who} is working.`, 'It is not waiting for a lock or limit.'],
     circle: ['Deadlock.', 'None of them can proceed.'],
     unnamed: ['It is anonymous.', 'It is unknown whether it is waiting, too.'],
     unlinked: [`${who} may wait, too.`, 'A request with this name is waiting, but does not declare the work it belongs to.'],

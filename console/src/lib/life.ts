@@ -16,6 +16,8 @@ export interface Step {
 export interface Attempt extends Step {
   attempt: number
   waited_ms: number
+  /** The time from the enqueue to its end. */
+  age_ms?: number | undefined
   reason?: string | undefined
   output?: unknown
   progress?: string | undefined
@@ -51,7 +53,8 @@ export function stepsOf(attempts: Attempt[], item: Item | undefined, now: number
   const isLive = item !== undefined && item.state !== 'dead'
   const first = attempts[0]
   const firstDue = first && first.from - first.waited_ms
-  let before = isLive ? Math.min(now - item.age_ms, firstDue ?? now) : (firstDue ?? now)
+  const enqueued = isLive ? now - item.age_ms : first?.age_ms === undefined ? now : first.to - first.age_ms
+  let before = Math.min(enqueued, firstDue ?? now)
   for (const attempt of attempts) {
     const due = Math.max(before, attempt.from - attempt.waited_ms)
     add('later', before, due)

@@ -30,15 +30,15 @@
 
   /** A limit counts only the work that it has refused to a worker. The causes also know work for which no worker has asked yet. */
   function tightest(found: Bucket[], causes: Cause[] = []): Bucket[] {
-    const nameOf = ({ rule, override, key_values }: Bucket) => `${rule} ${override} ${pairsText(key_values)}`
+    const nameOf = ({ rule, override, key_values, isolated_queue }: Bucket) => `${rule} ${override} ${pairsText(key_values)} ${isolated_queue}`
     const inTheWay = causes.flatMap(({ limit, waiting }) => (limit && (!rule || limit.rule_name === rule) ? [{ ...limit, held_back: waiting }] : []))
     const others = found.filter((bucket) => !inTheWay.some((other) => nameOf(other) === nameOf(bucket)))
     return [...inTheWay, ...others].sort((one, other) => (other.held_back ?? 0) - (one.held_back ?? 0)).slice(0, most)
   }
   /** The check of these key values names those who use the limit. */
-  function users({ key_values }: Bucket): string {
+  function users({ key_values, isolated_queue }: Bucket): string {
     const { [QUEUE]: queue, ...others } = key_values
-    return route.to(['limits'], { q: queryOf(others), queue: queue === undefined ? undefined : plain(queue) })
+    return route.to(['limits'], { q: queryOf(others), queue: queue === undefined ? isolated_queue : plain(queue) })
   }
   const shown = $derived(given ? tightest(given.fullest_limits, given.causes) : buckets.value)
 </script>
@@ -52,6 +52,7 @@
           {#if !rule}<a href={route.to(['limits', bucket.rule])}>{bucket.rule_name}</a>{/if}
           <Pairs pairs={bucket.key_values} most={4} />
           {#if bucket.override_name}<span class="quiet">by its override {bucket.override_name}</span>{/if}
+          {#if bucket.isolated_queue}<span class="quiet">in the isolated queue {bucket.isolated_queue}</span>{/if}
           {#if inWindow(bucket)}<span class="quiet">{inWindow(bucket)}</span>{/if}
         </span>
         <LimitBar used={bucket.used} limit={bucket.limit} users={users(bucket)} isInTheWay={Boolean(bucket.held_back)} />

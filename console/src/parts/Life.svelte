@@ -6,8 +6,8 @@
   import { duration } from '../lib/text'
   import Marks from './Marks.svelte'
 
-  /** `isFinished`: only the history knows the item, and it begins when the item was ready. */
-  let { steps, isFinished }: { steps: Step[]; isFinished: boolean } = $props()
+  /** `beginsWhenReady`: the history does not say when the item was enqueued. */
+  let { steps, beginsWhenReady }: { steps: Step[]; beginsWhenReady: boolean } = $props()
   const HEIGHT = 34
   const TOP = 26
   /** About the width of a letter, in pixels. */
@@ -23,7 +23,7 @@
   const times = $derived(Object.entries({ 'was delayed': sum(['later']), 'waited': sum(['waited']), 'ran': worked }).filter(([, ms]) => ms))
   const spent = $derived(new Intl.ListFormat('en-GB').format(times.map(([what, ms]) => `${what} ${duration(ms)}`)))
   const parts = $derived(worked ? `of which it ${spent}` : 'without an attempt')
-  const summary = $derived(`${duration(length)}${isFinished ? ' since it was ready' : ''}, ${parts}`)
+  const summary = $derived(`${duration(length)}${beginsWhenReady ? ' since it was ready' : ''}, ${parts}`)
 
   interface Drawn extends Step {
     left: number
@@ -75,7 +75,7 @@
     </svg>
   {/if}
 </figure>
-{#if isFinished}<p class="quiet">Any wait for dependencies or a due time before that is not recorded.</p>{/if}
+{#if beginsWhenReady}<p class="quiet">Any wait for dependencies or a due time before that is not recorded.</p>{/if}
 
 <style>
   figure { margin: 0; }

@@ -111,7 +111,7 @@
       {/if}
     </div>
   {/if}
-  {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} isFinished={!item || item.state === 'dead'} /></section>{/if}
+  {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} beginsWhenReady={(!item || item.state === 'dead') && found.value.attempts[0]?.age_ms === undefined} /></section>{/if}
   {#if attempts.length}
     <section class="card">
       <Attempts {attempts} />

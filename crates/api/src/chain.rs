@@ -47,18 +47,23 @@ pub struct Chain {
     pub back_to: Option<u32>,
 }
 
-/// A limit or a lock that a client waits for, and the party that blocks it.
+/// A limit, a lock or a result that a client waits for, and the party that blocks it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 pub struct ChainLink {
-    /// The limit, unless it is a lock.
+    /// The limit, if the wait is for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub limit: Option<AwaitedLimit>,
-    /// The lock, unless it is a limit.
+    /// The lock, if the wait is for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub lock: Option<AwaitedLock>,
+    /// Set if the client waits for the result of this item. With `limit`, the item cannot start because of that limit.
+    /// Otherwise, the party is the item's worker, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub result_of: Option<AwaitedItem>,
     /// The blocking party. It can only be absent in the last link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
@@ -97,6 +102,20 @@ pub struct AwaitedLock {
     pub key_values: KeyValues,
 }
 
+/// An item whose result a client waits for.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct AwaitedItem {
+    /// The name of its queue.
+    pub queue: String,
+    /// Its id.
+    #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
+    pub item: Id,
+    /// Its key values.
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
+    pub key_values: KeyValues,
+}
+
 /// A party that blocks a waiter.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -130,7 +149,7 @@ pub struct Party {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PartyKind {
-    /// It works on an item that counts under the limit.
+    /// It works on an item that counts under the limit, or whose result is awaited.
     Item,
     /// It holds the lock.
     Holder,
@@ -179,13 +198,17 @@ impl ChainLink {
     /// What is waited for, such as `the lock deploy=prod`.
     #[must_use]
     pub fn awaited(&self) -> String {
-        match (&self.limit, &self.lock) {
+        let resource = match (&self.limit, &self.lock) {
             (Some(AwaitedLimit { rule_name, key_values, .. }), _) if *key_values == KeyValues::none() => {
-                format!("the limit {rule_name}")
+                Some(format!("the limit {rule_name}"))
             }
-            (Some(AwaitedLimit { rule_name, key_values, .. }), _) => format!("the limit {rule_name} for {key_values}"),
-            (None, Some(lock)) => format!("the lock {}", lock.key_values),
-            (None, None) => "something".to_owned(),
+            (Some(limit), _) => Some(format!("the limit {} for {}", limit.rule_name, limit.key_values)),
+            (None, lock) => lock.as_ref().map(|lock| format!("the lock {}", lock.key_values)),
+        };
+        let result = self.result_of.as_ref().map(|of| format!("the result of {} in {}", of.key_values, of.queue));
+        match (result, resource) {
+            (Some(result), Some(resource)) => format!("{result}, which waits for {resource}"),
+            (result, resource) => result.or(resource).unwrap_or_else(|| "something".to_owned()),
         }
     }
 }

@@ -53,6 +53,11 @@ pub struct Page<T> {
     /// Whether you may see only some of the resources, so that there may be others. Absent if you may see all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restricted: bool,
+    /// In a page of buckets or counters: how many isolated queues were unreachable, so that theirs are missing. Absent if
+    /// there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub missing_queues: Option<u64>,
 }
 
 /// How a query was answered.

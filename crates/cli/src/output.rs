@@ -88,6 +88,7 @@ pub(crate) const BUCKETS: Columns = &[
     "key_values",
     "rule_name",
     "override_name",
+    "isolated_queue",
     "mode",
 ];
 pub(crate) const FULLEST: Columns =
@@ -313,8 +314,8 @@ fn erased_table(items: &[&Response<'_>], columns: Columns) -> String {
     let cells = |row: &Value| columns.iter().map(|path| cell(path, at(row, path))).collect::<Vec<String>>();
     let cells: Vec<Vec<String>> = rows.iter().map(cells).collect();
     let has_cells = |column: &usize| cells.iter().any(|row| row[*column] != "-");
-    // An empty list has its headings, except for the space.
-    let is_heading = |column: &usize| rows.is_empty() && columns[*column] != "space";
+    // An empty list has its headings, except for where a row is stored.
+    let is_heading = |column: &usize| rows.is_empty() && !["space", "isolated_queue"].contains(&columns[*column]);
     let filled: Vec<usize> = (0..columns.len()).filter(|column| has_cells(column) || is_heading(column)).collect();
     let mut table = plain_table();
     table.set_header(filled.iter().map(|column| heading(columns[*column])));

@@ -5,6 +5,8 @@
 //!    ▲                                                              │
 //!    └──────────── runs within it, as its caller has said ──────────┘
 //! ```
+//! A call that waits for the result of an item needs what this item needs, or else the item's worker.
+//!
 //! Only the last step needs the help of callers. A holding is not given back while a call waits within it. So if these steps lead
 //! back to where they started, and nothing else can free capacity, the calls wait for ever. [`search`] finds this out, [`refuse`]
 //! ends a wait that would complete such a deadlock, and [`walk`] and [`deadlocks`] answer people.
@@ -16,7 +18,7 @@ mod walk;
 
 pub use deadlocks::{Deadlocks, FindDeadlocks};
 
-pub use crate::types::chain::{Awaited, Chain, Circle, Denial, End, Link, Party, PartyKind};
+pub use crate::types::chain::{Awaited, AwaitedItem, Chain, Circle, Denial, End, Link, OpenEnd, Party, PartyKind};
 
-pub use walk::{GetItemChain, GetLockChain};
+pub use walk::{GetHoldingChain, GetItemChain, GetLockChain};
 pub use willow_model::Holding;

@@ -137,6 +137,7 @@ impl Command {
             Self::Access(command) => command.since(),
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
             Self::Queue(queue::Command::ResolveSources(_)) => Feature::SourceReceipts.since(),
+            Self::Queue(queue::Command::AwaitResult(_)) => Feature::ResultWaits.since(),
             Self::AddEntry(_)
             | Self::Machine(machine::Command::Fence(_))
             | Self::Queue(
@@ -392,6 +393,7 @@ impl Command {
             Self::Lock(locker::Command::Acquire(acquire)) => acquire.wait_ms,
             Self::Limit(limiter::Command::Increment(increment)) => increment.wait_ms,
             Self::Queue(queue::Command::Dequeue(dequeue)) => dequeue.wait_ms,
+            Self::Queue(queue::Command::AwaitResult(wait)) => wait.wait_ms,
             // These are answered when all counters have been counted.
             Self::Limit(
                 limiter::Command::CreateRule(_)

@@ -31,7 +31,8 @@ pub(crate) fn queue_id(name: &str) -> Id {
 }
 
 /// The id of the queue that a command names, whether there is one or not.
-pub(crate) fn id_of(queue: &Selector) -> Id {
+#[must_use]
+pub fn id_of(queue: &Selector) -> Id {
     match queue {
         Selector::Id(id) => *id,
         Selector::Name(name) => queue_id(name),

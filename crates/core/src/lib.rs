@@ -60,9 +60,10 @@ use context::Context;
 
 pub use ids::SpaceNumber;
 pub use ids::WaiterId;
+pub use ids::id_of;
 pub use machine::{Applied, Machine, detach, snapshot};
 pub use paging::Listing;
-pub use read::{Read, ReadOperation, ReadReply, Reading, all_spaces, facets};
+pub use read::{Read, ReadOperation, ReadReply, Reading, all_spaces, facets, isolated};
 pub use space::Space;
 pub use types::effect::{self, Effect};
 pub use types::outcome::{self, Outcome, Refusal, Reply};

@@ -12,7 +12,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 use willow_model::Key;
-use willow_query::{Count, Pick, Plan, Query};
+use willow_query::{Count, Pick, Plan, Position, Query};
 
 use crate::{
     answer::{Answered, Lookup},
@@ -40,11 +40,22 @@ pub struct Listing<V> {
     pub unknown_keys: Vec<Key>,
     /// Bytes of the items' key values and data.
     pub bytes: usize,
+    /// Isolated queues whose part of the collection could not be read. Only the server sets this.
+    #[serde(rename = "+11 missing_queues")]
+    pub missing_queues: u64,
 }
 
 impl<V> Default for Listing<V> {
     fn default() -> Self {
-        Self { items: Vec::new(), next_page_token: None, count: None, plan: None, unknown_keys: Vec::new(), bytes: 0 }
+        Self {
+            items: Vec::new(),
+            next_page_token: None,
+            count: None,
+            plan: None,
+            unknown_keys: Vec::new(),
+            bytes: 0,
+            missing_queues: 0,
+        }
     }
 }
 
@@ -52,9 +63,9 @@ impl<V> Listing<V> {
     /// The same page with other items.
     #[must_use]
     pub fn map<T>(self, item: impl FnMut(V) -> T) -> Listing<T> {
-        let Self { items, next_page_token, count, plan, unknown_keys, bytes } = self;
+        let Self { items, next_page_token, count, plan, unknown_keys, bytes, missing_queues } = self;
         let items = items.into_iter().map(item).collect();
-        Listing { items, next_page_token, count, plan, unknown_keys, bytes }
+        Listing { items, next_page_token, count, plan, unknown_keys, bytes, missing_queues }
     }
 }
 
@@ -67,11 +78,24 @@ pub struct PageRead<V> {
     /// The time to which ages and other durations in the query refer. It is that of the first page.
     pub(crate) at_ms: Option<u64>,
     round_robin: Option<Box<RoundRobin<V>>>,
+    /// Set if the page will be merged with those of other spaces. Only searches with `FirstPositions` support this.
+    pub(crate) positions: Option<Box<Positions>>,
+}
+
+/// Where a page is in the order of its query.
+#[derive(Debug, Default)]
+pub(crate) struct Positions {
+    /// The page starts after this position.
+    pub(crate) after: Option<Position>,
+    /// Those of the resources on the page.
+    pub(crate) shown: Vec<Position>,
+    /// The last position that was looked at. Its resource may be gone.
+    pub(crate) last: Option<Position>,
 }
 
 impl<V> Default for PageRead<V> {
     fn default() -> Self {
-        Self { search: None, listing: Listing::default(), at_ms: None, round_robin: None }
+        Self { search: None, listing: Listing::default(), at_ms: None, round_robin: None, positions: None }
     }
 }
 

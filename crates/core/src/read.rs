@@ -12,7 +12,7 @@ use willow_model::Id;
 
 use crate::{
     Feature, LogVersion, Machine, Refusal, Space, SpaceNumber,
-    chain::{FindDeadlocks, GetItemChain, GetLockChain},
+    chain::{FindDeadlocks, GetHoldingChain, GetItemChain, GetLockChain},
     changes::{FindChanges, Followed},
     ids::id_of,
     journal::QueryJournal,
@@ -25,11 +25,12 @@ use crate::{
     paging::facets::{FacetsOf, FindFacets},
     queue::{
         CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
-        GetChannel, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule,
-        QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules,
-        WatchDeliveries,
+        GetChannel, GetIsolatedQueues, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue,
+        GetRecentConsumers, GetSchedule, QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems,
+        QueryQueues, QuerySchedules, WatchDeliveries,
     },
     read::all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
+    read::isolated::{BucketsAfter, CountersAfter},
     space::GetSpace,
     types::outcome::Advanced,
 };
@@ -224,6 +225,14 @@ reads! {
     QueryLockHistory,
     /// The deliveries that have ended.
     WatchDeliveries,
+    /// The isolated queues of a space.
+    GetIsolatedQueues,
+    /// A space's part of a page of buckets.
+    BucketsAfter,
+    /// A space's part of a page of counters, also by fields.
+    CountersAfter,
+    /// What the calls within a holding wait for.
+    GetHoldingChain,
 }
 
 impl Read {
@@ -231,6 +240,9 @@ impl Read {
     #[must_use]
     pub fn since(&self) -> LogVersion {
         let has_rule_fields = match self {
+            Self::GetIsolatedQueues(_) | Self::BucketsAfter(_) | Self::CountersAfter(_) | Self::GetHoldingChain(_) => {
+                return Feature::IsolatedReads.since();
+            }
             Self::QueryRules(QueryRules { query }) | Self::QueryOverrides(QueryOverrides { query, .. }) => {
                 query.fields().next().is_some()
             }
@@ -383,5 +395,6 @@ pub mod all_spaces;
 pub(crate) mod collections;
 pub mod facets;
 mod input;
+pub mod isolated;
 #[cfg(test)]
 mod tests;

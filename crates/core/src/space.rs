@@ -176,6 +176,7 @@ impl Space {
             Timer::CallerAway(slot) => self.stays_away(slot.row()),
             Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
             Timer::FairKey(slot) => self.queues.check_fair_key(slot.row(), &mut self.cx),
+            Timer::ResultWait(slot) => self.queues.result_wait_expired(slot.row(), &mut self.cx),
         }
     }
 

@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -163,6 +163,12 @@ features! {
     UnstartedWork = 10,
     /// Items whose leases have expired are kept apart before they run out of attempts.
     CrashSuspects = 10,
+    /// A wait for the result of an item is a part of wait chains and deadlocks.
+    ResultWaits = 11,
+    /// A queue's history says when each item was enqueued.
+    HistoryEnqueueTimes = 11,
+    /// Every node can answer the reads that combine a space with its isolated queues.
+    IsolatedReads = 11,
 }
 
 /// This build is too old for the log.

@@ -8,11 +8,13 @@
 
 mod all_spaces;
 mod erased;
+mod isolated;
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     ops::Deref,
     sync::Arc,
+    time::Duration,
 };
 
 use futures_util::future::Either;
@@ -21,10 +23,11 @@ use willow_core::{
     Command, Listing, Operation, Outcome, Read, ReadOperation, ReadReply, SpaceNumber,
     access::{Permission, Right, Scope},
     all_spaces::{Collection, PartOf},
+    id_of,
     limiter::{CheckHold, GetCounter, GetRule, NamedBucket, Selector},
     locker::{CheckSession, GetLock},
     queue::{FindHolders, GetChannel, GetItem, Holder, HolderKind},
-    space_list::DEFAULT_NAME,
+    space_list::{DEFAULT_NAME, SpaceRecord},
 };
 use willow_model::{KeyValues, ValueRef, reserved};
 use willow_query::Query;
@@ -39,6 +42,8 @@ use crate::{
     visibility::{NOWHERE, Restrict, RestrictRead, Target, Visibility},
 };
 use erased::{ErasedOperation, ErasedRead, Paging};
+
+pub(crate) use isolated::WithIsolated;
 
 /// The name of a space, as it stands in the path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +127,10 @@ pub(crate) struct InSpace {
     /// `None` for `default`, which needs no name.
     name: Option<SpaceName>,
     number: SpaceNumber,
+    /// Set if reads go to the space of one of its isolated queues. The caller has the rights there that it has here.
+    isolated: Option<SpaceNumber>,
+    /// How long a read waits for each isolated queue, if not until its nodes are found to be unreachable.
+    isolated_timeout: Option<Duration>,
     principal: Principal,
     /// What the caller may see here.
     scope: Scope,
@@ -151,7 +160,15 @@ impl InSpace {
         let (app, principal) = (Arc::clone(app), principal.clone());
         let Some(name) = space else {
             let scope = principal.check(permission, Some(DEFAULT_NAME))?;
-            return Ok(Self { app, name: None, number: SpaceNumber::DEFAULT, principal, scope });
+            return Ok(Self {
+                app,
+                name: None,
+                number: SpaceNumber::DEFAULT,
+                isolated: None,
+                isolated_timeout: None,
+                principal,
+                scope,
+            });
         };
         if &*name.0 == ALL {
             let detail = "`-` stands for all spaces; only queries of locks, rules, counters and queues accept it, so \
@@ -164,7 +181,7 @@ impl InSpace {
         }
         let scope = principal.check(permission, Some(&name.0))?;
         let number = Box::pin(find(&app, name, None)).await?;
-        Ok(Self { app, name: Some(name.clone()), number, principal, scope })
+        Ok(Self { app, name: Some(name.clone()), number, isolated: None, isolated_timeout: None, principal, scope })
     }
 
     /// Whether the caller may see only some of the resources.
@@ -192,21 +209,40 @@ impl InSpace {
         self.number
     }
 
-    /// The queues of this space that are isolated, each with its own space. The caller has the rights there that it has here.
-    pub(crate) async fn isolated_queues(&self, consistency: Consistency) -> Result<Vec<(Box<str>, Self)>, Failure> {
+    /// The queues of this space that are isolated or are being isolated, each with the record of its own space.
+    pub(crate) async fn isolated_queues(
+        &self,
+        consistency: Consistency,
+    ) -> Result<Vec<(Box<str>, SpaceRecord)>, Failure> {
         let spaces = self.backend.spaces(consistency).await.map_err(refusal::read_error)?;
         let isolated = spaces.into_iter().filter_map(|space| {
-            let queue = space.made_for.filter(|queue| queue.space == self.number)?.queue;
-            Some((queue, Self { name: Some(SpaceName(space.name)), number: space.space, ..self.clone() }))
+            let queue = space.made_for.as_ref().filter(|queue| queue.space == self.number)?.queue.clone();
+            Some((queue, space))
         });
         Ok(isolated.collect())
     }
 
-    /// The space whose rules limit these key values: this one, unless they name an isolated queue.
-    pub(crate) async fn of_rules_for(&self, key_values: &KeyValues) -> Result<Self, Failure> {
+    /// For reads that ask this space and each of its isolated queues.
+    pub(crate) async fn with_isolated(&self, consistency: Consistency) -> Result<WithIsolated<'_>, Failure> {
+        WithIsolated::of(self, self.number, consistency).await
+    }
+
+    /// The same, but an isolated queue that does not respond within this time counts as unreachable.
+    pub(crate) fn with_isolated_timeout(&self, timeout: Duration) -> Self {
+        Self { isolated_timeout: Some(timeout), ..self.clone() }
+    }
+
+    /// For reads of the limits of a queue, wherever they are.
+    pub(crate) async fn at_queue(&self, queue: &Selector, consistency: Consistency) -> Result<Self, Failure> {
+        let spaces = self.with_isolated(consistency).await?;
+        let found = spaces.queues().iter().find(|(name, _)| id_of(&Selector::Name(name.clone())) == id_of(queue));
+        Ok(Self { isolated: found.map(|(_, space)| *space), ..self.clone() })
+    }
+
+    /// For reads of the limits of these key values. They are here, unless the key values name an isolated queue.
+    pub(crate) async fn at_rules_for(&self, key_values: &KeyValues, consistency: Consistency) -> Result<Self, Failure> {
         let Some(ValueRef::String(name)) = key_values.get(reserved::QUEUE_NAME) else { return Ok(self.clone()) };
-        let isolated = self.isolated_queues(Consistency::Stale).await?.into_iter().find(|(queue, _)| **queue == *name);
-        Ok(isolated.map_or_else(|| self.clone(), |(_, space)| space))
+        self.at_queue(&Selector::Name(name.into()), consistency).await
     }
 
     /// See [`App::propose`].
@@ -443,12 +479,24 @@ impl InSpace {
     }
 
     async fn read_erased(&self, read: Read, consistency: Consistency) -> Result<ReadReply, Failure> {
-        let Some(name) = &self.name else { return self.app.read_erased(self.number, read, consistency).await };
-        match self.app.read_erased(self.number, read.clone(), consistency).await {
+        if let Some(space) = self.isolated {
+            return self.app.read_erased(space, read, consistency).await;
+        }
+        let Some(name) = &self.name else { return self.read_in(self.number, read, consistency).await };
+        match self.read_in(self.number, read.clone(), consistency).await {
             Err(failure) if failure.0.code == ErrorCode::SpaceNotFound => {}
             reply => return reply,
         }
-        self.app.read_erased(self.newer_number(name).await?, read, consistency).await
+        self.read_in(self.newer_number(name).await?, read, consistency).await
+    }
+
+    async fn read_in(&self, space: SpaceNumber, read: Read, consistency: Consistency) -> Result<ReadReply, Failure> {
+        if !isolated::spans(&read) {
+            return self.app.read_erased(space, read, consistency).await;
+        }
+        let spanning: BoxFuture<'_, _> =
+            Box::pin(async move { WithIsolated::of(self, space, consistency).await?.answer(read).await });
+        spanning.await
     }
 
     /// The space was deleted, and this node did not know it yet. There may be a new one with the same name.

@@ -44,6 +44,9 @@ WAIT_PART = 25
 Many proxies end a call that has no response after 30 s or 60 s.
 """
 
+GET_RESULT = "GET /v1/queues/{queue}/items/{item}/result"
+"""The operation that waits for the result of an item."""
+
 STILL_WAITS = 202
 """The status of this response."""
 
@@ -418,7 +421,7 @@ class Core:
             "Prefer": f"wait={WAIT_PART}" if call.wait else "",
             # The server keeps the request ids of each name apart. A forked process is another client.
             "Willow-Client": self.name or ("" if call.has_own_id else f"{self.random_name}-{os.getpid()}"),
-            "Willow-Within": self.within(call) if call.wait else "",
+            "Willow-Within": self.within(call) if call.wait or call.operation == GET_RESULT else "",
             "Authorization": self.token.header() if self.token else "",
         }
         address = f"{url}{path}" + (f"?{urlencode(parameters)}" if parameters else "")
@@ -430,7 +433,7 @@ class Core:
         """Returns what the caller does not give back before this call has ended."""
         if call.operation == "POST /v1/limiter/counters/increment":
             return _within.header(self, call.body.get("key_values") or {})
-        return _within.header(self, {}) if call.operation == "POST /v1/locks" else ""
+        return _within.header(self, {}) if call.operation in ("POST /v1/locks", GET_RESULT) else ""
 
 
 def with_base64(body: Any) -> Any:

@@ -107,7 +107,7 @@ async def result(core: Core, queue: str, item: Id, timeout: float | None, *, is_
         wait: dict[str, str | None] = {"wait_ms": str(milliseconds(part))}
         trouble = None
         try:
-            known = await patient.call(Call("GET /v1/queues/{queue}/items/{item}/result", (queue, item), None, wait))
+            known = await patient.call(Call(_core.GET_RESULT, (queue, item), None, wait))
             if known["ended"]:
                 return output(item, known)
         except WillowError as error:

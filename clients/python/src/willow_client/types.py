@@ -119,6 +119,19 @@ class Activity(TypedDict):
     """60 minutes, the oldest first. The last one is the current minute, which is not over yet."""
 
 
+class AwaitedItem(TypedDict):
+    """An item whose result a client waits for."""
+
+    item: Id
+    """Its id."""
+
+    key_values: KeyValues
+    """Its key values."""
+
+    queue: str
+    """The name of its queue."""
+
+
 class AwaitedLimit(TypedDict):
     """A limit that has no capacity for a waiter."""
 
@@ -260,8 +273,11 @@ class Bucket(TypedDict):
     a worker has asked for them.
     """
 
+    isolated_queue: NotRequired[str]
+    """Set if the bucket counts only the items of this isolated queue, under its copy of the rule."""
+
     key_values: KeyValues
-    """The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out."""
+    """The values that the bucket has for the keys of the limit."""
 
     limit: Limit
     """The limit. `used` can be larger if the limit was lowered."""
@@ -429,19 +445,24 @@ ChainEnd: TypeAlias = Literal["works", "circle", "unnamed", "unlinked", "nobody"
 
 
 class ChainLink(TypedDict):
-    """A limit or a lock that a client waits for, and the party that blocks it."""
+    """A limit, a lock or a result that a client waits for, and the party that blocks it."""
 
     limit: NotRequired[AwaitedLimit]
-    """The limit, unless it is a lock."""
+    """The limit, if the wait is for one."""
 
     lock: NotRequired[AwaitedLock]
-    """The lock, unless it is a limit."""
+    """The lock, if the wait is for one."""
 
     others_stuck: int
     """How many other parties hold a part of it, and are also blocked forever."""
 
     party: NotRequired[Party]
     """The blocking party. It can only be absent in the last link."""
+
+    result_of: NotRequired[AwaitedItem]
+    """Set if the client waits for the result of this item. With `limit`, the item cannot start because of that limit.
+    Otherwise, the party is the item's worker, if it has one.
+    """
 
 
 class Change(TypedDict):
@@ -1688,6 +1709,11 @@ class HistoryCounts(TypedDict):
 
 class HistoryEntry(TypedDict):
     """A finished attempt. If an item is retried, each attempt has an entry."""
+
+    age_ms: NotRequired[int]
+    """The time from the enqueue until the work ended, in ms. It includes delays, dependencies and earlier attempts.
+    Absent in entries that an older server recorded.
+    """
 
     attempt: int
     """Which attempt it was, from 1."""

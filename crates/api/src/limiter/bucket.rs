@@ -31,7 +31,7 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub override_name: Option<String>,
-    /// The values that the bucket has for the keys of the limit. Values of more than 64 bytes are left out.
+    /// The values that the bucket has for the keys of the limit.
     #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
     pub key_values: KeyValues,
     /// The amount in use. If there is a window, this has started within it.
@@ -56,4 +56,8 @@ pub struct Bucket {
     /// once a worker has asked for them.
     #[serde(default)]
     pub held_back: u64,
+    /// Set if the bucket counts only the items of this isolated queue, under its copy of the rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub isolated_queue: Option<String>,
 }

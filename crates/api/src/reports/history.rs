@@ -50,6 +50,11 @@ pub struct HistoryEntry {
     pub waited_ms: u64,
     /// How long the worker had the item, in ms.
     pub worked_ms: u64,
+    /// The time from the enqueue until the work ended, in ms. It includes delays, dependencies and earlier attempts. Absent in
+    /// entries that an older server recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub age_ms: Option<u64>,
     /// When the work ended, in ms before now.
     pub ended_ago_ms: u64,
     /// The result that the worker returned.

@@ -44,11 +44,25 @@ async fn print_query_as<T: Serialize, R: Serialize>(
 ) -> Result<(), Failure> {
     let wanted = query.read()?;
     let Some(page) = fetch(query, &wanted, &pages, noun).await? else { return Ok(()) };
-    let Page { items, next_page_token, count, plan, unknown_keys, other_values, restricted } = page;
+    let Page { items, next_page_token, count, plan, unknown_keys, other_values, restricted, missing_queues } = page;
     let rows = rows(items).await;
-    let page = Page { items: erased(&rows), next_page_token, count, plan, unknown_keys, other_values, restricted };
+    let page = Page {
+        items: erased(&rows),
+        next_page_token,
+        count,
+        plan,
+        unknown_keys,
+        other_values,
+        restricted,
+        missing_queues,
+    };
     print_page(query, &page, output, columns)?;
     note_unknown_keys(noun, fields, &page.unknown_keys);
+    if page.missing_queues.is_some() {
+        eprintln!(
+            "note: the {noun}s of unreachable isolated queues are missing; `willow queue list` shows these queues"
+        );
+    }
     if rows.is_empty() {
         note_other_value(noun, &wanted, &|query| first_match(pages(query))).await;
     }
@@ -72,6 +86,7 @@ async fn fetch<T>(
             && let Some(mut next) = rest.next_page().await?
         {
             page.items.append(&mut next.items);
+            page.missing_queues = page.missing_queues.max(next.missing_queues);
             progress.set_position(page.items.len() as u64);
         }
         page.items.truncate(most);

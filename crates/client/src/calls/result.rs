@@ -22,7 +22,7 @@ impl Items {
             let part = left.min(self.client.inner.options.wait_part);
             let path = format!("/v1/queues/{}/items/{item}/result?wait_ms={}", self.queue, part.as_millis());
             let result: item::ItemResult =
-                self.client.read(Call { wait: part, ..Call::new(Method::GET, path) }).await?;
+                self.client.read(Call { wait: part, ..Call::new(Method::GET, path) }.within()).await?;
             if result.ended || part == left {
                 return Ok(result);
             }

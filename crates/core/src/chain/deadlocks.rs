@@ -10,7 +10,7 @@ use crate::{
     Space, WaiterId,
     answer::{Answer, Answered, Lookup, Step},
     limits,
-    types::chain::{Awaited, Chain, End},
+    types::chain::{Awaited, Chain},
 };
 
 /// Deadlocks in one answer.
@@ -29,6 +29,15 @@ pub struct Deadlocks {
     pub circles: Vec<Chain>,
     /// Whether there may be more.
     pub is_cut_short: bool,
+}
+
+impl Deadlocks {
+    /// Adds those of another space.
+    pub fn add(&mut self, other: Self) {
+        self.circles.extend(other.circles);
+        self.is_cut_short |= other.is_cut_short || self.circles.len() > DEADLOCKS;
+        self.circles.truncate(DEADLOCKS);
+    }
 }
 
 /// The progress of the search.
@@ -62,7 +71,7 @@ impl Answer for FindDeadlocks {
             let links = search.circle_of(waiter);
             found.is_cut_short |= !search.spend(1);
             let Some(links) = links else { continue };
-            let chain = Chain { links, end: End::Circle(0) };
+            let chain = Chain::circle(links);
             search.spend(chain.links.iter().map(|link| 16 + 2 * link.others_stuck as usize).sum());
             let way = way_of(&chain);
             if !found.circles.iter().any(|other| way_of(other) == way) {
@@ -73,12 +82,13 @@ impl Answer for FindDeadlocks {
     }
 }
 
-/// The locks and limits through which a chain goes.
+/// The locks, limits and items through which a chain goes.
 fn way_of(chain: &Chain) -> BTreeSet<(Id, &[u8])> {
     let names = chain.links.iter().map(|link| match &link.awaited {
         Awaited::Limit { rule: id, key_values, .. } | Awaited::Lock { lock: id, key_values } => {
             (*id, key_values.as_bytes())
         }
+        Awaited::Item(item) => (*item, &[][..]),
     });
     names.collect()
 }

@@ -5,13 +5,14 @@ use willow_model::bugs::{self, Bug};
 use super::{Holding, search::Search};
 use crate::{
     Refusal, Space, WaiterId, limits,
-    types::chain::{Chain, Circle, Denial, End},
+    types::chain::{Chain, Circle, Denial},
 };
 
 impl Space {
     /// Refuses a wait that has just started, or whose caller has just come back, if it causes a deadlock.
     pub(crate) fn refuse_deadlock(&mut self, waiter: WaiterId) {
-        if !self.cx.links.around(waiter).iter().any(|holding| self.is_awaited(*holding)) {
+        let is_awaited = self.cx.links.around(waiter).iter().any(|holding| self.is_awaited(*holding));
+        if !is_awaited || self.queues.awaited_by(waiter).is_some() {
             return;
         }
         let rows = self.cx.work.left().clamp(limits::DEADLOCK_ROWS_MIN, limits::DEADLOCK_ROWS);
@@ -21,16 +22,18 @@ impl Space {
         let spent = rows - search.rows;
         self.cx.work.spend(spent);
         let Some(links) = links else { return };
-        let chain = Chain { links, end: End::Circle(0) };
+        let chain = Chain::circle(links);
         let refusal = |denial| Refusal::Circle(Box::new(Circle { denial, chain: chain.clone() }));
         self.locker.refuse_wait(waiter, |error| refusal(Denial::Lock(error)), &mut self.cx);
         self.limiter.refuse_wait(waiter, |error| refusal(Denial::Limit(error)), &mut self.cx);
     }
 
-    /// Whether a call waits for a part of what a holding uses. If none does, no cycle goes through it.
+    /// Whether a call may wait for a part of what a holding uses. If none does, no cycle goes through it.
     fn is_awaited(&self, holding: Holding) -> bool {
         match holding {
             Holding::Lock { lock, .. } => self.locker.has_line(lock),
+            // Items stand in no wait queue before a worker has asked for them.
+            _ if self.queues.has_result_waits() => true,
             _ => self.counted(holding).is_some_and(|(counter, _)| self.limiter.has_line_over(counter)),
         }
     }

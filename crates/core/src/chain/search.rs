@@ -9,6 +9,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 
+use willow_model::Id;
+
 use super::Holding;
 use crate::{
     Space, WaiterId,
@@ -28,11 +30,12 @@ const COST_OF_HOLDING: usize = 4;
 
 pub(super) type Need = crate::types::chain::Need<Resource>;
 
-/// A lock or a limit, as a wait needs it.
+/// A lock, a limit or the end of an item, as a wait needs it.
 #[derive(Debug)]
 pub(crate) enum Resource {
     Lock(LockNeed),
     Limit(LimitNeed),
+    Item(Id),
 }
 
 /// A holding within which a call waits, and how much it uses of a lock or limit.
@@ -117,7 +120,7 @@ impl<'a> Search<'a> {
     }
 
     fn needs_of(&mut self, waiter: WaiterId) -> Vec<Need> {
-        let Space { cx, locker, limiter, .. } = self.space;
+        let Space { cx, locker, limiter, queues, .. } = self.space;
         // Its caller may be gone for good.
         if cx.callers.is_away(waiter) {
             return Vec::new();
@@ -125,9 +128,30 @@ impl<'a> Search<'a> {
         if let Some(needs) = locker.needs_of(waiter) {
             return needs.into_iter().map(|need| need.map(Resource::Lock)).collect();
         }
-        let (needs, limits) = limiter.needs_of(waiter, self.now_ms);
+        if let Some(awaited) = queues.awaited_by(waiter) {
+            return self.needs_of_result(awaited.item);
+        }
+        self.limit_needs(limiter.needs_of(waiter, self.now_ms))
+    }
+
+    fn limit_needs(&mut self, (needs, limits): (Vec<crate::types::chain::Need<LimitNeed>>, usize)) -> Vec<Need> {
         self.spend(COST_OF_LIMIT * limits);
         needs.into_iter().map(|need| need.map(Resource::Limit)).collect()
+    }
+
+    /// The limits that have no capacity for an item. `None` if it is in flight.
+    pub(super) fn needs_of_item(&mut self, item: Id) -> Option<Vec<Need>> {
+        let needs = self.space.queues.needs_of(item, &self.space.limiter, self.now_ms)?;
+        Some(self.limit_needs(needs))
+    }
+
+    fn needs_of_result(&mut self, item: Id) -> Vec<Need> {
+        let is_in_flight = match self.needs_of_item(item) {
+            Some(limits) if !limits.is_empty() => return limits,
+            limits => limits.is_none(),
+        };
+        let others_may_keep = is_in_flight.then_some(0);
+        vec![Need { resource: Resource::Item(item), others_may_keep, has_capacity: !is_in_flight, first_in_line: None }]
     }
 
     /// Notes a wait, and adds those to `open` that could make it stuck.
@@ -168,6 +192,12 @@ impl<'a> Search<'a> {
                 let buckets = self.users_of_buckets.take().unwrap_or_else(|| self.find_users_of_buckets());
                 let buckets = self.users_of_buckets.insert(buckets);
                 need.number.and_then(|bucket| buckets.get(&bucket).copied()).unwrap_or(0)
+            }
+            Resource::Item(item) => {
+                let mut users = Users::default();
+                users.add(Holding::Item(*item), 1);
+                self.users.push(users);
+                self.users.len() - 1
             }
         }
     }
@@ -286,18 +316,21 @@ impl<'a> Search<'a> {
     pub(super) fn link(&self, edge: &Edge) -> Link {
         let (need, users) = &self.waits[&edge.from][edge.need];
         let Some(holding) = edge.holding else {
-            return Link { awaited: self.awaited(need), party: Some(self.first_in_line(edge.to)), others_stuck: 0 };
+            return self.link_of(edge.from, need, Some(self.first_in_line(edge.to)));
         };
         let is_stuck = |user: &&User| user.holding != holding && self.stuck_within.contains_key(&user.holding);
         let others_stuck = self.users[*users].all.iter().filter(is_stuck).count() as u64;
-        Link { awaited: self.awaited(need), party: self.party(holding), others_stuck }
+        Link { others_stuck, ..self.link_of(edge.from, need, self.party(holding)) }
     }
 
-    pub(super) fn awaited(&self, need: &Need) -> Awaited {
-        match &need.resource {
+    /// What a wait needs, and who is in its way.
+    pub(super) fn link_of(&self, waiter: WaiterId, need: &Need, party: Option<Party>) -> Link {
+        let awaited = match &need.resource {
             Resource::Lock(need) => self.space.locker.awaited_lock(need),
             Resource::Limit(need) => self.space.limiter.awaited_limit(need),
-        }
+            Resource::Item(item) => Awaited::Item(*item),
+        };
+        Link { awaited, party, others_stuck: 0, result_of: self.space.queues.awaited_by(waiter) }
     }
 
     /// Who has a holding. `None` if it was given back.
@@ -329,7 +362,7 @@ impl Users {
 
 impl Space {
     /// The id of the counter of an item in flight or of a hold, and how much it counts there.
-    pub(super) fn counted(&self, holding: Holding) -> Option<(willow_model::Id, u64)> {
+    pub(super) fn counted(&self, holding: Holding) -> Option<(Id, u64)> {
         match holding {
             Holding::Item(item) => self.queues.counted(item),
             Holding::Hold(hold) => self.limiter.counted(hold),

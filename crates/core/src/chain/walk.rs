@@ -14,7 +14,7 @@ use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
     limits,
-    types::chain::{Chain, End, Link, Party, PartyKind},
+    types::chain::{Chain, End, Link, OpenEnd, Party, PartyKind},
 };
 
 /// Stands for the item or the lock that a chain starts with. No wait has this id.
@@ -40,6 +40,25 @@ pub struct GetLockChain {
     pub lock: Id,
 }
 
+/// Asks what the calls within a holding wait for. The holding may belong to another space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetHoldingChain {
+    /// An item, a grant or a hold.
+    pub holding: Holding,
+}
+
+impl Answer for GetHoldingChain {
+    type Input<'a> = &'a Space;
+    type Reply = Chain;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Chain> {
+        let mut walk = Walk::new(space, lookup);
+        let start = walk.wait_within(self.holding);
+        Ok(Step::Done(walk.follow(start)))
+    }
+}
+
 impl Answer for GetItemChain {
     type Input<'a> = &'a Space;
     type Reply = Chain;
@@ -47,8 +66,9 @@ impl Answer for GetItemChain {
 
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<Chain> {
         let mut walk = Walk::new(space, lookup);
-        let start = match space.queues.needs_of(&self.queue, self.item, &space.limiter, lookup.now_ms)? {
-            Some(needs) => Ok(walk.begin_with(needs.into_iter().map(|need| need.map(Resource::Limit)).collect())),
+        space.queues.check_item(&self.queue, self.item)?;
+        let start = match walk.search.needs_of_item(self.item) {
+            Some(needs) => Ok(walk.begin_with(needs)),
             None => walk.wait_within(Holding::Item(self.item)),
         };
         Ok(Step::Done(walk.follow(start)))
@@ -71,12 +91,15 @@ struct Walk<'a> {
     search: Search<'a>,
     links: Vec<Link>,
     visited: BTreeSet<WaiterId>,
+    /// Whether each party so far leaves no capacity on its own.
+    is_required: bool,
+    open_end: Option<OpenEnd>,
 }
 
 impl<'a> Walk<'a> {
     fn new(space: &'a Space, lookup: Lookup<'_>) -> Self {
         let search = Search::new(space, lookup.now_ms, limits::DEADLOCK_ROWS);
-        Self { search, links: Vec::new(), visited: BTreeSet::new() }
+        Self { search, links: Vec::new(), visited: BTreeSet::new(), is_required: true, open_end: None }
     }
 
     fn begin_with(&mut self, needs: Vec<Need>) -> WaiterId {
@@ -88,7 +111,7 @@ impl<'a> Walk<'a> {
         loop {
             next = match next {
                 Ok(waiter) => self.step(waiter),
-                Err(end) => return Chain { links: self.links, end },
+                Err(end) => return Chain { links: self.links, end, open_end: self.open_end },
             };
         }
     }
@@ -112,17 +135,31 @@ impl<'a> Walk<'a> {
             return Ok(edge.to);
         }
         let need = self.search.first_need(waiter).ok_or(End::Works)?;
-        let awaited = self.search.awaited(need);
+        let link = self.search.link_of(waiter, need, None);
         let (party, next) = match need.first_in_line.filter(|_| need.has_capacity) {
             Some(first) => (Some(self.search.first_in_line(first)), Ok(first)),
             None => match self.user_in_the_way(need) {
-                Ok(holding) => (self.search.party(holding), self.wait_within(holding)),
+                Ok(holding) => {
+                    self.is_required &= self.leaves_no_capacity(holding, need);
+                    (self.search.party(holding), self.wait_within(holding))
+                }
                 Err(Some(counter)) => (Some(counter), Err(End::Unnamed)),
+                Err(None) if matches!(need.resource, Resource::Item(_)) => (None, Err(End::Works)),
                 Err(None) => (None, Err(End::Nobody)),
             },
         };
-        self.links.push(Link { awaited, party, others_stuck: 0 });
+        self.links.push(Link { party, ..link });
         next
+    }
+
+    fn leaves_no_capacity(&self, holding: Holding, need: &Need) -> bool {
+        let space = self.search.space;
+        let amount = match &need.resource {
+            Resource::Lock(need) => space.locker.in_the_way_of(need, holding),
+            Resource::Limit(_) => space.counted(holding).map_or(0, |(_, amount)| amount),
+            Resource::Item(_) => 1,
+        };
+        need.others_may_keep.is_some_and(|most| u128::from(amount) > most)
     }
 
     /// The user that is most likely to make capacity available: one that works, or else one that is not stuck. Without any, there
@@ -131,6 +168,7 @@ impl<'a> Walk<'a> {
         let space = self.search.space;
         let (holdings, counter) = match &need.resource {
             _ if need.has_capacity => (Vec::new(), None),
+            Resource::Item(item) => (vec![Holding::Item(*item)], None),
             Resource::Lock(need) => (space.locker.holders_in_the_way(need).take(USERS).collect(), None),
             Resource::Limit(need) => {
                 let users = space.limiter.users_in_the_way(need, USERS);
@@ -161,6 +199,7 @@ impl<'a> Walk<'a> {
         if let Some(waiter) = waits.iter().find(|waiter| self.search.is_stuck(**waiter)).or_else(|| waits.first()) {
             return Ok(*waiter);
         }
+        self.open_end = Some(OpenEnd { holding, is_required: self.is_required });
         let Some(party) = self.search.party(holding) else { return Err(End::Works) };
         let name = party.name.ok_or(End::Unnamed)?;
         let Space { cx, locker, limiter, .. } = self.search.space;

@@ -77,6 +77,7 @@ operations! {
     Queue in queue:
     Ack -> Vec<Result<(), Error>>, Outcome::Acked(answers) => answers;
     AddDueItem -> (), Outcome::Scheduled => ();
+    AwaitResult -> (), Outcome::Awaited => ();
     Cancel -> Removed, Outcome::Removed(removed) => removed;
     CancelItem -> ItemCancelled, Outcome::ItemCancelled(cancelled) => cancelled;
     ConfigureQueue -> QueueView, Outcome::Queue(queue) => queue;

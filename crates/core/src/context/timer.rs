@@ -32,6 +32,8 @@ pub(crate) enum Timer {
     Starts(Slot<tag::BucketStarts>),
     /// A queue checks whether consumers still want the values of a key to take turns.
     FairKey(Slot<tag::FairKey>),
+    /// A client has waited for the result of an item as long as it wanted.
+    ResultWait(Slot<tag::ResultWait>),
 }
 
 impl Timer {

@@ -4,10 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, ValueRef, fields};
 use willow_query::{Divided, FacetQuery, FacetSearch, Facets, Filter, Index, Op, Query};
 
-use crate::{
-    answer::Lookup,
-    ids::{Selector, id_of},
-};
+use crate::ids::{Selector, id_of};
 
 /// What has the keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,15 +84,21 @@ impl FindFacets {
         FacetQuery { query, key: self.key.clone(), key_prefix, values: self.values as usize }
     }
 
+    /// Whether the answer depends on fields.
+    #[must_use]
+    pub fn has_fields(&self) -> bool {
+        self.query.fields().chain(self.field()).next().is_some()
+    }
+
     /// Continues to count the resources of an index that has one document for each. `field` returns a field of a document,
     /// and `cost` is the number of rows that are read for this, besides its own. `None` if another step must follow.
-    pub(crate) fn count<'a>(
+    pub fn count<'a>(
         &self,
         read: &mut FacetRead,
         index: &'a Index,
         field: impl Fn(u32, &str) -> Option<ValueRef<'a>>,
         cost: impl Fn(u32) -> usize,
-        lookup: Lookup<'_>,
+        rows: usize,
     ) -> Option<Facets> {
         let (Divided { keys, rest }, asked) = (self.selection().divide(), self.field());
         let resources = |doc: u32, each: &mut dyn FnMut(u64, Option<ValueRef<'_>>)| {
@@ -112,6 +115,6 @@ impl FindFacets {
         let rows_per_match = if has_fields { ROWS_PER_TEST + rest.rows_per_test() } else { 0 };
         let begin = || Box::new(index.facets(self.for_index(keys), rows_per_match));
         let search = read.search.get_or_insert_with(begin);
-        index.facets_on(search, if has_fields { Some(&resources) } else { None }, lookup.rows)
+        index.facets_on(search, if has_fields { Some(&resources) } else { None }, rows)
     }
 }

@@ -75,9 +75,10 @@ impl<R: Default> FirstPositions<R> {
     ) -> Result<Self, Refusal> {
         let after = query.page_token.as_ref().map(|token| tokens.open_with::<u64>(token)).transpose()?;
         page.at_ms = Some(after.as_ref().map_or(lookup.now_ms, |(_, at_ms)| *at_ms));
+        let after = after.map(|(place, _)| place).or_else(|| page.positions.as_ref()?.after.clone());
         Ok(match query.pick {
             Some(Pick::Random) => Self::at_random(Draw::new(lookup.seed), query.page_limit()),
-            _ => Self::in_order(&query.order_by, after.map(|(place, _)| place), query.page_limit()),
+            _ => Self::in_order(&query.order_by, after, query.page_limit()),
         })
     }
 
@@ -163,7 +164,12 @@ impl<R> Found<R> {
         while !page.is_large()
             && let Some((place, row)) = self.places.pop_front()
         {
-            let looked_at = view(&place, &row).map_or(0, |view| page.show(view));
+            let view = view(&place, &row);
+            if let Some(positions) = &mut page.positions {
+                positions.shown.extend(view.as_ref().map(|_| place.clone()));
+                positions.last = Some(place.clone());
+            }
+            let looked_at = view.map_or(0, |view| page.show(view));
             *rows = rows.saturating_sub(rows_per_test + looked_at);
             self.last = Some(place);
             if *rows == 0 && !self.places.is_empty() {

@@ -5,9 +5,10 @@ use willow_model::Id;
 use willow_query::Query;
 
 use super::{
-    Ack, AddDueItem, Cancel, CancelItem, ConfigureQueue, CreateQueue, DeleteChannel, DeleteQueue, DeleteSchedule,
-    Dequeue, Enqueue, Extend, Nack, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge, PurgeDeadLetters, Redrive,
-    Release, Reschedule, ResolveSources, Resume, SetSchedule, Settle, TaintChannels, UpdateQueue,
+    Ack, AddDueItem, AwaitResult, Cancel, CancelItem, ConfigureQueue, CreateQueue, DeleteChannel, DeleteQueue,
+    DeleteSchedule, Dequeue, Enqueue, Extend, Nack, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge,
+    PurgeDeadLetters, Redrive, Release, Reschedule, ResolveSources, Resume, SetSchedule, Settle, TaintChannels,
+    UpdateQueue,
 };
 use crate::ids::{id_of, queue_id};
 
@@ -70,6 +71,8 @@ pub enum Command {
     TaintChannels(TaintChannels),
     /// Settles positions of a source that are in doubt.
     ResolveSources(ResolveSources),
+    /// Records a wait for the result of an item.
+    AwaitResult(AwaitResult),
 }
 
 impl Command {
@@ -105,6 +108,7 @@ impl Command {
             Self::ConfigureQueue(command) => command.queue(),
             Self::TaintChannels(command) => id_of(&command.queue),
             Self::ResolveSources(command) => id_of(&command.queue),
+            Self::AwaitResult(command) => id_of(&command.queue),
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod ack;
 pub(super) mod add_due_item;
+pub(super) mod await_result;
 pub(super) mod dequeue;
 pub(super) mod enqueue;
 pub(super) mod extend;

@@ -65,6 +65,7 @@ pub use admin::update_queue::UpdateQueue;
 pub use command::Command;
 pub use commands::ack::Ack;
 pub use commands::add_due_item::AddDueItem;
+pub use commands::await_result::AwaitResult;
 pub use commands::enqueue::Enqueue;
 pub use commands::extend::Extend;
 pub use commands::nack::Nack;
@@ -72,6 +73,7 @@ pub use commands::release::Release;
 pub use commands::resolve_sources::ResolveSources;
 pub use commands::settle::{How as Settling, Settle, Settlement};
 pub(crate) use dispatch::turns::FairKey;
+pub use moved::GetIsolatedQueues;
 pub(crate) use moved::QueueCopy;
 pub(crate) use reads::Services;
 pub use reads::causes::{CAUSES, Cause, CauseKind, QUEUES_NAMED};
@@ -134,7 +136,7 @@ use state::query_taints::TaintsByQueue;
 use state::schedules::Schedules;
 use state::{
     query_taints::CompiledTaints,
-    rows::{Channel, Consumer, DeadLetter, Item, LostDeliveries, QueueRow},
+    rows::{Channel, Consumer, DeadLetter, Item, LostDeliveries, QueueRow, ResultWait},
 };
 
 /// The cost of removing a row or changing its order, in rows, besides the rows that are read.
@@ -155,6 +157,7 @@ pub struct Queues {
     consumers: Table<Consumer>,
     match_caches: Table<MatchCache>,
     lost_deliveries: Table<LostDeliveries>,
+    result_waits: Table<ResultWait>,
     /// Derived. By the slot of the queue.
     queue_states: Vec<Option<Box<QueueState>>>,
 
@@ -281,6 +284,7 @@ impl Queues {
             Command::ConfigureQueue(command) => self.configure_queue(command, cx),
             Command::TaintChannels(command) => self.taint_channels(command, cx),
             Command::ResolveSources(command) => self.resolve_sources(command, cx),
+            Command::AwaitResult(command) => self.await_result(command, cx),
         }
     }
 
@@ -308,6 +312,7 @@ impl Queues {
             (tables::HISTORIES, histories),
             (tables::HISTORY_PARTS, history_parts),
             (tables::QUERY_TAINTS, self.query_taints.table()),
+            (49, &mut self.result_waits),
         ]
     }
 

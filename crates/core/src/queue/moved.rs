@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 
 use super::{
@@ -24,6 +25,7 @@ use super::{
 };
 use crate::{
     Context, Refusal, SpaceNumber, WaiterId,
+    answer::{Answer, Answered, Lookup, Step},
     ids::queue_id,
     limiter::{Limiter, Selector},
     table::{self, EncodedRow, Row as _, Slot},
@@ -87,6 +89,21 @@ impl Queues {
 
     pub(crate) fn is_waiting(&self, waiter: WaiterId) -> bool {
         self.consumers.slot(&waiter).is_some()
+    }
+}
+
+/// Asks which queues of a space are isolated: their names, and the spaces that have them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetIsolatedQueues;
+
+impl Answer for GetIsolatedQueues {
+    type Input<'a> = &'a Queues;
+    type Reply = Vec<(Box<str>, SpaceNumber)>;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<Self::Reply> {
+        let rows = queues.directory.moved().iter().map(|slot| queues.queue_row(*slot));
+        Ok(Step::Done(rows.filter_map(|row| Some((row.name.clone(), row.moved_to?))).collect()))
     }
 }
 

@@ -39,6 +39,9 @@ impl Queues {
         for slot in slots(self.dead_letters.iter()) {
             self.link_dead_letter(slot);
         }
+        for slot in slots(self.result_waits.iter()) {
+            self.link_result_wait(slot, cx);
+        }
         for slot in slots(self.consumers.iter()) {
             self.link_consumer(slot, cx);
             cx.callers.add(self.consumers.get(slot).expect("its slot was just found").waiter);

@@ -25,15 +25,15 @@ impl Answer for FindFacets {
         let facets = match &self.of {
             FacetsOf::Locks => {
                 let field = |doc: u32, field: &str| space.locker.field_of_lock(doc, field, at_ms);
-                self.count(read, QueryLocks::of(space, at_ms).index, field, |_| 1, lookup)
+                self.count(read, QueryLocks::of(space, at_ms).index, field, |_| 1, lookup.rows)
             }
             FacetsOf::Rules => {
                 let field = |doc: u32, field: &str| space.limiter.field_of_rule(doc, field);
-                self.count(read, QueryRules::of(space, at_ms).index, field, |_| 0, lookup)
+                self.count(read, QueryRules::of(space, at_ms).index, field, |_| 0, lookup.rows)
             }
             FacetsOf::Counters => {
                 let field = |doc: u32, field: &str| space.limiter.field_of_counter(doc, field);
-                self.count(read, QueryCounters::of(space, at_ms).index, field, |_| 0, lookup)
+                self.count(read, QueryCounters::of(space, at_ms).index, field, |_| 0, lookup.rows)
             }
             FacetsOf::Queues => space.queues.facets_of_queues(self, read, lookup),
             FacetsOf::Channels(queue) => space.queues.facets_of_channels(self, queue, read, lookup)?,

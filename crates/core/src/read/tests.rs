@@ -140,6 +140,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
     let item = machine.read(&items).unwrap().items[0].id;
     let (rule_id, values) = (machine.read(&GetRule { rule: rule.clone() }).unwrap().id, kv("job=a"));
     let bucket = NamedBucket { rule: rule_id, override_: None, values };
+    let buckets = QueryBuckets { query: query(), of_rules: Filter::all() };
     let reads: Vec<Read> = vec![
         GetSpace.into(),
         GetLock { lock }.into(),
@@ -163,6 +164,10 @@ fn every_read_and_its_reply_come_through_unchanged() {
         GetItemChain { queue: queue.clone(), item }.into(),
         GetLockChain { lock }.into(),
         FindDeadlocks.into(),
+        GetHoldingChain { holding: crate::chain::Holding::Item(item) }.into(),
+        GetIsolatedQueues.into(),
+        CountersAfter { read: QueryCounters { query: query() }, after: None }.into(),
+        BucketsAfter { read: buckets.clone(), after: None, rate_limits: Filter::all() }.into(),
         QueryLockHistory { query: query() }.into(),
         items.into(),
         GetRecentConsumers { queue: queue.clone() }.into(),
@@ -184,7 +189,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         QueryHistory { queue: queue.clone(), query: query() }.into(),
         CountHistory { queue: queue.clone(), query: query(), group_by: vec![Key::new("job").unwrap()] }.into(),
         GetQueryTaints { queue: queue.clone(), within: Filter::all() }.into(),
-        QueryBuckets { query: query(), of_rules: Filter::all() }.into(),
+        buckets.into(),
         QueryHolds { query: query() }.into(),
         QuerySessions { query: query() }.into(),
         QueryConsumers { queue: queue.clone(), query: query() }.into(),

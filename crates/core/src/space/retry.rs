@@ -132,6 +132,7 @@ impl Space {
     pub(crate) fn end_wait(&mut self, waiter: WaiterId) {
         self.locker.cancel_wait(waiter, &mut self.cx);
         self.limiter.cancel_wait(waiter, &mut self.cx);
+        self.queues.cancel_result_wait(waiter, &mut self.cx);
         self.queues.end_wait(waiter, Err(Refusal::WaitCancelled), &mut self.cx);
     }
 

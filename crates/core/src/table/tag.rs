@@ -48,3 +48,4 @@ pub(crate) enum Consumer {}
 pub(crate) enum LostDeliveries {}
 pub(crate) enum FairKey {}
 pub(crate) enum Away {}
+pub(crate) enum ResultWait {}

@@ -1,7 +1,7 @@
 //! A wait chain: which lock or limit a request waits for, who holds it, what that holder waits for, and so on.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues};
+use willow_model::{Holding, Id, KeyValues};
 
 use super::{limit_error, lock_error};
 use crate::WaiterId;
@@ -13,6 +13,25 @@ pub struct Chain {
     pub links: Vec<Link>,
     /// Why it does not go on.
     pub end: End,
+    /// The last holding, if no call of this space waits within it. A call in the space of an isolated queue may, and the reverse.
+    #[serde(rename = "+11 open_end")]
+    pub open_end: Option<OpenEnd>,
+}
+
+/// Where a chain may go on in another space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenEnd {
+    /// What the last party has.
+    pub holding: Holding,
+    /// Whether the chain's first wait cannot end before this is released, whatever other holders do.
+    pub is_required: bool,
+}
+
+impl Chain {
+    /// A deadlock that starts with the first link.
+    pub(crate) const fn circle(links: Vec<Link>) -> Self {
+        Self { links, end: End::Circle(0), open_end: None }
+    }
 }
 
 /// Something that is waited for, and the party that blocks it there.
@@ -20,10 +39,24 @@ pub struct Chain {
 pub struct Link {
     /// The lock or the limit.
     pub awaited: Awaited,
-    /// Who is in the way. `None` only in the last link: see [`End::Nobody`].
+    /// Who is in the way. `None` only in the last link: see [`End::Nobody`] and [`Awaited::Item`].
     pub party: Option<Party>,
     /// How many others have a part of it, and wait for ever, too.
     pub others_stuck: u64,
+    /// Set if the wait is for the result of this item. Then it is the item that needs what is awaited.
+    #[serde(rename = "+11 result_of")]
+    pub result_of: Option<AwaitedItem>,
+}
+
+/// An item whose result a client waits for.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AwaitedItem {
+    /// The name of its queue.
+    pub queue: Box<str>,
+    /// Its id.
+    pub item: Id,
+    /// The key values of its channel.
+    pub key_values: KeyValues,
 }
 
 /// What a party waits for.
@@ -49,6 +82,8 @@ pub enum Awaited {
         /// Its key values.
         key_values: KeyValues,
     },
+    /// The end of an item that no limit blocks. The party is its worker, if it has one.
+    Item(Id),
 }
 
 /// A blocking party.

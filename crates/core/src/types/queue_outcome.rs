@@ -56,6 +56,8 @@ pub enum Outcome {
     ChannelsTainted,
     /// A result for each item, in order.
     SourcesResolved(Vec<Resolved>),
+    /// The time of a wait for a result is over.
+    Awaited,
 }
 
 /// The result of enqueuing an item.

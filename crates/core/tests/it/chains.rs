@@ -7,7 +7,7 @@ use willow_core::{
     limiter::{self, Increment},
     locker::{self, Acquire, LockRequest, Mode},
     machine,
-    queue::Dequeue,
+    queue::{AwaitResult, Dequeue},
 };
 
 use crate::support;
@@ -70,7 +70,9 @@ fn text(chain: &Chain) -> String {
         let awaited = match &link.awaited {
             Awaited::Limit { rule_name, used, limit, .. } => format!("{rule_name} {used}/{limit}"),
             Awaited::Lock { key_values, .. } => key_values.to_string(),
+            Awaited::Item(_) => "its end".to_owned(),
         };
+        let result = link.result_of.as_ref().map(|of| format!("result of {}: ", of.key_values)).unwrap_or_default();
         let party = link.party.as_ref().map_or_else(
             || "nobody".to_owned(),
             |party| {
@@ -79,7 +81,7 @@ fn text(chain: &Chain) -> String {
             },
         );
         let others = if link.others_stuck > 0 { format!(" +{}", link.others_stuck) } else { String::new() };
-        format!("{awaited} ← {party}{others}, ")
+        format!("{result}{awaited} ← {party}{others}, ")
     });
     format!("{}{:?}", links.collect::<String>(), chain.end)
 }
@@ -281,4 +283,53 @@ fn an_older_log_keeps_the_owner_and_a_repeat_is_the_same_request() {
     assert_eq!(linked.clone().without_extras(LogVersion(6)), plain);
     let request = |command| Request::new(support::request("id"), command, willow_core::CallId::first(1));
     assert_eq!(request(&linked), request(&plain));
+}
+
+fn result_of(item: willow_model::Id, within: Holding) -> AwaitResult {
+    AwaitResult { queue: q(), item, wait_ms: WAIT_MS, within: [within].into() }
+}
+
+#[test]
+fn parents_that_fill_a_limit_and_wait_for_their_children_are_a_deadlock() {
+    let mut bench = bench();
+    bench.rule("pool", "pool=*", 2);
+    let parents = ["1", "2"].map(|n| work(&mut bench, &format!("pool=a parent={n}"), &format!("worker-{n}")));
+    let children = ["1", "2"].map(|n| bench.enqueue(item(&format!("pool=a child={n}"), "data")).item);
+    assert_eq!(wait(&mut bench, result_of(children[0], parents[0])), None);
+    assert_eq!(why(&bench, children[0]), "pool 2/2 ← worker-2, Works");
+    assert_eq!(deadlocks(&mut bench), [""; 0], "the other parent can still finish");
+
+    let last = result_of(children[1], parents[1]);
+    assert!(matches!(bench.logged.apply_with(Some("last"), last.into()), Ok(Outcome::Waiting(_))));
+    assert!(bench.logged.take_resolved().is_empty(), "a wait for a result is never refused");
+    let circle = "result of child=1 pool=a: pool 2/2 ← worker-1 +1, Circle(0)";
+    assert_eq!(deadlocks(&mut bench), [circle]);
+    let Holding::Item(parent) = parents[0] else { panic!() };
+    assert_eq!(why(&bench, parent), circle);
+    assert!(why(&bench, children[1]).ends_with("Circle(1)"));
+    check_replay_and_restore(&mut bench.logged, 1);
+
+    let request = willow_core::RequestId::new("last").unwrap();
+    bench.apply(willow_core::command::CancelRequest { request }).unwrap();
+    assert_eq!(deadlocks(&mut bench), [""; 0]);
+    bench.logged.pass(WAIT_MS);
+    assert_eq!(bench.logged.machine.default_space().waiting(), 0);
+}
+
+#[test]
+fn a_chain_goes_from_a_result_to_the_worker_of_its_item() {
+    let mut bench = bench();
+    let deploy = granted(bench.apply(lock("deploy=prod", "ci-7", &[])));
+    let of_lock = |bench: &Bench| text(&bench.logged.look(&GetLockChain { lock: locker::id(&kv("deploy=prod")) }));
+    let child = bench.enqueue(item("job=1", "data")).item;
+    assert_eq!(wait(&mut bench, result_of(child, deploy)), None);
+    assert_eq!(of_lock(&bench), "deploy=prod ← ci-7, result of job=1: its end ← nobody, Works");
+    let running = bench.take(Dequeue { consumer: Some("worker-3".into()), ..dequeue("", 1, 0) }).remove(0);
+    assert_eq!(of_lock(&bench), "deploy=prod ← ci-7, result of job=1: its end ← worker-3, Works");
+
+    let circle = wait(&mut bench, lock("deploy=prod", "worker-3", &[Holding::Item(child)]));
+    assert_eq!(circle.unwrap(), "deploy=prod ← ci-7, result of job=1: its end ← worker-3, Circle(0)");
+    bench.ack(&running);
+    assert_eq!(of_lock(&bench), "deploy=prod ← ci-7, Works");
+    check_replay_and_restore(&mut bench.logged, 1);
 }

@@ -1,6 +1,6 @@
 //! Who waits for whom.
 
-use willow_api::chain::{AwaitedLimit, AwaitedLock, Chain, ChainEnd, ChainLink, Party, PartyKind};
+use willow_api::chain::{AwaitedItem, AwaitedLimit, AwaitedLock, Chain, ChainEnd, ChainLink, Party, PartyKind};
 use willow_core::chain as core;
 
 pub(crate) fn chain(chain: core::Chain) -> Chain {
@@ -21,8 +21,14 @@ fn link(link: core::Link) -> ChainLink {
             (Some(AwaitedLimit { rule, rule_name: rule_name.into(), key_values, used, limit }), None)
         }
         core::Awaited::Lock { lock, key_values } => (None, Some(AwaitedLock { id: lock, key_values })),
+        core::Awaited::Item(_) => (None, None),
     };
-    ChainLink { limit, lock, party: link.party.map(party), others_stuck: link.others_stuck }
+    let result_of = link.result_of.map(|core::AwaitedItem { queue, item, key_values }| AwaitedItem {
+        queue: queue.into(),
+        item,
+        key_values,
+    });
+    ChainLink { limit, lock, result_of, party: link.party.map(party), others_stuck: link.others_stuck }
 }
 
 fn party(party: core::Party) -> Party {

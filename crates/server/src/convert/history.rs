@@ -18,6 +18,7 @@ pub(crate) fn entry(view: core::HistoryView) -> HistoryEntry {
         attempt: entry.attempt,
         waited_ms: entry.waited_ms,
         worked_ms: entry.worked_ms,
+        age_ms: entry.enqueued_ms.map(|enqueued_ms| entry.ended_ms.saturating_sub(enqueued_ms)),
         ended_ago_ms: view.ended_ago_ms,
         output: entry.output.as_deref().and_then(as_json),
         progress: owned(entry.progress),

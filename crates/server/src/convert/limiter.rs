@@ -132,6 +132,7 @@ pub(crate) fn bucket(view: core::BucketView) -> Bucket {
         fullness: view.fullness,
         waiting: view.waiting,
         held_back: view.held_back,
+        isolated_queue: owned(view.isolated_queue),
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) fn some_key_values(
     input.map(|input| key_values(input, origin, field)).transpose()
 }
 
-/// Checks a query for records of how other resources are used, such as holds. They take no turns.
+/// Checks a query for records of how other resources are used, such as holds. A round robin is rejected.
 pub(crate) fn query_without_cursor(input: &QueryInput, fields: &Fields) -> Result<Query, Failure> {
     let checked = query(input, fields)?;
     if !matches!(checked.pick, Some(Pick::RoundRobin { .. })) {
@@ -170,6 +170,7 @@ pub(crate) fn page<V, T>(restricted: bool, listing: Listing<V>, item: impl FnMut
         plan: listing.plan.map(plan),
         unknown_keys: listing.unknown_keys.iter().map(|key| key.as_str().to_owned()).collect(),
         other_values: None,
+        missing_queues: Some(listing.missing_queues).filter(|missing| *missing > 0),
     }
 }
 

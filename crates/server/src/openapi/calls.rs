@@ -122,13 +122,15 @@ fn add_headers(operation: &mut Value, endpoint: &Endpoint, may_wait: bool) {
             "example": "wait=25",
         }));
     }
-    if ["/v1/locks", "/v1/limiter/counters/increment"].contains(&endpoint.path) {
+    if ["/v1/locks", "/v1/limiter/counters/increment", "/v1/queues/{queue}/items/{item}/result"]
+        .contains(&endpoint.path)
+    {
         added.push(json!({
             "name": "Willow-Within", "in": "header", "required": false,
             "description": "What the caller has, and does not give back before this call has ended: `item:ID`, `hold:ID` or \
                 `lock:ID:TOKEN:SESSION_END`, with commas between them. `SESSION_END` are the last 8 characters of the session. \
-                Of more than 16, the last ones count. If waiting would then close a circle, \
-                the call is refused at once, with `circle` in its answer.",
+                Of more than 16, the last ones count. If a wait for a lock or a limit would deadlock, \
+                the call is refused at once, with `circle` in its answer. A wait for a result is only reported.",
             "schema": {"type": "string", "pattern": format!("^{HOLDING}(,{HOLDING})*$")},
             "example": "item:0190163d-8694-739b-aea5-966c26f8ad99",
         }));

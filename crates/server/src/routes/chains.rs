@@ -6,10 +6,9 @@ use willow_core::chain::{GetItemChain, GetLockChain};
 use super::ReadParams;
 use crate::{
     access::{self, Allowed},
-    convert,
     extract::{Args, Named, Parameters},
     reply::{self, HandlerResult},
-    views::chains::{deadlocks, seen},
+    views::chains::{deadlocks, followed},
 };
 
 pub(crate) async fn get_item_chain(
@@ -18,7 +17,7 @@ pub(crate) async fn get_item_chain(
     Parameters(params): Parameters<ReadParams>,
 ) -> HandlerResult {
     let chain = app.read(GetItemChain { queue, item }, params.consistency).await?;
-    Ok(reply::json(&seen(&app, convert::chain::chain(chain)).await?))
+    Ok(reply::json(&followed(&app, chain, params.consistency).await?))
 }
 
 pub(crate) async fn get_lock_chain(
@@ -27,7 +26,7 @@ pub(crate) async fn get_lock_chain(
     Parameters(params): Parameters<ReadParams>,
 ) -> HandlerResult {
     let chain = app.read(GetLockChain { lock }, params.consistency).await?;
-    Ok(reply::json(&seen(&app, convert::chain::chain(chain)).await?))
+    Ok(reply::json(&followed(&app, chain, params.consistency).await?))
 }
 
 pub(crate) async fn list_deadlocks(

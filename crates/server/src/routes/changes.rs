@@ -1,12 +1,16 @@
 //! Who has changed something, and when.
 
-use std::time::Duration;
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
-use willow_api::changes::{Changes, QueryChangesRequest};
+use serde::{Deserialize, Serialize};
+use willow_api::{
+    Consistency,
+    changes::{Changes, QueryChangesRequest},
+};
 use willow_core::{
     SpaceNumber,
     access::{Permission, Scope},
-    journal::{AddEntry, Entry, Kind},
+    journal::{AddEntry, Entry, Kind, QueryJournal},
     limiter::Selector,
     limits::JOURNAL_ENTRIES,
 };
@@ -18,7 +22,7 @@ use crate::{
     caller::Caller,
     convert::changes as to,
     extract::{Body, Parameters},
-    reply::{self, HandlerResult},
+    reply::{self, Failure, HandlerResult},
     space::InSpace,
 };
 
@@ -32,20 +36,49 @@ pub(crate) async fn query_changes(
 ) -> HandlerResult {
     let QueryChangesRequest { of, id, queue, before, page_token, .. } = &body.value;
     let tokens = ListTokens::new(&("changes", app.number(), of, id, queue, before));
-    let last = tokens.open(page_token.as_deref())?;
-    let mut query = to::query(body.value)?;
-    query.before = last.or(query.before);
-    let limit = query.limit as usize;
-    let sight = Sight::of(&app);
-    // One more shows whether there is another page. If some are hidden, this reads the whole journal, which is short.
-    query.limit = if sight.is_whole() { query.limit + 1 } else { JOURNAL_ENTRIES as u32 };
-    let mut entries = app.read(query, params.consistency).await?;
-    entries.retain(|entry| sight.shows(entry));
-    let has_more = entries.len() > limit;
-    entries.truncate(limit);
-    let next = entries.last().map(|last| last.number).filter(|_| has_more);
-    let changes = entries.into_iter().map(|entry| to::change(entry, app.space_name())).collect();
-    Ok(reply::json(&Changes { changes, next, next_page_token: next.map(|last| tokens.seal(&last)) }))
+    let last: Option<Place> = tokens.open(page_token.as_deref())?;
+    let query = to::query(body.value)?;
+    let (limit, sight) = (query.limit as usize, Sight::of(&app));
+    let mut entries = whole_journal(&app, query, params.consistency).await?;
+    entries.retain(|(place, entry)| last.is_none_or(|last| *place < last) && sight.shows(entry));
+    let rest = entries.split_off(limit.min(entries.len()));
+    let next_page_token = entries.last().filter(|_| !rest.is_empty()).map(|(place, _)| tokens.seal(place));
+    let own = |(place, entry): &(Place, Entry)| place.isolated.is_none().then_some(entry.number);
+    let next = rest.iter().find_map(own).map(|next| entries.iter().rev().find_map(own).unwrap_or(next + 1));
+    let changes = entries.into_iter().map(|(_, entry)| to::change(entry, app.space_name())).collect();
+    Ok(reply::json(&Changes { changes, next, next_page_token }))
+}
+
+/// The position of an entry among those of a space and of its isolated queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Place {
+    at_ms: u64,
+    isolated: Option<SpaceNumber>,
+    number: u64,
+}
+
+/// All matching entries, the newest first. A journal is short.
+///
+/// Each isolated queue numbers its own entries. So a query with `before`, which names an entry by its number, leaves them out.
+async fn whole_journal(
+    app: &InSpace,
+    query: QueryJournal,
+    consistency: Consistency,
+) -> Result<Vec<(Place, Entry)>, Failure> {
+    let query = QueryJournal { limit: JOURNAL_ENTRIES as u32, ..query };
+    let mut isolated = Vec::new();
+    if query.queue.is_none() && query.before.is_none() {
+        isolated = app.with_isolated(consistency).await?.journal_entries(&query).await?;
+    }
+    let own = app.read(query, consistency).await?;
+    // The isolation has copied the entries that existed then.
+    let known: BTreeSet<_> = own.iter().map(|entry| (entry.number, entry.at_ms, entry.thing.id)).collect();
+    isolated.retain(|(_, entry)| !known.contains(&(entry.number, entry.at_ms, entry.thing.id)));
+    let place = |isolated, entry: Entry| (Place { at_ms: entry.at_ms, isolated, number: entry.number }, entry);
+    let own = own.into_iter().map(|entry| place(None, entry));
+    let mut entries: Vec<_> = own.chain(isolated.into_iter().map(|(space, entry)| place(Some(space), entry))).collect();
+    entries.sort_by_key(|(place, _)| Reverse(*place));
+    Ok(entries)
 }
 
 /// What a caller may see.
@@ -64,10 +97,6 @@ impl Sight {
             queues: app.scope_of(Permission::QueuesRead),
             spaces: app.scope_of(Permission::SpacesRead),
         }
-    }
-
-    fn is_whole(&self) -> bool {
-        [&self.locks, &self.limits, &self.queues, &self.spaces].iter().all(|scope| scope.is_all())
     }
 
     fn shows(&self, entry: &Entry) -> bool {

@@ -27,7 +27,7 @@ use crate::{
     extract::{Args, Body, Parameters, Within},
     reply::{self, HandlerResult},
     space::InSpaces,
-    views::chains::with_deadlock,
+    views::{chains::with_deadlock, overviews::seen_bucket},
 };
 
 pub(crate) async fn increment_counter(
@@ -99,7 +99,7 @@ pub(crate) async fn query_buckets(
 ) -> HandlerResult {
     let query = convert::query_without_cursor(&body.value, &fields::BUCKETS)?;
     let buckets = app.read(QueryBuckets { query, of_rules: Filter::all() }, params.consistency).await?;
-    Ok(paging::page(app.is_restricted(), buckets, to::bucket))
+    Ok(paging::page(app.is_restricted(), buckets, |view| seen_bucket(&app, view)))
 }
 
 pub(crate) async fn query_holds(
@@ -138,7 +138,7 @@ pub(crate) async fn explain_limits(
         return Err(convert::out_of_bounds("rules", &format!("at most {}", limits::WHAT_IF_RULES)));
     }
     let rules = request.rules.into_iter().enumerate().map(|(at, rule)| to::unsaved(rule, at));
-    let app = app.of_rules_for(&key_values).await?.seen_with(Permission::LimitsRead);
+    let app = app.at_rules_for(&key_values, params.consistency).await?.seen_with(Permission::LimitsRead);
     let explain = ExplainLimits { key_values, amount, rules: rules.collect::<Result<_, _>>()? };
     let unsaved: BTreeSet<Id> = explain.rules.iter().map(CreateRule::id).collect();
     let mut explanation = app.read(explain, params.consistency).await?;

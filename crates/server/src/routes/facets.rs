@@ -11,6 +11,7 @@ use crate::{
     extract::{Args, Body, Named, Parameters},
     reply::{self, HandlerResult},
     space::InSpace,
+    views::queue_lists,
 };
 
 async fn answer(
@@ -23,7 +24,10 @@ async fn answer(
     let find = to::find(of, body.value, fields)?;
     // If the server ends, the read fails anyway.
     let _turn = app.facet_turns.acquire().await;
-    let facets = app.read(find, params.consistency).await?;
+    let facets = match find.of {
+        FacetsOf::Queues => queue_lists::facets(app, find, params.consistency).await?,
+        _ => app.read(find, params.consistency).await?,
+    };
     Ok(reply::json(&to::reply(facets)))
 }
 

@@ -8,6 +8,7 @@ mod hints;
 pub(super) mod history;
 pub(super) mod items;
 pub(super) mod queues;
+pub(super) mod results;
 pub(super) mod schedules;
 pub(super) mod sources;
 pub(super) mod taints;

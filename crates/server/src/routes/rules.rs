@@ -80,10 +80,10 @@ fn new_pattern(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
 
 /// Refuses a rule for a queue that is isolated. It would have no effect here.
 async fn check_queue(app: &InSpace, key_values: &KeyValues) -> Result<(), Failure> {
-    let own = app.of_rules_for(key_values).await?;
-    let queue = key_values.get(reserved::QUEUE_NAME).and_then(|queue| queue.as_str());
-    let Some(queue) = queue.filter(|_| own.number() != app.number()) else { return Ok(()) };
-    let name = own.space_name();
+    let Some(queue) = key_values.get(reserved::QUEUE_NAME).and_then(|queue| queue.as_str()) else { return Ok(()) };
+    let isolated = app.isolated_queues(Consistency::Stale).await?;
+    let Some((_, space)) = isolated.iter().find(|(name, _)| **name == *queue) else { return Ok(()) };
+    let name = &space.name;
     let detail = format!("the queue {queue} is isolated; create this rule in its space {name} (--space {name})");
     Err(Problem::new(ErrorCode::InvalidKeyValues, detail).at("key_values").into())
 }

@@ -22,6 +22,8 @@ use willow_core::{
 use willow_model::fields::Fields;
 use willow_query::{PageTokens, Pick, Query};
 
+pub(super) use random::share_out;
+
 use crate::{
     app::App,
     convert::{invalid, refusal},

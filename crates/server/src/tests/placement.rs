@@ -33,11 +33,17 @@ pub(super) static PLACEMENT: LazyLock<Placement> = LazyLock::new(|| match std::e
     _ => Placement::Default,
 });
 
+/// Whether a path belongs to a space.
+pub(super) fn is_in_space(path: &str) -> bool {
+    path.strip_prefix("/v1/").is_some_and(|rest| IN_SPACE.iter().any(|part| rest.starts_with(part)))
+}
+
 /// The path to which a request of a test goes.
 pub(super) fn place(path: &str) -> Cow<'_, str> {
-    let rest = path.strip_prefix("/v1/").filter(|rest| IN_SPACE.iter().any(|part| rest.starts_with(part)));
-    match rest {
-        Some(rest) if *PLACEMENT == Placement::OtherSpace => format!("/v1/spaces/{OTHER_SPACE}/{rest}").into(),
+    match path.strip_prefix("/v1/") {
+        Some(rest) if *PLACEMENT == Placement::OtherSpace && is_in_space(path) => {
+            format!("/v1/spaces/{OTHER_SPACE}/{rest}").into()
+        }
         _ => path.into(),
     }
 }
@@ -93,10 +99,10 @@ fn the_api_is_the_same_with_isolated_queues() {
         "a_producer_does_not_see_the_rules",
         "a_rule_limits_how_many_items_wait",
         "explain_names_who_has_the_slot",
-        // Wait chains, bucket lists and what-if analyses of a rule end at the boundary of a space.
+        // An item shares a limit with a counter. After the isolation, each has its own copy of the limit.
         "a_deadlock_is_described_as_far_as_the_caller_may_see_it",
-        "only_work_that_has_started_counts",
-        "what_if_finds_the_queues_of_a_rule",
+        "callers_see_only_what_is_theirs",
+        "everything_in_use_can_be_listed",
     ];
     run(Placement::IsolatedQueues, &WITH_QUEUES, &except);
 }

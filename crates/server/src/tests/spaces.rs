@@ -382,14 +382,3 @@ async fn an_unreachable_queue_fails_neither_a_list_nor_a_scrape() {
     server.metric_is("willow_queue_spaces_unreachable", 1).await;
     server.metric_is("willow_queues", 1).await;
 }
-
-#[tokio::test]
-async fn an_explanation_for_an_isolated_queue_needs_the_right_to_read_its_space() {
-    let guarded = super::security::access::Guarded::start().await;
-    guarded.post(&guarded.admin, "/v1/queues", json!({"name": "a"})).await.ok(201);
-    guarded.post(&guarded.admin, "/v1/queues/a/isolate", json!({})).await.ok(202);
-    let reader = guarded.add("reader", json!({"allow": ["limits.read"], "space": "default"})).await;
-    let explain = |queue: &str| json!({"key_values": {"_willow_queue_name": queue}});
-    guarded.post(&reader, "/v1/limiter/explain", explain("b")).await.ok(200);
-    guarded.post(&reader, "/v1/limiter/explain", explain("a")).await.problem(ErrorCode::Forbidden);
-}

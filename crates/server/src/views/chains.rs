@@ -6,11 +6,48 @@ use willow_api::{
 };
 use willow_core::{
     access::Permission::{LimitsRead, LimitsUse, LocksRead, LocksUse, QueuesRead},
-    chain::FindDeadlocks,
+    chain::{self as core, End, FindDeadlocks, GetHoldingChain, Holding},
     limiter::Selector,
 };
 
 use crate::{convert, reply::Failure, space::InSpace};
+
+/// The most times that a chain goes from one space to another.
+const CROSSINGS: usize = 20;
+
+/// Follows a chain through the spaces of isolated queues, and returns what the caller may see of it. The worker of an isolated
+/// queue waits for locks in the original space, and their holders can wait for the results of its items.
+pub(crate) async fn followed(
+    app: &InSpace,
+    mut chain: core::Chain,
+    consistency: Consistency,
+) -> Result<Chain, Failure> {
+    let spaces = app.with_isolated(consistency).await?;
+    // The holdings at which the chain has crossed, each with the number of the next link.
+    let mut crossings: Vec<(Holding, usize)> = Vec::new();
+    let mut required_from = 0;
+    while let Some(open) = chain.open_end.take().filter(|_| !spaces.is_empty()) {
+        let next_link = chain.links.len();
+        if !open.is_required {
+            required_from = next_link;
+        }
+        let earlier = crossings.iter().find(|(holding, _)| *holding == open.holding).map(|(_, link)| *link);
+        if earlier.is_some() || crossings.len() == CROSSINGS {
+            // A cycle is a deadlock only if no other holder can free capacity.
+            chain.end =
+                earlier.filter(|link| *link >= required_from).map_or(End::TooLong, |link| End::Circle(link as u32));
+            break;
+        }
+        crossings.push((open.holding, next_link));
+        let found = spaces.read_each(|_, _| Some(GetHoldingChain { holding: open.holding })).await?.replies;
+        let Some((_, rest)) = found.into_iter().find(|(_, rest)| !rest.links.is_empty()) else { break };
+        chain.end =
+            if let End::Circle(back_to) = rest.end { End::Circle(back_to + next_link as u32) } else { rest.end };
+        chain.open_end = rest.open_end;
+        chain.links.extend(rest.links);
+    }
+    seen(app, convert::chain::chain(chain)).await
+}
 
 /// The deadlocks of which the caller may see every part.
 pub(crate) async fn deadlocks(app: &InSpace, consistency: Consistency) -> Result<Deadlocks, Failure> {
@@ -35,7 +72,7 @@ pub(crate) async fn with_deadlock(app: &InSpace, Failure(mut problem): Failure) 
 }
 
 /// A chain up to the first thing that the caller may not see.
-pub(crate) async fn seen(app: &InSpace, mut chain: Chain) -> Result<Chain, Failure> {
+async fn seen(app: &InSpace, mut chain: Chain) -> Result<Chain, Failure> {
     for at in 0..chain.links.len() {
         let link = &mut chain.links[at];
         let shown = if !shows_awaited(app, link).await? {
@@ -54,6 +91,11 @@ pub(crate) async fn seen(app: &InSpace, mut chain: Chain) -> Result<Chain, Failu
 
 /// A caller who may use a lock or a limit hears of it in refusals, too.
 async fn shows_awaited(app: &InSpace, link: &ChainLink) -> Result<bool, Failure> {
+    if let Some(of) = &link.result_of
+        && !app.scope_of(QueuesRead).of_queue(&Selector::Name(of.queue.as_str().into())).contains(&of.key_values)
+    {
+        return Ok(false);
+    }
     if let Some(lock) = &link.lock {
         return Ok([LocksRead, LocksUse].into_iter().any(|may| app.scope_of(may).contains(&lock.key_values)));
     }

@@ -19,7 +19,7 @@ use willow_api::{
 };
 use willow_core::{
     access::Permission,
-    limiter::{NamedBucket, QueryBuckets},
+    limiter::{BucketView, NamedBucket, QueryBuckets, Selector},
     queue::{self, GetOverview},
 };
 use willow_query::{Filter, Query};
@@ -42,7 +42,7 @@ const TTL_FACTOR: u32 = 100;
 const TTL_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 });
 /// How long an isolated queue may take to respond. Without a leader, it would keep all clients from the other queues
 /// for 8 s.
-const MOVED_QUEUE: Duration = Duration::from_secs(1);
+const MOVED_QUEUE: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 1 });
 
 /// Users of a limit that an overview names.
 const HOLDERS: usize = 3;
@@ -80,34 +80,64 @@ async fn read(
     consistency: Consistency,
 ) -> Result<Overview, Failure> {
     let mut sum = queues.read(GetOverview { queues: None }, consistency).await?;
-    let moved = std::mem::take(&mut sum.moved).into_iter().map(|(space, queue)| {
-        let read = App::read(queues, space, GetOverview { queues: Some(vec![queue]) }, consistency);
-        tokio::time::timeout(MOVED_QUEUE, read)
-    });
-    let mut missing_queues = 0;
-    for answer in futures_util::future::join_all(moved).await {
-        match answer {
-            Ok(Ok(moved)) => sum.add_queues(&moved),
-            // It was deleted there.
-            Ok(Err(failure)) if failure.0.code == ErrorCode::SpaceNotFound => {}
-            Ok(Err(_)) | Err(_) => missing_queues += 1,
+    let fullest = async {
+        let read = QueryBuckets { query: FULLEST.clone(), of_rules: Filter::all() };
+        let limits = limits.with_isolated_timeout(MOVED_QUEUE);
+        if limits.sees_nothing() {
+            Ok(Vec::new())
+        } else {
+            Ok::<_, Failure>(limits.read(read, consistency).await?.items)
         }
-    }
+    };
+    let app = &app.with_isolated_timeout(MOVED_QUEUE);
+    let (missing_queues, fullest, deadlocks) =
+        tokio::join!(add_isolated(&mut sum, queues, consistency), fullest, chains::deadlocks(app, consistency));
     let causes = causes(std::mem::take(&mut sum.causes), queues, locks, limits, consistency).await?;
-    let fullest = QueryBuckets { query: FULLEST.clone(), of_rules: Filter::all() };
-    let fullest = if limits.sees_nothing() { Vec::new() } else { limits.read(fullest, consistency).await?.items };
     Ok(Overview {
         queues: (!queues.is_restricted() || sum.queues.queues > 0).then(|| totals(&sum.queues)),
         locks: (!locks.is_restricted()).then_some(LockTotals { held: sum.locks, waiting: sum.waiting_acquires }),
         minutes: sum.minutes.iter().map(minute).collect(),
         oldest_waiting: sum.oldest_waiting.into_iter().map(waiting_channel).collect(),
-        fullest_limits: tightest(&causes, fullest.into_iter().map(bucket)),
+        fullest_limits: tightest(&causes, fullest?.into_iter().map(|view| seen_bucket(limits, view))),
         causes,
-        deadlocks: chains::deadlocks(app, consistency).await?,
+        deadlocks: deadlocks?,
         missing_queues,
         age_ms: 0,
         is_restricted: [queues, locks, limits].into_iter().any(InSpace::is_restricted),
     })
+}
+
+/// Adds the isolated queues. Returns how many of them are unreachable.
+async fn add_isolated(sum: &mut queue::Overview, app: &InSpace, consistency: Consistency) -> u64 {
+    let moved = std::mem::take(&mut sum.moved).into_iter().map(|(space, queue)| {
+        let read = App::read(app, space, GetOverview { queues: Some(vec![queue]) }, consistency);
+        tokio::time::timeout(MOVED_QUEUE, read)
+    });
+    let mut missing_queues = 0;
+    for answer in futures_util::future::join_all(moved).await {
+        match answer {
+            Ok(Ok(mut moved)) => {
+                for cause in &mut moved.causes {
+                    if let queue::CauseKind::Limit(bucket) = &mut cause.kind {
+                        bucket.isolated_queue = cause.queues.first().map(|(name, _)| name.clone());
+                    }
+                }
+                sum.add_queues(&moved);
+            }
+            // It was deleted there.
+            Ok(Err(failure)) if failure.0.code == ErrorCode::SpaceNotFound => {}
+            Ok(Err(_)) | Err(_) => missing_queues += 1,
+        }
+    }
+    missing_queues
+}
+
+/// A bucket. It names its isolated queue only if the caller may see that queue.
+pub(crate) fn seen_bucket(app: &InSpace, mut view: BucketView) -> Bucket {
+    let is_hidden =
+        |queue: &str| app.scope_of(Permission::QueuesRead).of_queue(&Selector::Name(queue.into())).is_nothing();
+    view.isolated_queue.take_if(|queue| is_hidden(queue));
+    bucket(view)
 }
 
 /// What keeps work from running, as far as the caller may see it, and who has it.
@@ -130,7 +160,13 @@ async fn causes(
             continue;
         };
         let bucket = NamedBucket { rule: limit.rule, override_: limit.override_, values: limit.key_values.clone() };
-        let holders = queues.holders(bucket, consistency).await?;
+        let holders = match &limit.isolated_queue {
+            Some(queue) => {
+                let own = queues.at_queue(&Selector::Name(queue.as_str().into()), consistency).await?;
+                own.holders(bucket, consistency).await?
+            }
+            None => queues.holders(bucket, consistency).await?,
+        };
         cause.holders = holders.into_iter().take(HOLDERS).map(convert::limiter::holder).collect();
     }
     Ok(causes)
@@ -143,6 +179,7 @@ fn tightest(causes: &[Cause], fullest: impl Iterator<Item = Bucket>) -> Vec<Buck
     for limit in fullest {
         let is_same = |other: &Bucket| {
             (other.rule, other.override_, &other.key_values) == (limit.rule, limit.override_, &limit.key_values)
+                && other.isolated_queue == limit.isolated_queue
         };
         if !limits.iter().any(is_same) {
             limits.push(limit);

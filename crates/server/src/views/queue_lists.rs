@@ -13,11 +13,13 @@ use willow_api::{
 use willow_core::{
     Listing, Refusal, SpaceNumber,
     all_spaces::GetPageTokenKey,
+    facets::{FacetRead, FindFacets},
     limiter::Selector,
+    limits::READ_ROWS,
     queue::{GetQueue, QueryQueues, QueueView},
 };
 use willow_model::{Key, KeyValues, ValueRef, fields, limits::PAGE_LIMIT, reserved};
-use willow_query::{Filter, Index, Op, Options, Query, Run};
+use willow_query::{Facets, Filter, Index, Op, Options, Query, Run};
 
 use crate::{
     app::App,
@@ -38,7 +40,28 @@ pub(crate) async fn query(app: &InSpace, query: Query, consistency: Consistency)
     Ok(Listing { items, ..page.map(to::queue) })
 }
 
-async fn query_by_fields(app: &InSpace, query: Query, consistency: Consistency) -> Result<Listing<Queue>, Failure> {
+/// Counts the keys and values of queues.
+pub(crate) async fn facets(app: &InSpace, find: FindFacets, consistency: Consistency) -> Result<Facets, Failure> {
+    if !find.has_fields() || app.isolated_queues(consistency).await?.is_empty() {
+        return app.read(find, consistency).await;
+    }
+    let (queues, _) = with_suitable_labels(app, &find.query, consistency).await?;
+    let (index, mut read) = (index_of_labels(&queues), FacetRead::default());
+    loop {
+        if let Some(facets) =
+            find.count(&mut read, &index, |doc, name| field(&queues[doc as usize], name), |_| 0, READ_ROWS)
+        {
+            return Ok(facets);
+        }
+    }
+}
+
+/// All queues that a query may match, whatever their fields are. Also returns the keys that no queue has.
+async fn with_suitable_labels(
+    app: &InSpace,
+    query: &Query,
+    consistency: Consistency,
+) -> Result<(Vec<Queue>, Vec<Key>), Failure> {
     let Query { filter, key_count, matching, ids, .. } = query.divide().keys;
     let mut labels = Query { filter, key_count, matching, ids, limit: PAGE_LIMIT, ..Query::default() };
     let mut views = Vec::new();
@@ -50,7 +73,11 @@ async fn query_by_fields(app: &InSpace, query: Query, consistency: Consistency) 
             break page.unknown_keys;
         }
     };
-    let queues = with_isolated(app, views, consistency).await?;
+    Ok((with_isolated(app, views, consistency).await?, unknown_keys))
+}
+
+async fn query_by_fields(app: &InSpace, query: Query, consistency: Consistency) -> Result<Listing<Queue>, Failure> {
+    let (queues, unknown_keys) = with_suitable_labels(app, &query, consistency).await?;
     let state = Key::new(fields::key_of("state")).expect("the name of a field is a key");
     let is_unreachable = Filter::term(state, Op::Eq(name_of(QueueState::Unreachable).into()));
     let query = Query { filter: Filter::or([query.filter, is_unreachable]), ..query };
@@ -65,31 +92,44 @@ async fn query_by_fields(app: &InSpace, query: Query, consistency: Consistency) 
         count: page.count,
         plan: page.plan,
         unknown_keys,
-        bytes: 0,
+        ..Listing::default()
     })
 }
 
 /// An index whose documents are the positions of these queues.
-fn index(queues: &[Queue]) -> Index {
+fn index_of_labels(queues: &[Queue]) -> Index {
     let mut index = Index::new(Options::default());
     for (doc, queue) in (0..).zip(queues) {
         let labels = queue.key_values.clone().unwrap_or_else(KeyValues::none);
         index.insert(doc, queue.id, &labels, &[(reserved::QUEUE_NAME, ValueRef::String(&queue.name))]);
-        index.set_extra(doc, &fields::key_of("state"), Some(ValueRef::String(name_of(queue.state))));
-        let numbers = [
-            ("waiting", queue.counts.waiting),
-            ("delayed", queue.counts.delayed),
-            ("in_flight", queue.counts.in_flight),
-            ("channels", queue.channels),
-            ("dead_letters", queue.dead_letters),
-            ("consumers_waiting", queue.consumers_waiting),
-            ("revision", queue.revision.0),
-        ];
-        for (field, number) in numbers {
-            index.set_extra(doc, &fields::key_of(field), Some(ValueRef::U64(number)));
+    }
+    index
+}
+
+/// The same index with the fields of the queues.
+fn index(queues: &[Queue]) -> Index {
+    let mut index = index_of_labels(queues);
+    for (doc, queue) in (0..).zip(queues) {
+        for (name, _) in fields::QUEUES.all {
+            index.set_extra(doc, &fields::key_of(name), field(queue, name));
         }
     }
     index
+}
+
+/// One of [`fields::QUEUES`].
+fn field(queue: &Queue, name: &str) -> Option<ValueRef<'static>> {
+    Some(ValueRef::U64(match name {
+        "state" => return Some(ValueRef::String(name_of(queue.state))),
+        "waiting" => queue.counts.waiting,
+        "delayed" => queue.counts.delayed,
+        "in_flight" => queue.counts.in_flight,
+        "channels" => queue.channels,
+        "dead_letters" => queue.dead_letters,
+        "consumers_waiting" => queue.consumers_waiting,
+        "revision" => queue.revision.0,
+        _ => return None,
+    }))
 }
 
 const fn name_of(state: QueueState) -> &'static str {
@@ -109,8 +149,7 @@ async fn with_isolated(app: &InSpace, views: Vec<QueueView>, consistency: Consis
     let spaces = &app.isolated_queues(consistency).await?;
     let read = |view: QueueView| async move {
         let Some(moved_to) = view.moved_to else { return Ok(Some(to::queue(view))) };
-        let space =
-            spaces.iter().find(|(_, space)| space.number() == moved_to).map(|(_, space)| space.space_name().to_owned());
+        let space = spaces.iter().find(|(_, space)| space.space == moved_to).map(|(_, space)| space.name.to_string());
         match App::read(app, moved_to, GetQueue { queue: Selector::Id(view.id) }, consistency).await {
             Ok(view) => Ok(Some(Queue { space, ..to::queue(view) })),
             // It was deleted there.

@@ -2,7 +2,9 @@
 
 use willow_core::{
     chain::GetItemChain,
-    queue::{Ack, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle, WatchDeliveries},
+    queue::{
+        Ack, AwaitResult, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle, WatchDeliveries,
+    },
 };
 
 use super::{NOWHERE, Restrict, Target, Visibility};
@@ -27,7 +29,7 @@ macro_rules! with_item {
     };
 }
 
-with_item!(GetItemChain: item);
+with_item!(GetItemChain: item, AwaitResult: item);
 with_item!(GetItem: item, CancelItem: item, Nack: delivered.item, Release: delivered.item, Extend: delivered.item);
 
 impl Restrict for Reschedule {

@@ -104,6 +104,9 @@ fn text(who: &str, chain: &Chain) -> String {
     }
     let mut say = |text: &str| lines.push(format!("{who}{text}"));
     match chain.end {
+        ChainEnd::Works if chain.links.last().is_some_and(|link| link.party.is_none()) => {
+            say("that item has not started, and is not blocked by a limit");
+        }
         ChainEnd::Works => say("is not waiting for a lock or limit"),
         ChainEnd::Unnamed => say("is anonymous, so it is unknown whether it waits for anything"),
         ChainEnd::Unlinked => {

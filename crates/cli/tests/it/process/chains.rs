@@ -122,3 +122,19 @@ fn a_question_about_several_items_or_an_ended_one_says_so() {
     let ended = said(&server, "$willow item when builds commit=1 2>&1");
     assert!(ended.contains("the item branch=main commit=1 has finished"), "{ended}");
 }
+
+#[test]
+fn a_worker_that_waits_for_a_result_under_its_own_limit_is_shown_as_a_deadlock() {
+    let server = Server::willow(PROGRAM).expect("a server");
+    said(&server, "$willow rule create gpu 'pool=*' --limit 1; $willow queue create builds");
+    said(&server, "$willow item enqueue builds pool=a job=parent --max-attempts 1");
+    let work = "exec $willow item work builds --consumer worker-3 --query 'job = \"parent\"' -- \
+                $willow item enqueue builds pool=a job=child --wait 1h";
+    let _worker = Job(shell(&server, work).stdout(Stdio::null()).spawn().expect("a shell"));
+    let chain = wait_for(&server, "$willow why builds job=parent", "deadlock");
+    assert!(chain.contains("the result of job=child pool=a in builds, which waits for the limit gpu"), "{chain}");
+    let listed = wait_for(&server, "$willow deadlock list", "willow item cancel builds");
+    assert!(listed.contains("worker-3 with the item job=parent"), "{listed}");
+    said(&server, "$willow item cancel builds job=child");
+    wait_for(&server, "$willow deadlock list 2>&1", "no deadlocks");
+}

@@ -43,9 +43,10 @@ impl Limiter {
         (self.needs(&target, row.amount, waiter), target.limits.len())
     }
 
-    /// The limits that have no capacity for a claim.
-    pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> Vec<Need<LimitNeed>> {
-        self.needs(&self.target(&claim.counter, now_ms), claim.weight, claim.waiter.unwrap_or(NEWCOMER))
+    /// The limits that have no capacity for a claim, and how many limits apply to it.
+    pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> (Vec<Need<LimitNeed>>, usize) {
+        let target = self.target(&claim.counter, now_ms);
+        (self.needs(&target, claim.weight, claim.waiter.unwrap_or(NEWCOMER)), target.limits.len())
     }
 
     fn needs(&self, target: &Target, amount: u64, age: WaiterId) -> Vec<Need<LimitNeed>> {

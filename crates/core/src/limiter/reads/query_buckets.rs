@@ -62,6 +62,9 @@ pub struct BucketView {
     /// Items and callers that wait because there is no capacity.
     #[serde(rename = "+7 held_back")]
     pub held_back: u64,
+    /// The isolated queue whose copy of the rule has the bucket. Only the server sets this.
+    #[serde(rename = "+11 isolated_queue")]
+    pub isolated_queue: Option<Box<str>>,
 }
 
 impl Shown for BucketView {
@@ -100,11 +103,30 @@ impl Answer for QueryBuckets {
         (limiter, queues): Self::Input<'_>,
         lookup: Lookup<'_>,
     ) -> Answered<Self::Reply> {
+        self.read(page, (limiter, queues), &Filter::all(), lookup)
+    }
+}
+
+impl QueryBuckets {
+    /// The query with its default order.
+    #[must_use]
+    pub fn ordered(&self) -> Cow<'_, Query> {
         let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
-        let query = if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(fullest_first(&self.query)) };
+        if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(fullest_first(&self.query)) }
+    }
+
+    /// Continues with a page. The buckets of rate limits must also match `rate_limits`.
+    pub(crate) fn read(
+        &self,
+        page: &mut PageRead<BucketView>,
+        (limiter, queues): (&Limiter, &dyn BlockedItems),
+        rate_limits: &Filter,
+        lookup: Lookup<'_>,
+    ) -> Answered<Listing<BucketView>> {
         let is_shown = |row: &BucketRow<'_>| {
             let rule = limiter.rule_set.rule(limiter.rule_set.rule_of(row.limit));
-            self.of_rules.is_all() || self.of_rules.matches(&|key: &str| rule.key_values.get(key))
+            (self.of_rules.is_all() || self.of_rules.matches(&|key: &str| rule.key_values.get(key)))
+                && (rule.limit.per_ms().is_none() || rate_limits.matches(&|key: &str| row.value(key)))
         };
         let buckets = ScannedRows {
             scope: b"buckets",
@@ -112,7 +134,7 @@ impl Answer for QueryBuckets {
             rows: |number, now_ms| limiter.bucket_rows(number, queues, now_ms).filter(is_shown),
             cost: |number| limiter.cost_of_bucket(number),
         };
-        buckets.read(&query, page, lookup)
+        buckets.read(&self.ordered(), page, lookup)
     }
 }
 
@@ -312,6 +334,7 @@ impl ScannedRow for BucketRow<'_> {
             fullness: self.fullness(),
             waiting: self.waiting,
             held_back: self.held_back(),
+            isolated_queue: None,
         }
     }
 }

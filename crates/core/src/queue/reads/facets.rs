@@ -20,7 +20,7 @@ impl Queues {
         lookup: Lookup<'_>,
     ) -> Option<Facets> {
         let field = |doc, field: &str| self.field_of_queue(Slot::of_doc(doc), field);
-        find.count(read, self.directory.index(), field, |_| 0, lookup)
+        find.count(read, self.directory.index(), field, |_| 0, lookup.rows)
     }
 
     pub(crate) fn facets_of_channels(
@@ -36,7 +36,7 @@ impl Queues {
         let fields = find.query.fields().chain(find.field());
         let looks_at_items = fields.into_iter().any(|field| field == "oldest_waiting_ms");
         let cost = |doc| if looks_at_items { self.rows_of_oldest(Slot::of_doc(doc)) } else { 0 };
-        Ok(find.count(read, index, field, cost, lookup))
+        Ok(find.count(read, index, field, cost, lookup.rows))
     }
 
     pub(crate) fn facets_of_dead_letters(
@@ -49,6 +49,6 @@ impl Queues {
         let index = &self.state(self.queue_to_read(queue)?).dead_letter_index;
         let at_ms = read.at_ms.unwrap_or(lookup.now_ms);
         let field = |doc, field: &str| of_dead_letter(self.dead_letter(Slot::of_doc(doc)), field, at_ms);
-        Ok(find.count(read, index, field, |_| 0, lookup))
+        Ok(find.count(read, index, field, |_| 0, lookup.rows))
     }
 }

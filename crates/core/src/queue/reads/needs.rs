@@ -3,33 +3,44 @@
 use willow_model::{Id, KeyValues};
 
 use crate::{
-    Refusal,
+    Refusal, WaiterId,
     limiter::{Claim, LimitNeed, Limiter, Selector},
     queue::{
         Error, Queues,
         state::rows::{Channel, Item, State},
     },
     table::Slot,
-    types::chain::{Need, Party, PartyKind},
+    types::chain::{AwaitedItem, Need, Party, PartyKind},
 };
 
 impl Queues {
-    /// The limits that have no capacity for an item. `None` if it is in flight.
-    pub(crate) fn needs_of(
-        &self,
-        queue: &Selector,
-        item: Id,
-        limiter: &Limiter,
-        now_ms: u64,
-    ) -> Result<Option<Vec<Need<LimitNeed>>>, Refusal> {
-        let queue = self.queue_to_read(queue)?;
-        let item = self.items.by_key(&item).filter(|item| self.channel_row(item.channel).queue == queue);
-        let item = item.ok_or(Error::NoSuchItem)?;
-        Ok(match item.state {
+    /// Checks that a queue has this item.
+    pub(crate) fn check_item(&self, queue: &Selector, item: Id) -> Result<(), Refusal> {
+        self.item_slot(self.queue_to_read(queue)?, item).ok_or(Error::NoSuchItem)?;
+        Ok(())
+    }
+
+    /// The limits that have no capacity for an item, and how many limits apply to it. `None` if it is in flight or gone.
+    pub(crate) fn needs_of(&self, item: Id, limiter: &Limiter, now_ms: u64) -> Option<(Vec<Need<LimitNeed>>, usize)> {
+        let item = self.items.by_key(&item)?;
+        match item.state {
             State::Waiting => Some(limiter.needs_of_claim(&self.claim_of(item), now_ms)),
-            State::Delayed { .. } => Some(Vec::new()),
+            State::Delayed { .. } => Some((Vec::new(), 0)),
             State::InFlight(_) => None,
-        })
+        }
+    }
+
+    /// Whether any client has declared a wait for a result.
+    pub(crate) fn has_result_waits(&self) -> bool {
+        !self.result_waits.is_empty()
+    }
+
+    /// The unfinished item whose result a wait is for.
+    pub(crate) fn awaited_by(&self, waiter: WaiterId) -> Option<AwaitedItem> {
+        let row = self.items.by_key(&self.result_waits.by_key(&waiter)?.item)?;
+        let channel = self.channel_row(row.channel);
+        let queue = self.queue_row(channel.queue).name.clone();
+        Some(AwaitedItem { queue, item: row.id, key_values: channel.key_values.clone() })
     }
 
     /// What the next item of a channel needs of the limits.

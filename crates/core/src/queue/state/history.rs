@@ -71,6 +71,9 @@ pub struct HistoryEntry {
     /// Whether nothing else of its channel could be in flight beside it.
     #[serde(rename = "+7 runs_alone")]
     pub runs_alone: bool,
+    /// When the item was enqueued, in ms since the Unix epoch. `None` if the entry is too old to say this.
+    #[serde(rename = "+11 enqueued_ms")]
+    pub enqueued_ms: Option<u64>,
 }
 
 impl HistoryEntry {
@@ -444,6 +447,7 @@ impl Queues {
             priority: if has_options { item.priority() } else { 0 },
             weight: if has_options { item.options.weight } else { 0 },
             runs_alone: has_options && item.runs_alone(),
+            enqueued_ms: cx.has(Feature::HistoryEnqueueTimes).then_some(item.enqueued_ms),
         };
         let worked_ms = entry.worked_ms;
         self.histories.count(queue, cx, |minute| match result {

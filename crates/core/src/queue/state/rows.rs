@@ -563,3 +563,21 @@ pub(in crate::queue) struct Held {
     /// The item that has failed. Then it no longer waits, and becomes a dead letter.
     pub(super) failed: Option<Id>,
 }
+
+/// A client that waits for the result of an item. The row may outlive the item.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ResultWait {
+    pub(in crate::queue) waiter: WaiterId,
+    pub(in crate::queue) item: Id,
+    pub(in crate::queue) deadline_ms: u64,
+    pub(in crate::queue) within: Box<[willow_model::Holding]>,
+}
+
+tagged!(ResultWait: ResultWait);
+
+impl Row for ResultWait {
+    type Key = WaiterId;
+    fn key(&self) -> WaiterId {
+        self.waiter
+    }
+}

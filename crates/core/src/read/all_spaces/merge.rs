@@ -74,9 +74,15 @@ impl<V> Merge<V> {
     pub fn part<Q: Collection<View = V>>(&self, space: SpaceNumber) -> PartOf<Q> {
         PartOf {
             query: Q::new(Query { page_token: None, ..self.query.clone() }),
-            after: self.after.as_ref().map(|after| after.in_space(space)),
+            after: self.after(space),
             until: self.until().map(|until| until.in_space(space)),
         }
+    }
+
+    /// The position after which a space's part starts.
+    #[must_use]
+    pub fn after(&self, space: SpaceNumber) -> Option<Position> {
+        self.after.as_ref().map(|after| after.in_space(space))
     }
 
     /// Adds a space's part.
@@ -166,6 +172,7 @@ impl Totals {
             count: self.count,
             plan: self.plan.map(|plan| Plan { found, ..plan }),
             unknown_keys: self.unknown_keys.into_iter().flatten().collect(),
+            missing_queues: 0,
         }
     }
 }

@@ -45,7 +45,9 @@ async fn explain(
     channel: Id,
     consistency: Consistency,
 ) -> Result<ChannelExplanation, Failure> {
-    let mut explanation = app.read(ExplainChannel { queue, channel }, consistency).await?;
+    let mut explanation = app.read(ExplainChannel { queue: queue.clone(), channel }, consistency).await?;
+    let is_limited = explanation.reasons.iter().any(|reason| matches!(reason, queue::Reason::Limited(_)));
+    let app = &if is_limited { app.at_queue(&queue, consistency).await? } else { app.clone() };
     let limits_seen = app.seen_with(Permission::LimitsRead);
     for reason in &mut explanation.reasons {
         match reason {

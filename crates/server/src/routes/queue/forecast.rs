@@ -90,7 +90,11 @@ pub(crate) async fn what_if(
 ) -> HandlerResult {
     let (request, consistency) = (body.value, params.consistency);
     let group_by = to::check(&request)?;
-    let (mut changes, rules) = changes_of_rules(&app, &request, consistency).await?;
+    let with_rules = match &request.queue {
+        Some(queue) => app.at_queue(&convert::selector(queue.clone()), consistency).await?,
+        None => InSpace::clone(&app),
+    };
+    let (mut changes, rules) = changes_of_rules(&with_rules, &request, consistency).await?;
     changes.extend(request.workers.iter().enumerate().map(to::workers).collect::<Result<Vec<_>, _>>()?);
     let (mut queues, are_more) = match request.queue {
         Some(queue) => (vec![app.read(GetQueue { queue: convert::selector(queue) }, consistency).await?.id], false),
@@ -147,7 +151,9 @@ async fn changes_of_rules(
 }
 
 /// The queues that the caller may see, and whose histories have work under one of these rules. Also says whether some were not
-/// searched.
+/// searched or are left out.
+///
+/// An isolated queue counts under its own copy of a rule, so it is simulated alone. It is chosen only if no other queue has work.
 async fn queues_under(app: &InSpace, rules: &[RuleView], consistency: Consistency) -> Result<(Vec<Id>, bool), Failure> {
     let named = |rule: &RuleView| Some(rule.key_values.get(QUEUE_NAME)?.as_str()?.to_owned());
     let names: Option<Vec<String>> = rules.iter().map(named).collect();
@@ -157,17 +163,38 @@ async fn queues_under(app: &InSpace, rules: &[RuleView], consistency: Consistenc
     };
     let all =
         app.read(QueryQueues { query: Query { limit: QUEUES_SEARCHED, ..Query::of(filter) } }, consistency).await?;
-    let mut found = Vec::new();
-    for queue in all.items.iter().filter(|queue| queue.moved_to.is_none() && !queue.deleting) {
+    let mut are_more = all.next_page_token.is_some();
+    let (mut found, mut isolated) = (Vec::new(), Vec::new());
+    for queue in all.items.iter().filter(|queue| queue.moved_to.is_some() || !queue.deleting) {
         let filters: Vec<Filter> = rules.iter().filter_map(|rule| work_under(rule, &queue.name)).collect();
         let selector = Selector::Name(queue.name.clone());
         if filters.is_empty() || !app.scope_of(Permission::QueuesRead).of_queue(&selector).is_all() {
             continue;
         }
         let read = QueryHistory { queue: selector, query: Query { limit: 1, ..Query::of(Filter::or(filters)) } };
-        if found.len() <= QUEUES_MAX && !app.read(read, consistency).await?.items.is_empty() {
-            found.push(queue.id);
+        let found = if queue.moved_to.is_some() { &mut isolated } else { &mut found };
+        if found.len() > QUEUES_MAX {
+            continue;
         }
+        let history = async {
+            if queue.moved_to.is_some() {
+                // A rule that is newer than the isolation has no copy there.
+                let own = app.at_queue(&read.queue, consistency).await?.seen_with(Permission::LimitsRead);
+                for rule in rules {
+                    own.read(GetRule { rule: Selector::Id(rule.id) }, consistency).await?;
+                }
+            }
+            app.read(read, consistency).await
+        };
+        match history.await {
+            Ok(history) => found.extend(history.items.first().map(|_| queue.id)),
+            Err(failure) if queue.moved_to.is_some() && failure.0.retryable => are_more = true,
+            Err(failure) if failure.0.status == 404 => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    if found.is_empty() {
+        found.extend(isolated.pop());
     }
     if found.is_empty() {
         let problem = Problem::new(ErrorCode::InvalidField, "no queue has work under this rule in its history");
@@ -175,7 +202,7 @@ async fn queues_under(app: &InSpace, rules: &[RuleView], consistency: Consistenc
             .advise("holds and counters have no history, so only the work of queues can be simulated")
             .into());
     }
-    Ok((found, all.next_page_token.is_some()))
+    Ok((found, are_more || !isolated.is_empty()))
 }
 
 /// The condition for the work of a queue that falls under a rule. `None` if the rule is for another queue.

@@ -16,12 +16,12 @@ use willow_core::{
     limiter::Selector,
     limits,
     queue::{
-        self, Ack, CancelItem, Delivery, Dequeue, Enqueue, Extend, FindUnknownKeys, GetItem, GetItemResult, Nack,
-        NewItem, Order, QueryItems, Release, Settle, SettleReply,
+        self, Ack, CancelItem, Delivery, Dequeue, Enqueue, Extend, FindUnknownKeys, GetItem, Nack, NewItem, Order,
+        QueryItems, Release, Settle, SettleReply,
     },
 };
 use willow_model::fields;
-use willow_query::{Direction, Filter, Missing, OrderBy};
+use willow_query::{Direction, Missing, OrderBy};
 
 use super::hints::unknown_keys;
 use crate::{
@@ -412,38 +412,4 @@ pub(in crate::routes) async fn read_until<T, F: Future<Output = Result<T, Failur
             return Ok(reply);
         }
     }
-}
-
-/// Query parameters of a wait for a result.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[cfg_attr(test, derive(utoipa::IntoParams))]
-#[serde(default, deny_unknown_fields)]
-#[cfg_attr(test, into_params(parameter_in = Query))]
-pub(crate) struct ResultParams {
-    /// The long-poll timeout, in ms, at most 60000. With 0, the default, the request does not wait for the result.
-    #[cfg_attr(test, param(example = 0, maximum = 60000))]
-    wait_ms: u64,
-}
-
-pub(crate) async fn get_item_result(
-    app: Allowed<ItemsAdd>,
-    Args((Named(queue), item)): Args<(Named, Id)>,
-    Parameters(ResultParams { wait_ms }): Parameters<ResultParams>,
-) -> HandlerResult {
-    let read = |wait_ms| {
-        let read = GetItemResult { queue: queue.clone(), item, wait_ms, within: Filter::all() };
-        app.read(read, Consistency::Linearizable)
-    };
-    let result = read_until(&app, wait_ms, read, |result| matches!(result, queue::ItemResult::Ended { .. })).await;
-    Ok(reply::json(&to::result(result.map_err(say_if_forgotten)?)))
-}
-
-/// An item that is missing here may well have been done: the history forgets results when it is full.
-fn say_if_forgotten(failure: Failure) -> Failure {
-    if failure.0.code != ErrorCode::ItemNotFound {
-        return failure;
-    }
-    let detail = "nothing is known of this item any more: it was done or removed, or never existed";
-    let advice = "a queue keeps results as long as its history has capacity, so make `history_bytes` larger";
-    Problem::new(ErrorCode::ItemNotFound, detail).advise(advice).into()
 }

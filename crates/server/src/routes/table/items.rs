@@ -26,7 +26,7 @@ use crate::{
     access::{ItemsAdd, ItemsTake, QueuesManage, QueuesRead},
     routes::{
         chains, events, facets,
-        queue::{bulk, explain, history, items, queues, sources, watch},
+        queue::{bulk, explain, history, items, queues, results, sources, watch},
     },
 };
 
@@ -34,7 +34,10 @@ use crate::{
 use crate::routes::{
     ReadParams,
     events::StreamParams,
-    queue::items::{DataParams, ItemParams, ResultParams},
+    queue::{
+        items::{DataParams, ItemParams},
+        results::ResultParams,
+    },
 };
 
 endpoints! { "queue"
@@ -270,8 +273,8 @@ endpoints! { "queue"
     /// Get the result of an item
     ///
     /// Returns the outcome and the output of an item. With `wait_ms`, the request waits for this. It covers the items
-    /// that the history of the queue still has, and dead letters.
-    get "/v1/queues/{queue}/items/{item}/result" items::get_item_result {
+    /// that the history of the queue still has, and dead letters. With `Willow-Within`, the wait appears in wait chains.
+    get "/v1/queues/{queue}/items/{item}/result" results::get_item_result {
         allowed: ItemsAdd, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ResultParams], body: [],
         answers: [200 "The result, or the progress" ItemResult],

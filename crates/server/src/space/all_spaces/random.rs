@@ -59,7 +59,7 @@ impl Spaces<'_> {
 }
 
 /// Draws up to `wanted` different matches, and returns how many of them are in each space.
-fn share_out(
+pub(in crate::space) fn share_out(
     mut counts: BTreeMap<SpaceNumber, u64>,
     wanted: usize,
     rng: &mut impl RngExt,

@@ -23,9 +23,9 @@ async fn ack(server: &Harness, delivery: &Value) {
 /// A queue under the rule `one`. Three items have ended, and one is in flight.
 async fn busy_queue() -> (Harness, Value) {
     let server = Harness::start().await;
-    server.post("/v1/queues", &json!({"name": "q", "history_bytes": 100_000})).await.ok(201);
     let rule = json!({"name": "one", "key_values": {"repo": {"any": true}}, "limit": 1});
     server.post("/v1/limiter/rules", &rule).await.ok(201);
+    server.post("/v1/queues", &json!({"name": "q", "history_bytes": 100_000})).await.ok(201);
     for repo in ["a", "a", "b", "a"] {
         add(&server, json!({"key_values": {"repo": repo}})).await;
     }

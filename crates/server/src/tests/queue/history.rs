@@ -30,7 +30,7 @@ async fn a_queue_says_what_ran_lately_and_what_failed() {
     assert_eq!(page["count"], json!({"total": 3, "exact": true}));
     assert!(page["next_page_token"].is_string());
     let mut newest = page["items"][0].clone();
-    for field in ["item", "waited_ms", "worked_ms", "ended_ago_ms"] {
+    for field in ["item", "waited_ms", "worked_ms", "age_ms", "ended_ago_ms"] {
         assert!(newest.as_object_mut().unwrap().remove(field).is_some(), "{field}");
     }
     let expected =
@@ -108,4 +108,23 @@ async fn a_caller_that_sees_some_channels_sees_only_their_history() {
     // This would show what others do.
     let activity = guarded.server.call_as(&team, Method::GET, "/v1/queues/q/activity", &Value::Null).await;
     activity.problem(ErrorCode::Forbidden);
+}
+
+#[tokio::test]
+async fn the_age_of_finished_work_includes_its_wait_for_dependencies() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    server.post("/v1/queues/q/items", &json!({"key_values": {"n": 1}})).await.ok(201);
+    server
+        .post("/v1/queues/q/items", &json!({"key_values": {"n": 2}, "after": [{"key_values": {"n": 1}}]}))
+        .await
+        .ok(201);
+    for work_ms in [7000, 2000] {
+        let delivery = server.post("/v1/queues/q/dequeue", &json!({})).await.ok(200)["items"][0].clone();
+        server.clock.advance(work_ms);
+        let path = format!("/v1/queues/q/items/{}/ack", delivery["item"].as_str().unwrap());
+        server.post(&path, &json!({"lease_token": delivery["lease_token"]})).await.ok(200);
+    }
+    let last = server.post("/v1/queues/q/history/query", &json!({})).await.ok(200)["items"][0].clone();
+    assert_eq!(json!([last["waited_ms"], last["worked_ms"], last["age_ms"]]), json!([0, 2000, 9000]));
 }

@@ -1,0 +1,65 @@
+//! Records that a client waits for the result of an item, so that wait chains can go through this wait.
+//!
+//! The result itself comes from a read. This command only waits beside it, and ends when its caller goes away or its time is over.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Holding, Id};
+
+use crate::{
+    Context, Refusal, Reply, WaiterId,
+    context::timer::Timer,
+    ids::Selector,
+    limits,
+    queue::{Error, Queues, state::rows::ResultWait, validate},
+    table::Slot,
+    types::queue_outcome::Outcome,
+};
+
+/// Waits beside a read of an item's result. It is never refused as a deadlock, because the read goes on anyway.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitResult {
+    /// The queue.
+    pub queue: Selector,
+    /// The item.
+    pub item: Id,
+    /// How long to wait, in ms.
+    pub wait_ms: u64,
+    /// What the caller does not release while it waits.
+    pub within: Box<[Holding]>,
+}
+
+impl Queues {
+    pub(in crate::queue) fn await_result(&mut self, command: AwaitResult, cx: &mut Context) -> Reply {
+        let AwaitResult { queue, item, wait_ms, within } = command;
+        validate::range("wait_ms", wait_ms, 1, limits::wait_max_ms(cx.version))?;
+        validate::length("within", within.len(), Holding::MOST)?;
+        self.item_slot(self.active_queue(&queue)?, item).ok_or(Error::NoSuchItem)?;
+        let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
+        let slot = self.result_waits.insert(ResultWait { waiter, item, deadline_ms: cx.after(wait_ms), within });
+        self.link_result_wait(slot, cx);
+        Ok(crate::Outcome::Waiting(waiter))
+    }
+
+    /// Sets up what is derived from a wait.
+    pub(in crate::queue) fn link_result_wait(&self, slot: Slot<ResultWait>, cx: &mut Context) {
+        let wait = self.result_waits.get(slot).expect("the caller's wait is stored");
+        cx.callers.add(wait.waiter);
+        cx.links.add(wait.waiter, &wait.within);
+        cx.timers.set(wait.deadline_ms, Timer::ResultWait(slot.tag()));
+    }
+
+    /// Does nothing if this is not a wait for a result.
+    pub(crate) fn cancel_result_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
+        let Some(slot) = self.result_waits.slot(&waiter) else { return };
+        if let Some(wait) = self.result_waits.remove(slot) {
+            cx.timers.clear(wait.deadline_ms, Timer::ResultWait(slot.tag()));
+            cx.resolve(waiter, Err(Refusal::WaitCancelled));
+        }
+    }
+
+    pub(crate) fn result_wait_expired(&mut self, slot: Slot<ResultWait>, cx: &mut Context) {
+        if let Some(wait) = self.result_waits.remove(slot) {
+            cx.resolve(wait.waiter, Ok(Outcome::Awaited.into()));
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Parts of the pages that span a space and its isolated queues. The server merges them like those of [`super::all_spaces`].
+
+use serde::{Deserialize, Serialize};
+use willow_query::{Filter, Position};
+
+use super::all_spaces::{Part, PartEnd, PartOf, Placed};
+use crate::{
+    Space,
+    answer::{Answer, Answered, Lookup, Step},
+    limiter::{BucketView, QueryBuckets, QueryCounters},
+    paging::{Listing, PageRead, Positions, Shown},
+    types::limit::CounterView,
+};
+
+/// Reads one space's part of a page of buckets.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BucketsAfter {
+    /// The query, without a page token.
+    pub read: QueryBuckets,
+    /// The part starts after this position.
+    pub after: Option<Position>,
+    /// A further condition for the buckets of rate limits. Isolation copies their usage, so two spaces can have the same one.
+    pub rate_limits: Filter,
+}
+
+/// Reads one space's part of a page of counters. Unlike [`PartOf`], it supports fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountersAfter {
+    /// The query, without a page token.
+    pub read: QueryCounters,
+    /// The part starts after this position.
+    pub after: Option<Position>,
+}
+
+impl Answer for BucketsAfter {
+    type Input<'a> = &'a Space;
+    type Reply = Part<BucketView>;
+    type Progress = PageRead<BucketView>;
+
+    fn answer(&self, page: &mut Self::Progress, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        as_part(page, self.after.as_ref(), |page| {
+            self.read.read(page, (&space.limiter, &space.queues), &self.rate_limits, lookup)
+        })
+    }
+}
+
+impl Answer for CountersAfter {
+    type Input<'a> = &'a Space;
+    type Reply = Part<CounterView>;
+    /// For a query with fields, and for one without.
+    type Progress = (PageRead<CounterView>, PageRead<Placed<CounterView>>);
+
+    fn answer(&self, pages: &mut Self::Progress, space: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
+        if self.read.query.fields().next().is_some() {
+            return as_part(&mut pages.0, self.after.as_ref(), |page| self.read.answer(page, &space.limiter, lookup));
+        }
+        PartOf { query: self.read.clone(), after: self.after.clone(), until: None }.answer(&mut pages.1, space, lookup)
+    }
+}
+
+/// Continues with a page, and returns it with the positions of its resources.
+fn as_part<V: Shown>(
+    page: &mut PageRead<V>,
+    after: Option<&Position>,
+    read: impl FnOnce(&mut PageRead<V>) -> Answered<Listing<V>>,
+) -> Answered<Part<V>> {
+    page.positions.get_or_insert_with(|| Box::new(Positions { after: after.cloned(), ..Positions::default() }));
+    let Step::Done(listing) = read(page)? else { return Ok(Step::Continue) };
+    let Positions { shown, last, .. } = *page.positions.take().unwrap_or_default();
+    let Listing { items, next_page_token, count, plan, unknown_keys, .. } = listing;
+    let end = last.filter(|_| next_page_token.is_some()).map_or(PartEnd::NoMore, PartEnd::At);
+    // A space without any such resource reports no unknown keys, although it knows none.
+    let unknown_keys = (!items.is_empty() || !unknown_keys.is_empty()).then_some(unknown_keys);
+    let place = |(view, position): (V, Position)| Placed { position, bytes: view.bytes(), view };
+    Ok(Step::Done(Part { items: items.into_iter().zip(shown).map(place).collect(), end, count, plan, unknown_keys }))
+}
