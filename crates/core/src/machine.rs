@@ -310,6 +310,12 @@ impl Machine {
         change(&mut self.default)
     }
 
+    /// Roughly the size of a snapshot, in bytes. Only the ratio of two estimates means much. This looks at every space.
+    #[must_use]
+    pub fn size_estimate(&self) -> u64 {
+        self.default.size_estimate() + self.others.values().map(|other| other.space.size_estimate()).sum::<u64>()
+    }
+
     /// Whether [`Machine::take_removed`] would return something.
     #[must_use]
     pub fn has_removed(&self) -> bool {

@@ -126,6 +126,14 @@ impl Space {
         &self.catalogue
     }
 
+    /// See [`crate::Machine::size_estimate`].
+    pub(crate) fn size_estimate(&self) -> u64 {
+        const ROW_BYTES: usize = 128;
+        let (queue_rows, data_bytes) = self.queues.size();
+        let rows = queue_rows + self.locker.len() + self.limiter.counter_count();
+        data_bytes + (ROW_BYTES * rows + self.dedup.bytes() + self.queues.history_bytes()) as u64
+    }
+
     /// Number of waiting commands.
     #[must_use]
     pub fn waiting(&self) -> usize {

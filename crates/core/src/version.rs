@@ -169,6 +169,8 @@ features! {
     HistoryEnqueueTimes = 11,
     /// Every node can answer the reads that combine a space with its isolated queues.
     IsolatedReads = 11,
+    /// Nodes tell each other when they are near their memory limits.
+    MemoryReports = 11,
 }
 
 /// This build is too old for the log.

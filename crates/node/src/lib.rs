@@ -75,6 +75,7 @@ pub use runtime::clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, System
 pub use runtime::sim::{Gate, GatedWork};
 pub use runtime::tasks::RuntimeKind;
 pub use status::health::Health;
+pub use status::memory::MemoryUse;
 pub use status::stats::{BATCH_BOUNDS, Histogram, LATENCY_BOUNDS_US, Stats};
 pub use timetable::{TimetableError, next_due, on_the_clock, period, read_time, zone};
 pub use willow_core::catalogue::NodeState;

@@ -13,12 +13,15 @@ mod isolate;
 mod log_version;
 #[cfg(all(test, feature = "sim"))]
 mod membership_tests;
+mod memory;
 mod peer_calls;
 mod problems;
 mod repair;
 mod restore_space;
 mod schedules;
 mod sleeping;
+#[cfg(all(test, feature = "sim"))]
+mod snapshot_tests;
 mod spaces;
 mod start;
 mod transfer_leader;

@@ -3,11 +3,12 @@
 //! An apply waits only for the lock of the machine. Reads and snapshots hold it for a short time. Callers get their
 //! answers directly from here.
 
+pub(crate) mod snapshot_policy;
 pub(crate) mod watched_items;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -19,6 +20,7 @@ use willow_core::{Applied, Batch, Command, Effect, Envelope, LogVersion, Machine
 use willow_model::bugs::{self, Bug};
 
 use crate::record::{EntryId, Members, RecordError};
+use crate::replica::snapshot_policy::SnapshotPolicy;
 use crate::replica::watched_items::WatchedItems;
 use crate::runtime::clock::LogClock;
 use crate::runtime::shared_state::SharedState;
@@ -67,13 +69,6 @@ impl State {
 /// after a restart.
 const ROWS_PER_COMMAND: u64 = 100;
 
-/// A snapshot is due after this much log.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SnapshotPolicy {
-    pub(crate) log_bytes: u64,
-    pub(crate) commands: u64,
-}
-
 /// Called after the first entry of a new leader was applied, with the id of this entry.
 pub(crate) type NewTerm = Box<dyn Fn(EntryId) + Send>;
 
@@ -85,7 +80,7 @@ pub(crate) struct Replica {
     pub(crate) timer: Arc<Timer>,
     pub(crate) stats: Arc<Counters>,
     pub(crate) clock: Arc<LogClock>,
-    policy: SnapshotPolicy,
+    pub(crate) policy: SnapshotPolicy,
     /// The newest version of the log that this node can follow.
     log_version: LogVersion,
     /// The version of the log, so that callers need not wait for the machine.
@@ -99,8 +94,10 @@ pub(crate) struct Replica {
     /// Wakes reads that wait for changes of locks or items.
     pub(crate) followed: Notify,
     pub(crate) watched: WatchedItems,
-    /// Wakes the task that writes snapshots.
+    /// Wakes the task that writes snapshots. It checks whether one is still due.
     pub(crate) snapshot_due: Notify,
+    /// A snapshot is needed, whatever the size of the log is.
+    is_snapshot_requested: AtomicBool,
     /// False while the node applies entries from before its start. Their metrics and audit messages were reported
     /// already.
     is_live: AtomicBool,
@@ -137,6 +134,7 @@ impl Replica {
             followed: Notify::new(),
             watched: WatchedItems::default(),
             snapshot_due: Notify::new(),
+            is_snapshot_requested: AtomicBool::new(false),
             is_live: AtomicBool::new(false),
             has_removed_spaces: AtomicBool::new(false),
             new_groups: Mutex::default(),
@@ -373,13 +371,27 @@ impl Replica {
 
     fn count_log(&self, id: EntryId, commands: u64, bytes: u64) {
         self.set_applied_index(id.index);
-        let stats = &*self.stats;
-        let log_commands = add(&stats.log_commands, commands);
-        let log_bytes = add(&stats.log_bytes, bytes);
-        let bytes_due = self.policy.log_bytes.max(stats::load(&stats.snapshot_bytes));
-        if log_bytes >= bytes_due || log_commands >= self.policy.commands {
+        self.stats.log_commands.fetch_add(commands, Ordering::Relaxed);
+        self.stats.log_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if self.is_log_long() {
             self.snapshot_due.notify_one();
         }
+    }
+
+    fn is_log_long(&self) -> bool {
+        let Counters { log_bytes, log_commands, snapshot_bytes, .. } = &*self.stats;
+        self.policy.is_due_after(stats::load(log_bytes), stats::load(log_commands), stats::load(snapshot_bytes))
+    }
+
+    /// Lets a snapshot be written soon.
+    pub(crate) fn request_snapshot(&self) {
+        self.is_snapshot_requested.store(true, Ordering::Relaxed);
+        self.snapshot_due.notify_one();
+    }
+
+    /// Whether a snapshot was requested, or the log is long enough for one.
+    pub(crate) fn take_is_snapshot_due(&self) -> bool {
+        self.is_snapshot_requested.swap(false, Ordering::Relaxed) || self.is_log_long()
     }
 }
 
@@ -387,8 +399,4 @@ impl std::fmt::Debug for Replica {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Replica").finish_non_exhaustive()
     }
-}
-
-fn add(cell: &AtomicU64, n: u64) -> u64 {
-    cell.fetch_add(n, Ordering::Relaxed).saturating_add(n)
 }

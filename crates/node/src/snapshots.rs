@@ -26,6 +26,7 @@ use bytes::Bytes;
 use self::digest::LastDigest;
 use self::incoming::Incoming;
 use crate::record::{self, EntryId, SnapshotHead};
+use crate::replica::snapshot_policy::Kept;
 use crate::replica::{Replica, State};
 use crate::runtime::tasks::{Tasks, blocking, stepping};
 use crate::snapshots::first_snapshot::FIRST_ENTRY;
@@ -78,6 +79,9 @@ pub(crate) struct Snapshots {
     fallback: Mutex<Option<EntryId>>,
     /// The newest snapshot could not be read when it was to be sent. So another one is written, even of the same state.
     is_damaged: Arc<AtomicBool>,
+    /// The older snapshot is large. So another one is written, even of the same state.
+    is_older_large: AtomicBool,
+    kept: Mutex<Kept>,
     digest: Mutex<Option<LastDigest>>,
     /// Held while a snapshot is written or installed, because only one task at a time can read the machine like this.
     /// See [`Snapshots::lock`].
@@ -148,6 +152,7 @@ struct StartedSnapshot {
     head: SnapshotHead,
     log_bytes: u64,
     log_commands: u64,
+    size_estimate: u64,
 }
 
 impl Snapshots {
@@ -174,12 +179,16 @@ impl Snapshots {
         };
         let is_older = |id: &u64| latest.as_ref().is_some_and(|latest| *id < latest.id);
         let older = store.ids().map_err(failed)?.into_iter().find(is_older).and_then(|id| store.read(id).ok());
+        let older_bytes = older.as_ref().map_or(0, SnapshotReader::file_bytes);
+        let kept = Kept { newest_bytes: load(&stats.snapshot_bytes), older_bytes, newest_estimate: 0 };
         let fallback = older.and_then(|reader| record::decode::<SnapshotHead>(reader.meta()).ok()?.last);
         Ok(Self {
             group,
             store,
             fallback: Mutex::new(fallback),
             is_damaged: Arc::default(),
+            is_older_large: AtomicBool::new(false),
+            kept: Mutex::new(kept),
             digest: Mutex::default(),
             chunk_bytes: config.snapshot_chunk_bytes,
             log_version: config.log_version,
@@ -203,10 +212,30 @@ impl Snapshots {
     }
 
     /// Makes this snapshot the newest one.
-    fn set_latest(&self, info: SnapshotInfo) {
+    fn set_latest(&self, info: SnapshotInfo, bytes: u64) {
         let before = self.latest.lock().replace(info);
         *self.fallback.lock() = before.and_then(|before| before.head.last);
         self.is_damaged.store(false, Ordering::Relaxed);
+        self.is_older_large.store(false, Ordering::Relaxed);
+        self.stats.snapshot_bytes.store(bytes, Ordering::Relaxed);
+        let mut kept = self.kept.lock();
+        kept.older_bytes = std::mem::replace(&mut kept.newest_bytes, bytes);
+    }
+
+    /// The sizes of the snapshots on disk.
+    pub(crate) fn kept(&self) -> Kept {
+        *self.kept.lock()
+    }
+
+    /// Lets the next snapshot be written even if the newest one has the same state, so that it replaces the older one.
+    pub(crate) fn write_even_if_unchanged(&self) {
+        self.is_older_large.store(true, Ordering::Relaxed);
+    }
+
+    fn replace_state(&self, replica: &Replica, machine: Machine, head: SnapshotHead) {
+        self.kept.lock().newest_estimate = machine.size_estimate();
+        let SnapshotHead { last, members_at, members, .. } = head;
+        replica.install(State { machine, applied: last, members_at, members, founding: BTreeSet::new() });
     }
 
     /// The log must be kept after this entry: see [`Snapshots::fallback`]. `None` if all of it must be kept.
@@ -265,7 +294,7 @@ impl Snapshots {
         while let Some(chunk) = reader.next_chunk().map_err(failed)? {
             restore.push(&chunk).map_err(failed)?;
         }
-        replace_state(replica, restore.finish().map_err(failed)?, head);
+        self.replace_state(replica, restore.finish().map_err(failed)?, head);
         Ok(())
     }
 
@@ -273,7 +302,7 @@ impl Snapshots {
     /// one, this reads it. Only for a node that is starting.
     pub(crate) fn begin_with(&self, machine: Machine, replica: &Replica) -> Result<(), SnapshotError> {
         match self.latest_head() {
-            Some(head) if head.last == Some(FIRST_ENTRY) => replace_state(replica, machine, head),
+            Some(head) if head.last == Some(FIRST_ENTRY) => self.replace_state(replica, machine, head),
             _ => self.restore_newest(replica)?,
         }
         Ok(())
@@ -305,7 +334,7 @@ impl Snapshots {
     fn begin(&self, replica: &Replica) -> ControlFlow<Written, StartedSnapshot> {
         let newest = self.latest.lock().as_ref().map(|kept| kept.head.last);
         replica.blocking_write(|state| {
-            if newest == Some(state.applied) && !self.is_damaged() {
+            if newest == Some(state.applied) && !self.is_damaged() && !self.is_older_large.load(Ordering::Relaxed) {
                 return ControlFlow::Break(Written::Done);
             }
             if !state.founding.is_empty() && !bugs::is_on(Bug::SpaceLeftOutTooEarly) {
@@ -321,6 +350,7 @@ impl Snapshots {
                 },
                 log_bytes: load(&self.stats.log_bytes),
                 log_commands: load(&self.stats.log_commands),
+                size_estimate: state.machine.size_estimate(),
             })
         })
     }
@@ -402,14 +432,14 @@ impl SnapshotJob {
 
     fn finish(&mut self) -> Result<(), SnapshotError> {
         let Some((started_snapshot, writer)) = self.started_snapshot.take() else { return Ok(()) };
-        let StartedSnapshot { head, log_bytes, log_commands, .. } = started_snapshot;
+        let StartedSnapshot { head, log_bytes, log_commands, size_estimate, .. } = started_snapshot;
         let info = writer.finish()?;
         let (snapshots, stats) = (&*self.snapshots, &*self.snapshots.stats);
-        snapshots.set_latest(SnapshotInfo { id: info.id, head });
+        snapshots.set_latest(SnapshotInfo { id: info.id, head }, info.bytes);
+        snapshots.kept.lock().newest_estimate = size_estimate;
         stats.log_bytes.fetch_sub(log_bytes, Ordering::Relaxed);
         stats.log_commands.fetch_sub(log_commands, Ordering::Relaxed);
         stats.snapshots.fetch_add(1, Ordering::Relaxed);
-        stats.snapshot_bytes.store(info.bytes, Ordering::Relaxed);
         stats.snapshot_us.store(micros(self.started.elapsed()), Ordering::Relaxed);
         stats.snapshot_chunk_max_us.store(micros(self.longest), Ordering::Relaxed);
         let took = self.started.elapsed();
@@ -428,11 +458,6 @@ impl Drop for SnapshotJob {
         let removed = self.replica.blocking_write(|state| state.machine.take_removed());
         self.replica.drop_spaces(removed);
     }
-}
-
-fn replace_state(replica: &Replica, machine: Machine, head: SnapshotHead) {
-    let SnapshotHead { last, members_at, members, .. } = head;
-    replica.install(State { machine, applied: last, members_at, members, founding: BTreeSet::new() });
 }
 
 fn failed(error: impl std::fmt::Display) -> SnapshotError {

@@ -271,7 +271,7 @@ impl Server {
         let restoring = restores::serve(Arc::clone(&app));
         let _restoring = appoints.then(|| AbortOnDropHandle::new(app.threads.long_calls().spawn(restoring)));
         let watched = Arc::clone(&app);
-        let watching = async move { watched.memory.watch().await };
+        let watching = async move { watched.memory.watch(&watched.backend).await };
         let _watching = AbortOnDropHandle::new(app.threads.long_calls().spawn(watching));
         let refreshing = key_refresh::run(Arc::clone(&app));
         let _refreshing = AbortOnDropHandle::new(app.threads.long_calls().spawn(refreshing));

@@ -128,6 +128,10 @@ mod tables {
 }
 
 impl Limiter {
+    pub(crate) fn counter_count(&self) -> usize {
+        self.counters.rows.len()
+    }
+
     pub(crate) fn apply(&mut self, command: Command, cx: &mut Context) -> Reply {
         let reply = match command {
             Command::CreateRule(command) => self.create_rule(command, cx),

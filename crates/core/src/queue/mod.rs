@@ -160,6 +160,8 @@ pub struct Queues {
     result_waits: Table<ResultWait>,
     /// Derived. By the slot of the queue.
     queue_states: Vec<Option<Box<QueueState>>>,
+    /// Derived. The bytes of the data of all items and dead letters.
+    data_bytes: u64,
 
     // The parts in `state`.
     directory: Directory,
@@ -202,6 +204,8 @@ struct QueueState {
     /// Channels with an [`Offer`](state::rows::Offer).
     offers: BTreeSet<Slot<Channel>>,
     counts: Counts,
+    /// The bytes of the data of its items and dead letters.
+    data_bytes: u64,
     /// Dead letters; documents are rows.
     dead_letter_index: Index,
     dead_letters_by_age: BTreeSet<(Revision, Slot<DeadLetter>)>,
@@ -225,6 +229,7 @@ impl QueueState {
             query_taints: vec![],
             offers: BTreeSet::new(),
             counts: Counts::default(),
+            data_bytes: 0,
             dead_letter_index: Index::new(Options::default()),
             dead_letters_by_age: BTreeSet::new(),
             dead_letter_capacity: SharedCapacity::default(),
@@ -314,6 +319,11 @@ impl Queues {
             (tables::QUERY_TAINTS, self.query_taints.table()),
             (49, &mut self.result_waits),
         ]
+    }
+
+    /// The number of items, channels and dead letters, and the bytes of their data.
+    pub(crate) fn size(&self) -> (usize, u64) {
+        (self.items.len() + self.channels.len() + self.dead_letters.len(), self.data_bytes)
     }
 
     /// A queue that exists and is not being deleted.

@@ -68,6 +68,7 @@ impl Group {
             | Call::Sleep(_)
             | Call::StillLeads(_)
             | Call::Disk { .. }
+            | Call::Memory(_)
             | Call::Addresses(_)
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }

@@ -27,6 +27,8 @@ const LOG_RETRY_MS: u64 = 200;
 const FREE_SPACE_PAUSE_MS: u64 = 2_000;
 /// The pause after a snapshot that could not be written, in ms. Each try reads the whole state.
 const SNAPSHOT_RETRY_MS: u64 = 10_000;
+/// How often a group with large snapshots checks whether most of its data is gone, in ms.
+const SHRINK_CHECK_MS: u64 = 5_000;
 /// How often a snapshot tries to begin while a space leaves the group.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
 
@@ -135,7 +137,7 @@ async fn retry_log(log: Arc<GroupLog>, log_events: Arc<LogEventHandler>, replica
             let now_ms = clock.monotonic_ms();
             if now_ms >= next_snapshot_ms && log_events.health.get() == Health::ReadOnly(Unavailable::DiskFull) {
                 next_snapshot_ms = now_ms.saturating_add(FREE_SPACE_PAUSE_MS);
-                replica.snapshot_due.notify_one();
+                replica.request_snapshot();
             }
             clock.sleep(LOG_RETRY_MS).await;
             log.retry();
@@ -153,12 +155,23 @@ async fn write_snapshots(
 ) {
     let mut not_before_ms = 0;
     loop {
-        replica.snapshot_due.notified().await;
+        let is_large = replica.policy.is_large(snapshots.kept());
+        let has_shrunk = tokio::select! {
+            biased;
+            () = replica.snapshot_due.notified() => false,
+            () = async { clock.sleep(SHRINK_CHECK_MS).await }, if is_large => {
+                replica.policy.has_shrunk(snapshots.kept(), replica.read(|state| state.machine.size_estimate()).await)
+            }
+        };
         if snapshots.is_stopped() {
             return;
         }
-        if clock.monotonic_ms() < not_before_ms {
+        // Entries that are applied during a snapshot wake this task, although that snapshot may be enough.
+        if clock.monotonic_ms() < not_before_ms || !(replica.take_is_snapshot_due() || has_shrunk) {
             continue;
+        }
+        if has_shrunk {
+            snapshots.write_even_if_unchanged();
         }
         if let Err(error) = write_snapshot(&replica, &snapshots, consensus.as_ref(), &clock, tasks.as_ref()).await {
             tracing::warn!(%error, "no snapshot was written; the log grows until the next one");

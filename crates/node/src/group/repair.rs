@@ -99,7 +99,7 @@ impl Group {
     pub(crate) async fn replace_unreadable_data(&self) {
         let entry = self.consensus.unreadable_entry();
         if self.snapshots.is_damaged() || entry > Some(self.consensus.progress().snapshot_index) {
-            self.replica.snapshot_due.notify_one();
+            self.replica.request_snapshot();
         } else if entry.is_some() {
             self.consensus.skip_unreadable_entry().await;
         }

@@ -14,6 +14,7 @@ use super::transport::{Lane, Peer, Transport, TransportError};
 use super::wire::{self, Answer, Call, Hello, Refused, Request};
 use crate::runtime::tasks::{Tasks, timeout};
 use crate::status::disks::Disks;
+use crate::status::memory::MemoryReports;
 use crate::status::outage::Outage;
 use crate::{GroupId, NodeId};
 
@@ -97,6 +98,8 @@ pub(crate) struct Peers {
     is_growing: AtomicBool,
     /// How well the nodes can write, this one included.
     pub(crate) disks: Disks,
+    /// Which nodes are near their memory limits.
+    pub(crate) memory: MemoryReports,
 }
 
 impl Peers {
@@ -118,6 +121,7 @@ impl Peers {
             is_removed: AtomicBool::new(false),
             is_growing: AtomicBool::new(false),
             disks: Disks::default(),
+            memory: MemoryReports::default(),
         })
     }
 

@@ -18,6 +18,7 @@ use willow_model::Revision;
 use super::addresses::AddressClaim;
 use crate::cluster::{NodeReport, Problem};
 use crate::record::{EntryId, VoteRecord};
+use crate::status::memory::MemoryUse;
 use crate::{ProposeError, ReadError};
 
 /// The version of messages in the fixed layout.
@@ -116,6 +117,8 @@ pub(crate) enum Call {
     Diverged {
         evidence: String,
     },
+    /// Tells how much of its memory limit the caller uses: see [`crate::status::memory`].
+    Memory(MemoryUse),
 }
 
 /// A read in one space of a group.

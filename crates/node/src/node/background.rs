@@ -64,6 +64,7 @@ impl Inner {
         self.every(REPAIR_MS, |node| Box::pin(async move { node.repair_members().await }));
         self.every(DIGEST_CHECK_MS, |node| Box::pin(async move { node.compare_digests().await }));
         self.every(DISK_CHECK_MS, |node| Box::pin(async move { node.watch_disk().await }));
+        self.every(super::memory::REPEAT_MS, |node| Box::pin(async move { node.repeat_memory_report() }));
         self.every(EXCHANGE_MS, |node| Box::pin(async move { node.exchange_addresses().await }));
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.reconcile(&node.catalogue).await }));
         self.spawn_group_tasks();

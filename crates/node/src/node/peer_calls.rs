@@ -66,6 +66,10 @@ impl Inner {
                 self.note_disk(NodeId(from), capacity, is_fast);
                 return Ok(Answer::Noted);
             }
+            Call::Memory(used) => {
+                self.note_memory(NodeId(from), used);
+                return Ok(Answer::Noted);
+            }
             Call::Addresses(claims) => {
                 // A node that has just failed calls no peer.
                 if self.peers.why_unreached(NodeId(from)).is_some() {

@@ -11,7 +11,6 @@
 //! Until a snapshot is installed, this node writes none of its own. It would be older, but have a higher number.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -134,8 +133,9 @@ impl Snapshots {
         };
         self.restore(id, replica)?;
         // This comes last, because a task that sees the newest snapshot expects that the state includes it.
-        self.set_latest(SnapshotInfo { id: info.id, head });
-        self.stats.snapshot_bytes.store(info.bytes, Ordering::Relaxed);
+        self.set_latest(SnapshotInfo { id: info.id, head }, info.bytes);
+        // The task that writes snapshots has to learn of their new size.
+        replica.snapshot_due.notify_one();
         tracing::info!(group = %self.group, bytes = info.bytes, "installed a snapshot from the leader");
         Ok(())
     }

@@ -3,17 +3,23 @@
 
 use std::{
     hint::black_box,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
 use willow_api::{ErrorCode, Problem};
-use willow_core::Command;
+use willow_core::{Command, SpaceNumber};
+use willow_node::{MemoryUse, Node};
 
 use crate::{os, reply::Failure};
 
-/// How often the server looks at its memory. In this time, callers can make it need some hundred MB more.
+/// How often the server looks at its memory, at least and at most.
 const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// How fast callers can make the server need more memory, in bytes.
+const GROWTH_PER_MS: u64 = 2_000_000;
+/// The part of the limit up to which items are accepted, in percent.
+const PART_FOR_ITEMS: u64 = 85;
 /// The part of the machine's memory that the server may need by default, in percent. The rest is for snapshots and for the system.
 const PART: u64 = 80;
 
@@ -22,13 +28,12 @@ const PART: u64 = 80;
 pub(crate) struct Memory {
     /// `u64::MAX` if the system does not tell how much there is.
     max: AtomicU64,
-    is_full: AtomicBool,
 }
 
 impl Memory {
     /// `most` is in bytes. With 0, it is a part of the memory that this process can have.
     pub(crate) fn new(max: u64) -> Self {
-        let memory = Self { max: AtomicU64::default(), is_full: AtomicBool::new(false) };
+        let memory = Self { max: AtomicU64::default() };
         memory.limit_to(max);
         memory
     }
@@ -39,38 +44,63 @@ impl Memory {
         self.max.store(if max > 0 { max } else { by_default() }, Ordering::Relaxed);
     }
 
-    /// Never completes.
-    pub(crate) async fn watch(&self) {
+    /// Tells the node how much of the limit is used. Never completes.
+    pub(crate) async fn watch(&self, node: &Node) {
         loop {
-            let max = self.max.load(Ordering::Relaxed);
-            let is_full = os::resident_memory().is_some_and(|bytes| bytes > max);
-            if is_full != self.is_full.swap(is_full, Ordering::Relaxed) {
-                match is_full {
-                    true => tracing::error!(bytes = max, "the memory limit is reached, so nothing more can be stored"),
-                    false => tracing::info!("memory is available again"),
+            let (max, resident) = (self.max.load(Ordering::Relaxed), os::resident_memory().unwrap_or(0));
+            let used = use_of(resident, max);
+            if used != node.memory_use() {
+                match used {
+                    MemoryUse::Full => {
+                        tracing::error!(bytes = max, "the memory limit is reached, so nothing more can be stored")
+                    }
+                    MemoryUse::High => {
+                        tracing::warn!(bytes = max, "the memory limit is near, so new items are rejected")
+                    }
+                    MemoryUse::Normal => tracing::info!("memory is available again"),
                 }
+                node.set_memory_use(used);
             }
-            if is_full {
+            if used != MemoryUse::Normal {
                 // Clients may have deleted much.
                 give_back();
             }
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(pause(resident, max)).await;
         }
     }
+}
 
-    /// Whether nothing more can be stored now.
-    pub(crate) fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+const fn max_for_items(max: u64) -> u64 {
+    max / 100 * PART_FOR_ITEMS
+}
+
+const fn use_of(resident: u64, max: u64) -> MemoryUse {
+    match resident {
+        _ if resident > max => MemoryUse::Full,
+        _ if resident > max_for_items(max) => MemoryUse::High,
+        _ => MemoryUse::Normal,
     }
+}
 
-    /// Refuses a command that would store more.
-    pub(crate) fn check(&self, command: &Command) -> Result<(), Failure> {
-        if !self.is_full() || !command.stores_more() {
-            return Ok(());
+/// The closer the limit for items is, the sooner the next check. Otherwise, items could fill the rest between two checks.
+fn pause(resident: u64, max: u64) -> Duration {
+    let Some(left) = max_for_items(max).checked_sub(resident) else { return INTERVAL };
+    Duration::from_millis(left / GROWTH_PER_MS).clamp(INTERVAL_MIN, INTERVAL)
+}
+
+/// Refuses a command for which a node that would store it has no memory.
+pub(crate) fn check(node: &Node, space: SpaceNumber, command: &Command) -> Result<(), Failure> {
+    let Some((node, used)) = node.lacks_memory(space, command) else { return Ok(()) };
+    let detail = match used {
+        MemoryUse::Full => {
+            format!("node {node} has reached its memory limit; delete something, or give it more memory")
         }
-        let detail = "the server has reached its memory limit; delete something, or give it more memory";
-        Err(Problem::new(ErrorCode::MemoryFull, detail).with(|facts| facts.retry_after_ms = Some(5000)).into())
-    }
+        _ => format!(
+            "node {node} is near its memory limit, so it takes no more items; let workers drain the queues, purge items, or give \
+             it more memory"
+        ),
+    };
+    Err(Problem::new(ErrorCode::MemoryFull, detail).with(|facts| facts.retry_after_ms = Some(5000)).into())
 }
 
 /// Lets the allocator give memory back that is no longer used. mimalloc waits a second with this, so that it can use
@@ -79,4 +109,17 @@ impl Memory {
 pub fn give_back() {
     // A thread that has allocated nothing has nothing to end. If there can be no thread, the next look tries again.
     let _started = std::thread::Builder::new().name("memory".to_owned()).spawn(|| drop(black_box(vec![0_u8; 1])));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn items_are_refused_before_the_limit_and_checks_get_closer_on_the_way() {
+        const MB: u64 = 1_000_000;
+        let uses = [850, 851, 1000, 1001].map(|resident| use_of(resident * MB, 1000 * MB));
+        assert_eq!(uses, [MemoryUse::Normal, MemoryUse::High, MemoryUse::High, MemoryUse::Full]);
+        assert_eq!([0, 750, 849, 900].map(|resident| pause(resident * MB, 1000 * MB).as_millis()), [250, 50, 10, 250]);
+    }
 }

@@ -38,7 +38,7 @@ pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
         stats: app.backend.stats(),
         ready: app.backend.health().is_ready(),
         report: app.backend.report(),
-        is_memory_full: app.memory.is_full(),
+        is_memory_full: app.backend.memory_use() != willow_node::MemoryUse::Normal,
         is_diverged: matches!(outage, Some(Unavailable::Diverged(_))),
         queues: if outage.is_none() { Some(queue_totals(app).await?) } else { None },
     };
@@ -154,7 +154,11 @@ impl Collector for Moment {
         out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
         out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
         out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
-        out.gauge("node_memory_full", "1 when nothing more is stored, to save memory", u64::from(*is_memory_full))?;
+        out.gauge(
+            "node_memory_full",
+            "1 when new items or all new data are rejected, to save memory",
+            u64::from(*is_memory_full),
+        )?;
         out.gauge(
             "node_groups_in_repair",
             "Raft groups whose lost data the node has not recovered yet",

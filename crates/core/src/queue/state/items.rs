@@ -52,6 +52,12 @@ pub(in crate::queue) struct Wishes {
     pub(in crate::queue) gives_up: bool,
 }
 
+impl Item {
+    pub(in crate::queue) fn data_bytes(&self) -> u64 {
+        self.data.len() as u64
+    }
+}
+
 impl Queues {
     pub(in crate::queue) fn item_row(&self, slot: Slot<Item>) -> &Item {
         self.items.get(slot).expect("an item in a list is stored")
@@ -93,6 +99,8 @@ impl Queues {
         let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
         let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
         let entry = item.entry(slot);
+        state.data_bytes += item.data_bytes();
+        self.data_bytes += item.data_bytes();
         let waits = match &item.state {
             State::Waiting => {
                 channel.state.waiting.insert(entry, item.revision);
@@ -136,6 +144,8 @@ impl Queues {
         let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
         let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
         let entry = item.entry(slot);
+        state.data_bytes -= item.data_bytes();
+        self.data_bytes -= item.data_bytes();
         let timer = match &item.state {
             State::Waiting => {
                 channel.state.waiting.remove(entry, item.revision);
@@ -264,7 +274,7 @@ impl Queues {
             Nacked::Cancelled
         } else if is_superseded {
             if bugs::is_on(Bug::StalePayloadOnNack) {
-                self.put_data_back(slot);
+                self.put_data_back(slot, cx);
             }
             self.hand_over(slot, delay_ms, failures, cx);
             self.remove_ended_item(slot, cx);
@@ -414,11 +424,13 @@ impl Queues {
     }
 
     /// The bug [`Bug::StalePayloadOnNack`].
-    fn put_data_back(&mut self, slot: Slot<Item>) {
+    fn put_data_back(&mut self, slot: Slot<Item>, cx: &mut Context) {
         let item = self.item_row(slot);
         let (channel, data) = (item.channel, item.data.clone());
         if let Some(newer) = self.channel_row(channel).state.updatable {
+            self.unlink_item(newer, cx);
             self.item_mut(newer).data = data;
+            self.link_item(newer, cx);
         }
     }
 
