@@ -180,10 +180,7 @@ impl Command {
     #[must_use]
     pub fn complete_since(&self) -> LogVersion {
         match self.itself() {
-            Self::Queue(queue::Command::Settle(settle)) if settle.has_unstarted_work() => {
-                Feature::UnstartedWork.since()
-            }
-            Self::Queue(queue::Command::Dequeue(dequeue)) if dequeue.is_prefetch => Feature::UnstartedWork.since(),
+            _ if self.has_unstarted_work() => Feature::UnstartedWork.since(),
             _ if !self.within().is_empty() => Feature::DeadlockDetection.since(),
             Self::Limit(limiter::Command::Increment(increment)) if increment.owner.is_some() => {
                 Feature::HoldOwners.since()
@@ -246,6 +243,15 @@ impl Command {
             _ => &[],
         };
         items.iter().any(|item| item.trace.is_some())
+    }
+
+    /// Whether it prefetches items, or returns one whose work has not started.
+    pub(crate) fn has_unstarted_work(&self) -> bool {
+        match self.itself() {
+            Self::Queue(queue::Command::Settle(settle)) => settle.has_unstarted_work(),
+            Self::Queue(queue::Command::Dequeue(dequeue)) => dequeue.is_prefetch,
+            _ => false,
+        }
     }
 
     /// Looks for a reserved key in the key values that the command gives to a lock, a counter, an item or a queue. Callers

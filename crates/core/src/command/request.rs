@@ -125,16 +125,11 @@ impl Fingerprint {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {
                 Some(Command::from(enqueue.clone().without_times()).without_extras(LogVersion::FIRST))
             }
-            Command::Queue(queue::Command::Settle(settle)) if settle.has_unstarted_work() => {
-                Some(command.clone().without_extras(LogVersion::FIRST))
-            }
-            Command::Queue(queue::Command::Dequeue(dequeue)) if dequeue.is_prefetch => {
-                Some(command.clone().without_extras(LogVersion::FIRST))
-            }
             command if !command.within().is_empty() => {
                 Some(command.clone().without_extras(Feature::HoldOwners.since()))
             }
-            command => command.has_trace().then(|| command.clone().without_extras(LogVersion::FIRST)),
+            command => (command.has_trace() || command.has_unstarted_work())
+                .then(|| command.clone().without_extras(LogVersion::FIRST)),
         };
         let command = lasting.as_ref().unwrap_or(command);
         let encoded = willow_encoding::write(Layout::Fixed, Vec::new(), command).expect("commands have an encoding");
