@@ -9,11 +9,11 @@
 //! A watch is enough for most channels. A claim that needs capacity under several limits may never find all of them with
 //! capacity at the same moment. So it can wait in the wait queue, and capacity is kept for it.
 
-use willow_model::KeyValues;
+use willow_model::{Id, KeyValues};
 
 use super::{denial::DetailBudget, fairness::NEWCOMER};
 use crate::{
-    Context, WaiterId,
+    Context, Feature, WaiterId,
     limiter::{
         BucketId, Limiter,
         state::{
@@ -36,7 +36,8 @@ pub(crate) struct Claim {
 }
 
 impl Limiter {
-    /// Counts an item of this weight as in flight, or returns the bucket that blocks it. It never waits.
+    /// Counts an item of this weight as in flight, or returns the bucket that blocks it. It never waits. On success, it returns the
+    /// windows that have counted the item, for [`Limiter::refund_start`].
     ///
     /// The key values are those of the channel and `_willow_queue_name`. The weight becomes a part of
     /// `CounterView::held`. A claim that waited in the wait queue passes its `waiter`. It goes before all younger ones. If it is
@@ -47,7 +48,7 @@ impl Limiter {
         weight: u64,
         waiter: Option<WaiterId>,
         cx: &mut Context,
-    ) -> Result<(), BucketId> {
+    ) -> Result<Box<[Id]>, BucketId> {
         let waiter = waiter.and_then(|waiter| Some((waiter, self.leave_lines_to_claim(waiter)?)));
         let target = self.target(key_values, cx.now_ms);
         let age = waiter.map_or(NEWCOMER, |(waiter, _)| waiter);
@@ -61,19 +62,21 @@ impl Limiter {
             self.serve_due(Vec::new(), cx);
             return Err(bucket);
         }
+        let mut windows = Box::default();
         if weight > 0 {
             // Items cannot sum up to more than 64 bits: each is in memory, with a 32-bit weight.
             self.note_overtaking(&target, age, cx);
             self.count_shadow_denials(&target, weight, cx);
             let counter = self.add(&target, Amounts::held(weight), cx);
-            self.note_start(counter, weight, cx);
+            windows = self.note_start(counter, weight, cx);
         }
         if let Some((_, slot)) = waiter {
             self.remove_waiter(slot);
         }
         // The counter may have left some buckets, and the waiter its wait queues: others may have capacity now.
         self.serve_due(Vec::new(), cx);
-        Ok(())
+        // In an older log, a lease has no field for them.
+        Ok(if cx.has(Feature::UnstartedWork) { windows } else { Box::default() })
     }
 
     /// The smallest limit that does not allow this weight at all. A limit of 0 is left out, because it stops every weight alike.

@@ -77,17 +77,23 @@ impl Limiter {
         Some((&self.starts.by_key(&key.id)?.starts, window))
     }
 
-    /// Notes that something starts which this counter counts.
-    pub(in crate::limiter) fn note_start(&mut self, counter: Slot<Counter>, amount: u64, cx: &mut Context) {
+    /// Notes that something starts which this counter counts. Returns the windows that count it.
+    pub(in crate::limiter) fn note_start(
+        &mut self,
+        counter: Slot<Counter>,
+        amount: u64,
+        cx: &mut Context,
+    ) -> Box<[Id]> {
         if self.rule_set.windows.is_empty() {
-            return;
+            return Box::default();
         }
         let keys = self.starts_keys_of(counter, cx.now_ms);
         cx.work.spend(keys.len() * limits::STARTS_COST);
-        for (key, window, limit) in keys {
+        for &(key, window, limit) in &keys {
             let counted = self.counters.row(counter).key_values.clone();
             self.add_start(key, window, (limit, &counted), amount, cx);
         }
+        keys.iter().map(|(key, ..)| key.id).collect()
     }
 
     /// The windows that count a counter, each once.
@@ -101,19 +107,6 @@ impl Limiter {
         keys.sort_unstable_by_key(|(key, ..)| *key);
         keys.dedup_by_key(|(key, ..)| *key);
         keys
-    }
-
-    /// The windows that have just counted a claim, for [`Limiter::refund_start`].
-    pub(crate) fn windows_of(&self, key_values: &KeyValues, cx: &Context) -> Box<[Id]> {
-        if self.rule_set.windows.is_empty() || !cx.has(Feature::UnstartedWork) {
-            return Box::default();
-        }
-        let counter = self.counters.rows.slot(&Counter::id_of(key_values));
-        counter
-            .into_iter()
-            .flat_map(|counter| self.starts_keys_of(counter, cx.now_ms))
-            .map(|(key, ..)| key.id)
-            .collect()
     }
 
     /// Takes an amount out of the windows that counted it at this time and revision, and serves those who wait for capacity. A window

@@ -396,6 +396,7 @@ impl Run {
         let standing = self.naive.standing(&key_values);
         let claimed = self.world.limiter.claim(&key_values, weight, None, &mut self.world.cx);
         assert_eq!(self.twin.limiter.claim(&key_values, weight, None, &mut self.twin.cx), claimed, "{context}");
+        let claimed = claimed.map(drop);
         match claimed {
             Ok(()) => {
                 let fits = standing.iter().all(|of| of.mode == RuleMode::Shadow || of.fits(weight));

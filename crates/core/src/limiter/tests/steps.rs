@@ -270,7 +270,7 @@ impl Run {
 
     fn claim(&mut self, key_values: KeyValues, weight: u64) {
         match self.both(50, |world| world.limiter.claim(&key_values, weight, None, &mut world.cx)) {
-            Ok(()) => self.naive.add(&key_values, 0, weight),
+            Ok(_) => self.naive.add(&key_values, 0, weight),
             Err(bucket) => {
                 self.both(0, |world| world.limiter.watch(bucket, weight));
                 self.blocked.entry((bucket, weight)).or_default().push(key_values);

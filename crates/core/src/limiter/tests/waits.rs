@@ -201,7 +201,7 @@ fn every_change_of_a_rule_wakes_the_waiters_that_it_blocked() {
         change(&mut world);
         assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)], "{what}");
         world.limiter.unwatch(bucket, 1);
-        assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx), Ok(()), "{what}");
+        assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx).map(drop), Ok(()), "{what}");
     }
 }
 
@@ -217,7 +217,7 @@ fn deleting_an_override_wakes_the_waiters_that_it_blocked() {
     assert_eq!(world.resolved(), [(waiter, true)]);
     assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
     assert!(world.limiter.has_capacity(bucket, 1, 0), "it is not there any more");
-    assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx), Ok(()));
+    assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx).map(drop), Ok(()));
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn an_override_also_wakes_channels_behind_one_that_stays_blocked() {
     // now, so the second channel is tried, too.
     let new_id = world.limiter.claim(&stays, 1, None, &mut world.cx).unwrap_err();
     assert_ne!(new_id, bucket);
-    assert_eq!(world.limiter.claim(&runs, 1, None, &mut world.cx), Ok(()));
+    assert_eq!(world.limiter.claim(&runs, 1, None, &mut world.cx).map(drop), Ok(()));
 }
 
 #[test]

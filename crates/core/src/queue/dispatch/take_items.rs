@@ -5,7 +5,7 @@
 //! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees
 //! capacity to may go first (`owners.rs`), and so may a heavier item (`heavy_items.rs`).
 
-use willow_model::{KeyValues, Revision};
+use willow_model::{Id, KeyValues, Revision};
 
 use super::{
     fair_search,
@@ -65,8 +65,8 @@ pub(in crate::queue) struct Taken {
 
 /// What has come of a picked channel.
 enum Claim {
-    /// Its next item counts under this counter.
-    Granted(KeyValues),
+    /// Its next item counts under this counter, and in these windows of rate limits.
+    Granted(KeyValues, Box<[Id]>),
     /// The channel is blocked, or has another next item now.
     PickAgain,
     /// Its next item must not be prefetched. No later item is either, or it might never get a free slot.
@@ -126,12 +126,11 @@ impl Queues {
             tries += 1;
             let owner = if only.is_none() { self.owner_before(queue, channel, dequeue, limiter, cx) } else { None };
             let channel = owner.unwrap_or(channel);
-            let counter = match self.try_channel(channel, dequeue, &mut picker, limiter, cx) {
-                Claim::Granted(counter) => counter,
+            let (counter, windows) = match self.try_channel(channel, dequeue, &mut picker, limiter, cx) {
+                Claim::Granted(counter, windows) => (counter, windows),
                 Claim::PickAgain => continue,
                 Claim::NeedsFreeSlot => break,
             };
-            let windows = limiter.windows_of(&counter, cx);
             cx.work.spend(DELIVERED);
             self.forget_limits(channel);
             self.channel_mut(channel).state.counter = Some(counter);
@@ -172,7 +171,7 @@ impl Queues {
         }
         self.reserve_for_heavier(channel, &dequeue.order, limiter, cx);
         let blocked_by = match self.claim(channel, limiter, cx) {
-            Ok(counter) => return Claim::Granted(counter),
+            Ok((counter, windows)) => return Claim::Granted(counter, windows),
             Err(blocked_by) => blocked_by,
         };
         cx.work.spend(DENIED);
@@ -196,7 +195,12 @@ impl Queues {
     }
 
     /// Claims capacity for the next item of a channel, or returns what blocks it.
-    fn claim(&self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) -> Result<KeyValues, BlockedBy> {
+    fn claim(
+        &self,
+        slot: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<(KeyValues, Box<[Id]>), BlockedBy> {
         let channel = self.channel_row(slot);
         if let Some(pause) = self.pause_of(slot, cx) {
             return Err(BlockedBy::Pause(pause));
@@ -205,7 +209,7 @@ impl Queues {
         let weight = self.weight_of(slot);
         let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
         match limiter.claim(&counter, weight, waiter, cx) {
-            Ok(()) => Ok(counter),
+            Ok(windows) => Ok((counter, windows)),
             Err(bucket) => Err(BlockedBy::Limit { bucket, weight }),
         }
     }
