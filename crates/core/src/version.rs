@@ -171,6 +171,10 @@ features! {
     IsolatedReads = 11,
     /// Nodes tell each other when they are near their memory limits.
     MemoryReports = 11,
+    /// A redrive waives only the dependencies that have ended, and an item that never became due keeps its due time.
+    FaithfulRedrive = 11,
+    /// An item that a newer version replaces without a failed attempt has an entry in the history, and so a result.
+    SupersededInHistory = 11,
 }
 
 /// This build is too old for the log.

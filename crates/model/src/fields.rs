@@ -60,7 +60,7 @@ pub const ITEMS: Fields = Fields {
 pub const DEAD_LETTERS: Fields = Fields {
     of: "dead letters",
     all: &[
-        ("death", Takes::OneOf(&["attempts_exhausted", "expired"])),
+        ("death", Takes::OneOf(&["attempts_exhausted", "expired", "given_up"])),
         ("reason", Takes::Text),
         ("attempts", Takes::Number),
         ("max_attempts", Takes::NumberOr("unlimited")),

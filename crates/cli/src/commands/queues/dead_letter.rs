@@ -15,7 +15,7 @@ use super::{
 use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_query};
 use crate::{
     args::{QueryArguments, some_query},
-    output::{DEAD_LETTERS, Output, failure::Failure},
+    output::{DEAD_LETTERS, EXPORTED_DEAD_LETTERS, Format, Output, failure::Failure},
 };
 
 #[derive(Subcommand)]
@@ -105,7 +105,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 |query| letters.query_all(query),
                 output,
                 ("dead letter", &fields::DEAD_LETTERS),
-                DEAD_LETTERS,
+                if output.format() == Format::Csv { EXPORTED_DEAD_LETTERS } else { DEAD_LETTERS },
             )
             .await
         }

@@ -1,11 +1,11 @@
 //! Goes through the dead letters, oldest first, to remove or to redrive them.
 
 use willow_model::Revision;
-use willow_query::{Compiled, Divided, Query};
+use willow_query::{Compiled, Divided, Filter, Query};
 
 use super::purge::{LISTED, Purged, divide};
 use crate::{
-    Context,
+    Context, Feature,
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
@@ -78,7 +78,12 @@ impl Queues {
                     if *left == 0 || (*redrive && self.is_full(queue)) {
                         return Purged { items, is_done: true, more: true, blocked };
                     }
-                    if *redrive && !*ignores_failures && self.check_dependencies_of_dead_letter(letter, cx).is_err() {
+                    let stays = match (*redrive, *ignores_failures) {
+                        (false, _) => false,
+                        (true, false) => self.check_dependencies_of_dead_letter(letter, cx).is_err(),
+                        (true, true) => self.has_later_dependency(letter, purge.until, (&compiled, &rest), cx),
+                    };
+                    if stays {
                         (blocked, *after) = (blocked.or(Some(letter)), died);
                         continue;
                     }
@@ -95,6 +100,28 @@ impl Queues {
                 *after = died;
             }
         }
+    }
+
+    /// Whether the same redrive brings a dependency of this dead letter back later. That one must not be waived.
+    fn has_later_dependency(
+        &self,
+        slot: Slot<DeadLetter>,
+        until: Revision,
+        (keys, rest): (&Compiled, &Filter),
+        cx: &mut Context,
+    ) -> bool {
+        if !cx.has(Feature::FaithfulRedrive) {
+            return false;
+        }
+        let DeadLetter { queue, item, died, .. } = self.dead_letter(slot);
+        cx.work.spend(item.dependencies().len() * (1 + keys.rows_per_test() + rest.rows_per_test()));
+        item.dependencies().iter().filter_map(|id| self.dead_letters.slot(id)).any(|other| {
+            let later = self.dead_letter(other).died;
+            later > *died
+                && later <= until
+                && self.state(*queue).dead_letter_index.matches(other.doc(), keys)
+                && rest.matches(&|key: &str| self.value_of_dead_letter(other, key, cx.now_ms))
+        })
     }
 
     /// The next dead letters by age, among them all that match.

@@ -40,7 +40,7 @@ pub struct Redrive {
     /// Only this one, with other data.
     #[serde(rename = "+5 corrected")]
     pub corrected: Option<Box<Corrected>>,
-    /// Whether they start even if a dependency has failed.
+    /// Whether they no longer wait for dependencies that have failed, and do not come back with them.
     #[serde(rename = "+9 ignores_failures")]
     pub ignores_failures: bool,
 }
@@ -136,8 +136,10 @@ impl Queues {
             return self.update_channel(channel, limiter, cx);
         }
         let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
-        let older = older.and_then(|older| self.remove_item(older, cx));
-        let after = self.hold_again(queue, item.after.take(), ignores_failures);
+        let older = older.map(|older| self.displace(older, cx));
+        let due_ms = item.after.as_ref().and_then(|held| held.due_ms).filter(|due_ms| *due_ms > cx.now_ms);
+        let ignores_later_failures = ignores_failures && !cx.has(Feature::FaithfulRedrive);
+        let after = self.hold_again(queue, item.after.take(), ignores_later_failures);
         let sequence = cx.next_revision();
         let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
         let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);
@@ -149,17 +151,33 @@ impl Queues {
             enqueued_ms: cx.now_ms,
             expires_ms,
             expired: false,
-            state: held_state(State::Waiting, after.is_some(), cx),
+            state: held_state(due_ms.map_or(State::Waiting, |due_ms| State::Delayed { due_ms }), after.is_some(), cx),
             after,
             is_oversized: false,
             ..item
         };
         let slot = self.insert_item(item, cx);
-        if let Some(older) = older {
-            self.wait_for_newer(older.id, slot, cx);
+        if let Some((id, stored)) = older {
+            // The newer item takes over the dependents first, because the entry would fail them.
+            self.wait_for_newer(id, slot, cx);
+            if let Some(older) = stored {
+                self.remember_cancelled(older, cx);
+                self.remove_ended_item(older, cx);
+            }
         }
         self.change_extra(slot, |extra| extra.added_by = added_by);
         self.update_channel(channel, limiter, cx);
+    }
+
+    /// Takes an updatable item out of its channel. Returns its id, and its slot if it stays stored for its entry in the history.
+    fn displace(&mut self, slot: Slot<Item>, cx: &mut Context) -> (Id, Option<Slot<Item>>) {
+        let id = self.item_row(slot).id;
+        if cx.has(Feature::SupersededInHistory) {
+            self.unlink_item(slot, cx);
+            return (id, Some(slot));
+        }
+        self.remove_item(slot, cx);
+        (id, None)
     }
 
     /// Whether the channel has a newer item, in any state.

@@ -188,7 +188,9 @@ pub(in crate::queue) fn state_of(item: &Item) -> ItemState {
 fn show(item: &Item, now_ms: u64) -> ItemView {
     let (due_ms, lease) = match &item.state {
         State::Waiting => (None, None),
-        State::Delayed { due_ms } => (Some(*due_ms).filter(|_| item.waits_for().is_empty()), None),
+        State::Delayed { due_ms } => {
+            (Some(*due_ms).filter(|due_ms| item.waits_for().is_empty() || *due_ms > now_ms), None)
+        }
         State::InFlight(lease) => (None, Some(lease)),
     };
     let left = |at_ms: u64| at_ms.saturating_sub(now_ms);

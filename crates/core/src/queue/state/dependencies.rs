@@ -146,7 +146,12 @@ impl Queues {
         if bugs::is_on(Bug::BeginsTooEarly) {
             return Ok(None);
         }
-        let held = Held { others: found.into_iter().collect(), ignores_failures: *ignores_failures, failed: None };
+        let held = Held {
+            others: found.into_iter().collect(),
+            ignores_failures: *ignores_failures,
+            failed: None,
+            due_ms: None,
+        };
         Ok((!held.others.is_empty()).then(|| held.into()))
     }
 
@@ -275,6 +280,7 @@ impl Queues {
             let has_failed = held.failed.is_some();
             if has_failed || held.others.is_empty() {
                 if let State::Delayed { due_ms } = &mut item.state {
+                    held.due_ms = Some(*due_ms).filter(|ms| *ms > cx.now_ms && cx.has(Feature::FaithfulRedrive));
                     *due_ms = if has_failed { cx.now_ms } else { cx.now_ms.max(*due_ms) };
                 }
                 if !has_failed {
@@ -330,7 +336,7 @@ impl Queues {
         ignores_failures: bool,
     ) -> Option<Box<Held>> {
         let mut held = held?;
-        held.failed = None;
+        (held.failed, held.due_ms) = (None, None);
         held.ignores_failures |= ignores_failures;
         held.others.retain(|other| self.item_slot(queue, *other).is_some());
         (!held.others.is_empty()).then_some(held)

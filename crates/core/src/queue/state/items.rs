@@ -310,17 +310,23 @@ impl Queues {
         let (is_superseded, extra) = (self.is_superseded(slot), self.extra(slot));
         if extra.is_cancelled {
             self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
-        } else if self.item_row(slot).expired && !is_superseded {
+        } else if is_superseded {
+            let failures = self.item_row(slot).attempts.saturating_sub(1).saturating_add(extra.earlier_failures);
+            // The newer item takes over the dependents first, because the entry would fail them.
+            self.hand_over(slot, 0, failures, cx);
+            if cx.has(Feature::SupersededInHistory) {
+                self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
+            }
+        } else if self.item_row(slot).expired {
             self.remember_work(slot, delivery, WorkResult::Dead, cx);
         }
         let item = self.item_mut(slot);
         item.attempts = item.attempts.saturating_sub(1);
-        let (channel, expired, attempts) = (item.channel, item.expired, item.attempts);
+        let (channel, expired) = (item.channel, item.expired);
         let settled = if extra.is_cancelled {
             self.remove_ended_item(slot, cx);
             Settled::Cancelled
         } else if is_superseded {
-            self.hand_over(slot, 0, attempts.saturating_add(extra.earlier_failures), cx);
             self.remove_ended_item(slot, cx);
             Settled::Superseded
         } else if expired {

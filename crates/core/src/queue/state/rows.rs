@@ -562,6 +562,9 @@ pub(in crate::queue) struct Held {
     pub(super) ignores_failures: bool,
     /// The item that has failed. Then it no longer waits, and becomes a dead letter.
     pub(super) failed: Option<Id>,
+    /// When the item would have been due, if that was after the failure. It counts again after a redrive.
+    #[serde(rename = "+11 due_ms")]
+    pub(in crate::queue) due_ms: Option<u64>,
 }
 
 /// A client that waits for the result of an item. The row may outlive the item.

@@ -1,6 +1,7 @@
 //! The commands for the Queue. Every script starts with a machine that has the queue `q`.
 //!
 //! ```text
+//! create NAME             another queue: `put`, `take`, `ack`, `nack` and `settle` select it with `--queue NAME`
 //! settings [--max N] [--dead N] [--lease MS] [--attempts N|unlimited] [--backoff INITIAL/FACTOR/MAX]
 //! change                  the same options; keeps what is not given, and `--max none` takes the bound away
 //! put KEY=VALUE… --data TEXT [--priority N] [--weight N] [--delay MS] [--expires MS] [--attempts N|unlimited]
@@ -34,6 +35,7 @@
 //! repeat-no-more KEY=VALUE…
 //! rule | limit NAME KEY=VALUE… --limit N [--per MS]
 //! override | edit | delete | room …       as `override`, `edit`, `delete` and `explain` of the Limiter
+//! begun KEY=VALUE… [--amount N]           sets what has started in the windows of this counter
 //! explain KEY=VALUE…
 //! remember BYTES                          sets the size of the history
 //! history [QUERY]                         also with `order by`, `limit` and `count`
@@ -49,7 +51,9 @@ use std::collections::BTreeMap;
 use willow_core::{
     Command, Outcome, Refusal, Reply,
     access::{IdentityNumber, Right},
-    limiter::{self, CreateRule, GetRule, Limit, NamedBucket, QueryCounters, RuleMode, Selector, UpdateRule},
+    limiter::{
+        self, CreateRule, GetRule, Limit, NamedBucket, QueryCounters, RuleMode, Selector, SetCounter, UpdateRule,
+    },
     queue::{
         self, Ack, AddDueItem, After, CancelItem, ChannelView, ConfigureQueue, Corrected, CountHistory, CountItems,
         CountItemsAhead, CreateQueue, DeleteChannel, DeleteSchedule, Delivered, Delivery, Dequeue, Enqueue,
@@ -65,7 +69,9 @@ use willow_query::{Filter, Query};
 
 use super::{
     Group, Words, queue_text,
-    queue_words::{change, channel, dequeue, new_item, patch, position, query, resolve, settings, small, taints},
+    queue_words::{
+        change, channel, dequeue, new_item, patch, position, query, resolve, selected, settings, small, taints,
+    },
 };
 use crate::support::{
     EPOCH_MS, Logged, kv, pattern,
@@ -138,8 +144,13 @@ impl super::Vocabulary for Vocabulary {
 
 impl Vocabulary {
     fn command(&self, words: &Words, logged: &Logged) -> Result<queue::Command, String> {
-        let queue = q();
+        let queue = selected(words);
         Ok(match words.verb.as_str() {
+            "create" => queue::Command::CreateQueue(CreateQueue {
+                name: words.text().into(),
+                key_values: None,
+                config: config(),
+            }),
             "settings" => queue::Command::UpdateQueue(settings(words)?),
             "change" => queue::Command::PatchQueue(change(words)?),
             "put" => {
@@ -234,7 +245,7 @@ impl Vocabulary {
             Ok::<_, String>(Box::new(Dequeue { max_items: u32::try_from(items).map_err(|_| "--next N")?, ..next }))
         });
         let settlements = words.groups.iter().map(settlement).collect::<Result<_, _>>()?;
-        Ok(Settle { queue: q(), settlements, next: next.transpose()? })
+        Ok(Settle { queue: selected(words), settlements, next: next.transpose()? })
     }
 
     /// The item of this delivery, or with this data.
@@ -292,6 +303,10 @@ impl Vocabulary {
                 if_match: None,
                 zone: None,
             })),
+            "begun" => {
+                let (key_values, amount) = (kv(words.text()), words.number("amount")?.unwrap_or(0));
+                Some(limiter::Command::SetCounter(SetCounter { key_values, amount, only_begun: true }))
+            }
             "override" | "edit" | "delete" => Some(super::limiter::edit(words)?),
             _ => None,
         })

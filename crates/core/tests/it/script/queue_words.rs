@@ -1,5 +1,6 @@
 //! Reads the options of commands for the Queue.
 
+use willow_core::limiter::Selector;
 use willow_core::queue::{
     Dequeue, ItemSource, NewItem, Order, PatchMetadata, PatchQueue, Period, Position, QueueConfig, ResolveSources,
     SomeBackoff, SomeItemOptions, Taint, TaintEffect, Timing, Toleration, TolerationOperator, UpdateQueue,
@@ -16,6 +17,11 @@ use crate::support::{
 pub(super) fn query(words: &Words) -> Result<Option<Query>, String> {
     let text = words.text();
     if text.is_empty() { Ok(None) } else { text.parse().map(Some).map_err(|error| format!("{error:?}")) }
+}
+
+/// The queue that `--queue` names, or `q`.
+pub(super) fn selected(words: &Words) -> Selector {
+    words.option("queue").map_or_else(q, |name| Selector::Name(name.into()))
 }
 
 pub(super) fn small(words: &Words, name: &str, otherwise: u32) -> Result<u32, String> {
@@ -120,7 +126,7 @@ pub(super) fn dequeue(words: &Words) -> Result<Dequeue, String> {
     };
     let tolerated = words.option("tolerate").into_iter().flat_map(|keys| keys.split(','));
     Ok(Dequeue {
-        queue: q(),
+        queue: selected(words),
         query: query(words)?.unwrap_or_default(),
         order: order(words.option("order").unwrap_or("oldest"))?,
         tolerations: tolerated.map(tolerate).collect(),

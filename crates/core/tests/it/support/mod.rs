@@ -14,7 +14,7 @@ use willow_core::{
     read::Step,
     snapshot::Restore,
 };
-use willow_model::{KeyValues, Origin, Revision};
+use willow_model::{Id, KeyValues, Kind, Origin, Revision};
 
 /// The time at which every test starts, in ms since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -160,7 +160,12 @@ impl Logged {
             self.batch(Vec::new());
         }
         self.finish_jobs();
-        let sent_on = self.take_resolved();
+        let mut sent_on = self.take_resolved();
+        // Other waits stay in the old space, and may get the capacity that the queue has freed.
+        let id = Id::derive(Kind::Queue, None, queue.as_bytes());
+        let is_of_queue =
+            |envelope: &Envelope| matches!(envelope.command.itself(), Command::Queue(of) if of.queue() == id);
+        sent_on.retain(|(waiter, _)| self.waiting.get(waiter).is_some_and(is_of_queue));
         let mut machine = *detached.into_machine();
         let mut chunks = Vec::new();
         let mut reader = machine.snapshot_begin();

@@ -1,0 +1,117 @@
+//! The rules of the model, and what counts under them besides the items in flight.
+//!
+//! ```text
+//!  pool      pool=p     concurrency; `c=0` has a share, and the last channel can have an override
+//!  rate      c=*        starts per window; it can be deleted
+//!  quota     pool=p     starts per day; it never denies anything, and shows each refund
+//!  backlog   c=*        waiting items
+//! ```
+
+use std::collections::BTreeMap;
+
+use willow_core::{
+    WaiterId,
+    limiter::{CreateOverride, CreateRule, Limit, RuleMode, Selector},
+    queue::LeaseToken,
+};
+use willow_model::Id;
+
+use super::ops::CHANNELS;
+use crate::support::{pattern, queue::Bench};
+
+pub(super) const WINDOW_MS: u64 = 1500;
+
+pub(super) struct Limits {
+    pub(super) concurrency: u64,
+    pub(super) is_shadow: bool,
+    pub(super) override_: Option<u64>,
+    pub(super) rate: Option<u64>,
+    pub(super) backlog: u64,
+    /// What the rules `rate` and `quota` have counted.
+    pub(super) rate_starts: Vec<Start>,
+    pub(super) quota_starts: Vec<Start>,
+    /// Each has the amount 1: its id, its channel, and the end of its lease.
+    pub(super) holds: Vec<(Id, usize, u64)>,
+    /// By channel, the amounts that belong to no hold.
+    pub(super) counters: [u64; CHANNELS],
+    /// The channels of waiting increments.
+    pub(super) waiting: BTreeMap<WaiterId, usize>,
+    /// The channels in which this step has admitted something.
+    pub(super) admitted: Vec<usize>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Start {
+    pub(super) delivery: Option<LeaseToken>,
+    pub(super) channel: usize,
+    pub(super) at_ms: u64,
+    pub(super) amount: u64,
+}
+
+impl Limits {
+    pub(super) fn create(bench: &mut Bench) -> Self {
+        let (concurrency, backlog) = (3, 100);
+        bench.rule("pool", "pool=p", concurrency);
+        bench.rule("backlog", "c=* _willow_queue_waiting=true", backlog);
+        let (limit, mode) = (Limit::new(Some(1_000_000), Some(86_400_000)), RuleMode::Enforce);
+        let quota =
+            CreateRule { name: "quota".into(), key_values: pattern("pool=p"), limit, mode, beside: true, zone: None };
+        bench.apply(quota).expect("a new rule");
+        let (rule, key_values) = (Selector::Name("pool".into()), pattern("c=0"));
+        let share =
+            CreateOverride { rule, name: "share".into(), key_values, limit: Limit::Unlimited, guarantee: Some(1) };
+        bench.apply(share).expect("a new share");
+        bench.logged.finish_jobs();
+        Self {
+            concurrency,
+            is_shadow: false,
+            override_: None,
+            rate: None,
+            backlog,
+            rate_starts: vec![],
+            quota_starts: vec![],
+            holds: vec![],
+            counters: [0; CHANNELS],
+            waiting: BTreeMap::new(),
+            admitted: vec![],
+        }
+    }
+
+    pub(super) fn is_overridden(&self, channel: usize) -> bool {
+        self.override_.is_some() && channel == CHANNELS - 1
+    }
+
+    pub(super) fn share_bucket(&self, one: usize, other: usize) -> bool {
+        self.is_overridden(one) == self.is_overridden(other)
+    }
+
+    pub(super) fn concurrency_of(&self, channel: usize) -> u64 {
+        let limit = self.override_.filter(|_| self.is_overridden(channel)).unwrap_or(self.concurrency);
+        if self.is_shadow { u64::MAX } else { limit }
+    }
+
+    /// The amount of holds and counters in the concurrency bucket of a channel.
+    pub(super) fn held_beside(&self, channel: usize) -> u64 {
+        let holds = self.holds.iter().map(|(_, of, _)| (*of, 1));
+        let amounts = holds.chain(self.counters.into_iter().enumerate());
+        amounts.filter(|(of, _)| self.share_bucket(channel, *of)).map(|(_, amount)| amount).sum()
+    }
+
+    /// What has started in the window of a channel.
+    pub(super) fn begun(&self, channel: usize, now_ms: u64) -> u64 {
+        let starts =
+            self.rate_starts.iter().filter(|start| start.channel == channel && start.at_ms + WINDOW_MS > now_ms);
+        starts.map(|start| start.amount).sum()
+    }
+
+    pub(super) fn start(&mut self, start: Start) {
+        self.rate_starts.extend(self.rate.map(|_| start));
+        self.quota_starts.push(start);
+        self.admitted.push(start.channel);
+    }
+
+    pub(super) fn refund(&mut self, delivery: LeaseToken) {
+        self.rate_starts.retain(|start| start.delivery != Some(delivery));
+        self.quota_starts.retain(|start| start.delivery != Some(delivery));
+    }
+}
