@@ -129,6 +129,7 @@ fn answer(machine: &Machine, read: Read) -> ReadReply {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one line for each read")]
 fn every_read_and_its_reply_come_through_unchanged() {
     let machine = machine();
     let lock = locker::id(&kv("a=1"));

@@ -143,6 +143,7 @@ impl super::Vocabulary for Vocabulary {
 }
 
 impl Vocabulary {
+    #[expect(clippy::too_many_lines, reason = "one arm for each word of a script")]
     fn command(&self, words: &Words, logged: &Logged) -> Result<queue::Command, String> {
         let queue = selected(words);
         Ok(match words.verb.as_str() {

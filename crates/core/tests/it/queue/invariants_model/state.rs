@@ -76,6 +76,7 @@ pub(super) struct QueueModel {
     /// Whether it may have evicted history entries or dead letters.
     pub(super) is_forgetful: bool,
     /// By idempotency key, and by channel if the key is that of a period: the item, its channel and its data.
+    #[expect(clippy::type_complexity, reason = "only this field has the type")]
     pub(super) keys: BTreeMap<(Box<str>, Option<usize>), (Id, usize, Data)>,
     /// The last position of its source.
     pub(super) position: u64,
