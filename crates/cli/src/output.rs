@@ -154,20 +154,6 @@ pub(crate) const EXPORTED_ITEMS: Columns = &[
 ];
 pub(crate) const DEAD_LETTERS: Columns =
     &["id", "key_values", "death", "attempts", "priority", "age_ms", "reason", "data"];
-/// The same for files that are read again.
-pub(crate) const EXPORTED_DEAD_LETTERS: Columns = &[
-    "id",
-    "key_values",
-    "death",
-    "attempts",
-    "priority",
-    "age_ms",
-    "reason",
-    "data",
-    "data_base64",
-    "after",
-    "if_failed",
-];
 pub(crate) const BORROWED: Columns = &["key_values", "consumer", "lease_expires_in_ms"];
 pub(crate) const EXPLAINED_ITEM: Columns = &[
     "id",

@@ -15,8 +15,23 @@ use super::{
 use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_query};
 use crate::{
     args::{QueryArguments, some_query},
-    output::{DEAD_LETTERS, EXPORTED_DEAD_LETTERS, Format, Output, failure::Failure},
+    output::{DEAD_LETTERS, Format, Output, failure::Failure},
 };
+
+/// The columns of a CSV file, which can be imported again.
+const EXPORTED_DEAD_LETTERS: &[&str] = &[
+    "id",
+    "key_values",
+    "death",
+    "attempts",
+    "priority",
+    "age_ms",
+    "reason",
+    "data",
+    "data_base64",
+    "after",
+    "if_failed",
+];
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
