@@ -135,6 +135,6 @@ fn a_worker_that_waits_for_a_result_under_its_own_limit_is_shown_as_a_deadlock()
     assert!(chain.contains("the result of job=child pool=a in builds, which waits for the limit gpu"), "{chain}");
     let listed = wait_for(&server, "$willow deadlock list", "willow item cancel builds");
     assert!(listed.contains("worker-3 with the item job=parent"), "{listed}");
-    said(&server, "$willow item cancel builds job=child");
+    said(&server, "$willow item cancel builds job=child pool=a");
     wait_for(&server, "$willow deadlock list 2>&1", "no deadlocks");
 }
