@@ -5,11 +5,11 @@
 //!    ▲                                                              │
 //!    └──────────── runs within it, as its caller has said ──────────┘
 //! ```
-//! A call that waits for the result of an item needs what this item needs, or else the item's worker.
-//!
 //! Only the last step needs the help of callers. A holding is not given back while a call waits within it. So if these steps lead
 //! back to where they started, and nothing else can free capacity, the calls wait for ever. [`search`] finds this out, [`refuse`]
 //! ends a wait that would complete such a deadlock, and [`walk`] and [`deadlocks`] answer people.
+//!
+//! A call that waits for the result of an item needs the capacity that the item needs. Once the item runs, it waits for its worker.
 
 mod deadlocks;
 mod refuse;

@@ -246,9 +246,7 @@ impl Read {
             Self::QueryRules(QueryRules { query }) | Self::QueryOverrides(QueryOverrides { query, .. }) => {
                 query.fields().next().is_some()
             }
-            Self::FindFacets(read) if read.of == FacetsOf::Rules => {
-                read.query.fields().chain(read.field()).next().is_some()
-            }
+            Self::FindFacets(read) if read.of == FacetsOf::Rules => read.has_fields(),
             _ => false,
         };
         if has_rule_fields { Feature::RuleFields.since() } else { LogVersion::FIRST }

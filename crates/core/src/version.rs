@@ -172,7 +172,7 @@ features! {
     /// Nodes tell each other when they are near their memory limits.
     MemoryReports = 11,
     /// A redrive waives only the dependencies that have ended, and an item that never became due keeps its due time.
-    FaithfulRedrive = 11,
+    RedriveKeepsWaits = 11,
     /// An item that a newer version replaces without a failed attempt has an entry in the history, and so a result.
     SupersededInHistory = 11,
 }

@@ -46,8 +46,8 @@ pub struct Config {
     /// The most bytes of commands that wait to be proposed.
     pub queue_bytes: usize,
     /// A snapshot is due when the log has grown by this many bytes since the last one. If the last snapshot was larger
-    /// than this, its size counts. So writing snapshots costs no more than writing the log. If a snapshot has half of this size,
-    /// it is also replaced when three quarters of the data are gone.
+    /// than this, its size counts. A snapshot of at least half this size is also replaced when three quarters of the
+    /// data are gone.
     pub snapshot_log_bytes: u64,
     /// A snapshot is due after this many commands, or other work that takes as long. This limits how long a start
     /// takes. A large snapshot multiplies this number by its size, in units of half of `snapshot_log_bytes`.

@@ -5,6 +5,7 @@ mod addresses;
 mod background;
 mod backups;
 mod balancing;
+mod broadcast;
 mod digests;
 mod disk;
 mod groups;

@@ -129,7 +129,7 @@ pub(crate) struct InSpace {
     number: SpaceNumber,
     /// Set if reads go to the space of one of its isolated queues. The caller has the rights there that it has here.
     isolated: Option<SpaceNumber>,
-    /// How long a read waits for each isolated queue, if not until its nodes are found to be unreachable.
+    /// The timeout of a read from an isolated queue. Without one, the read lasts until the nodes of the queue count as unreachable.
     isolated_timeout: Option<Duration>,
     principal: Principal,
     /// What the caller may see here.
@@ -227,7 +227,7 @@ impl InSpace {
         WithIsolated::of(self, self.number, consistency).await
     }
 
-    /// The same, but an isolated queue that does not respond within this time counts as unreachable.
+    /// A copy of this handle, whose reads treat an isolated queue as unreachable after this timeout.
     pub(crate) fn with_isolated_timeout(&self, timeout: Duration) -> Self {
         Self { isolated_timeout: Some(timeout), ..self.clone() }
     }

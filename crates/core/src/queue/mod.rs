@@ -204,8 +204,6 @@ struct QueueState {
     /// Channels with an [`Offer`](state::rows::Offer).
     offers: BTreeSet<Slot<Channel>>,
     counts: Counts,
-    /// The bytes of the data of its items and dead letters.
-    data_bytes: u64,
     /// Dead letters; documents are rows.
     dead_letter_index: Index,
     dead_letters_by_age: BTreeSet<(Revision, Slot<DeadLetter>)>,
@@ -229,7 +227,6 @@ impl QueueState {
             query_taints: vec![],
             offers: BTreeSet::new(),
             counts: Counts::default(),
-            data_bytes: 0,
             dead_letter_index: Index::new(Options::default()),
             dead_letters_by_age: BTreeSet::new(),
             dead_letter_capacity: SharedCapacity::default(),

@@ -28,7 +28,7 @@ const FREE_SPACE_PAUSE_MS: u64 = 2_000;
 /// The pause after a snapshot that could not be written, in ms. Each try reads the whole state.
 const SNAPSHOT_RETRY_MS: u64 = 10_000;
 /// How often a group with large snapshots checks whether most of its data is gone, in ms.
-const SHRINK_CHECK_MS: u64 = 5_000;
+pub(crate) const SHRINK_CHECK_MS: u64 = 5_000;
 /// How often a snapshot tries to begin while a space leaves the group.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
 

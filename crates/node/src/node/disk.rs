@@ -9,24 +9,21 @@
 //! ```
 //! A node that follows with such a disk sends reads to the leader: see [`Group::lags`].
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use willow_core::catalogue::NodeState;
 use willow_model::bugs::{self, Bug};
 use willow_storage::log::Capacity;
 
 use super::Inner;
+use crate::NodeId;
 use crate::disk::group_log::SMALL_ENTRY;
 use crate::group::Group;
 use crate::group::leader::Leader;
-use crate::net::transport::Lane;
 use crate::net::wire::Call;
 use crate::runtime::tasks::timeout;
 use crate::status::disks::DiskState;
-use crate::{GroupId, NodeId};
 
 /// How often a node looks at its disk, in ms.
 pub(super) const DISK_CHECK_MS: u64 = 100;
@@ -44,8 +41,8 @@ const REPEAT_MS: u64 = 1_000;
 const VALID_MS: u64 = 5_000;
 /// The next leader may lack so many entries. It gets them before it leads, and meanwhile, the group has no leader.
 const CLOSE: u64 = 1_000;
-/// How long another node may take to listen, or to become the leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long another node may take to become the leader.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a node has seen of its disk.
 #[derive(Debug)]
@@ -110,7 +107,7 @@ impl Inner {
             (DiskState { capacity, is_fast: now_ms >= watched.slow_until_ms }, is_hanging)
         };
         self.peers.disks.set(self.id, state, u64::MAX);
-        self.tell_others(state, now_ms);
+        self.report_disk(state, now_ms);
         (state, is_hanging)
     }
 
@@ -131,7 +128,7 @@ impl Inner {
     }
 
     /// Tells the other nodes how well this one can write, if they do not know it.
-    fn tell_others(&self, state: DiskState, now_ms: u64) {
+    fn report_disk(&self, state: DiskState, now_ms: u64) {
         {
             let mut watched = self.disk_watch.0.lock();
             let (told, at_ms) = watched.told;
@@ -140,17 +137,7 @@ impl Inner {
             }
             watched.told = (state, now_ms);
         }
-        let others =
-            self.records().into_iter().filter(|node| node.state == NodeState::Active && node.node != self.id.0);
-        for node in others {
-            let (peers, tasks) = (Arc::clone(&self.peers), Arc::clone(&self.tasks));
-            let call = Call::Disk { room: state.capacity as u8, is_fast: state.is_fast };
-            drop(tasks.spawn(Box::pin(async move {
-                // If this is lost, the next one comes soon.
-                let told = peers.call_within(ANSWER_TIMEOUT, NodeId(node.node), GroupId::DATA, Lane::Urgent, call);
-                drop(told.await);
-            })));
-        }
+        self.broadcast(&Call::Disk { room: state.capacity as u8, is_fast: state.is_fast });
     }
 
     /// Another node has told how well it can write.
@@ -177,7 +164,7 @@ impl Inner {
         let Some(to) = better.max_by_key(|node| (disk(node), group.consensus.matched_index(*node))) else { return };
         tracing::warn!(group = %group.id, %to, "handing over the leadership, because this node cannot write well");
         if group.consensus.transfer(to).await.is_ok() {
-            let moved = timeout(self.tasks.as_ref(), ANSWER_TIMEOUT, group.leader.changed_from(Leader::ThisNode));
+            let moved = timeout(self.tasks.as_ref(), HANDOVER_TIMEOUT, group.leader.changed_from(Leader::ThisNode));
             let _moved = moved.await;
         }
     }

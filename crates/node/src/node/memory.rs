@@ -1,22 +1,16 @@
 //! Refuses commands for which a node that would store them has no memory, whichever node receives them.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use willow_core::catalogue::NodeState;
 use willow_core::{Command, Feature, SpaceNumber};
 
 use super::{Inner, Node};
-use crate::net::transport::Lane;
+use crate::NodeId;
 use crate::net::wire::Call;
 use crate::status::memory::MemoryUse;
-use crate::{GroupId, NodeId};
 
 /// How often a node repeats that its use is not normal, in ms.
 pub(super) const REPEAT_MS: u64 = 1_000;
 /// How long others believe it without a repetition, in ms. So a node that has failed blocks nothing for long.
 const VALID_MS: u64 = 5_000;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Notes how much of its memory limit this process uses. The other nodes hear of a change at once.
@@ -70,17 +64,8 @@ impl Inner {
     }
 
     fn report_memory(&self, used: MemoryUse) {
-        if !self.data.has_version(Feature::MemoryReports.since()) {
-            return;
-        }
-        for node in self.records().into_iter().filter(|node| node.state == NodeState::Active && node.node != self.id.0)
-        {
-            let peers = Arc::clone(&self.peers);
-            drop(self.tasks.spawn(Box::pin(async move {
-                // If this is lost, the report is repeated or expires.
-                let call = Call::Memory(used);
-                drop(peers.call_within(ANSWER_TIMEOUT, NodeId(node.node), GroupId::DATA, Lane::Urgent, call).await);
-            })));
+        if self.data.has_version(Feature::MemoryReports.since()) {
+            self.broadcast(&Call::Memory(used));
         }
     }
 
@@ -96,6 +81,7 @@ mod tests {
     use openraft_rt_sim::SimRuntime;
 
     use super::*;
+    use crate::GroupId;
     use crate::testing::commands::take_lock;
     use crate::testing::queue::{builds, create, dequeue, enqueue, propose};
     use crate::testing::{Cluster, sleep_ms, until};

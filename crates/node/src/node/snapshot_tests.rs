@@ -4,12 +4,11 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use willow_core::queue::{Enqueue, Purge};
 
+use crate::group::background::SHRINK_CHECK_MS;
 use crate::testing::queue::{create, enqueue, propose, queue, waiting_items};
 use crate::testing::{Cluster, sleep_ms};
 use crate::{Config, Node};
 
-/// How often a group checks whether its data has shrunk.
-const SHRINK_CHECK_MS: u64 = 5_000;
 const LOG_BYTES: u64 = 200_000;
 const ITEM_BYTES: usize = 10_000;
 

@@ -13,7 +13,7 @@ use willow_node::{MemoryUse, Node};
 
 use crate::{os, reply::Failure};
 
-/// How often the server looks at its memory, at least and at most.
+/// The longest and the shortest time between two checks of the memory use.
 const INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// How fast callers can make the server need more memory, in bytes.

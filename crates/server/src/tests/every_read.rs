@@ -1,4 +1,4 @@
-//! Sends every read of the endpoint table to a space in which each feature is in use.
+//! Sends every read of a space, except for event streams, to a space with items, limits, a lock and a hold.
 
 use std::collections::BTreeMap;
 

@@ -9,6 +9,7 @@ use willow_core::{
     chain::{self as core, End, FindDeadlocks, GetHoldingChain, Holding},
     limiter::Selector,
 };
+use willow_model::KeyValues;
 
 use crate::{convert, reply::Failure, space::InSpace};
 
@@ -92,7 +93,7 @@ async fn seen(app: &InSpace, mut chain: Chain) -> Result<Chain, Failure> {
 /// A caller who may use a lock or a limit hears of it in refusals, too.
 async fn shows_awaited(app: &InSpace, link: &ChainLink) -> Result<bool, Failure> {
     if let Some(of) = &link.result_of
-        && !app.scope_of(QueuesRead).of_queue(&Selector::Name(of.queue.as_str().into())).contains(&of.key_values)
+        && !shows_item(app, of.queue.as_str(), &of.key_values)
     {
         return Ok(false);
     }
@@ -110,10 +111,12 @@ async fn shows_awaited(app: &InSpace, link: &ChainLink) -> Result<bool, Failure>
 
 fn shows_party(app: &InSpace, party: &Party) -> bool {
     match (&party.queue, &party.key_values) {
-        (Some(queue), Some(key_values)) => {
-            app.scope_of(QueuesRead).of_queue(&Selector::Name(queue.as_str().into())).contains(key_values)
-        }
+        (Some(queue), Some(key_values)) => shows_item(app, queue.as_str(), key_values),
         (None, Some(key_values)) => app.scope_of(LimitsRead).contains(key_values),
         (_, None) => true,
     }
+}
+
+fn shows_item(app: &InSpace, queue: &str, key_values: &KeyValues) -> bool {
+    app.scope_of(QueuesRead).of_queue(&Selector::Name(queue.into())).contains(key_values)
 }

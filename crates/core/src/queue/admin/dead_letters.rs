@@ -110,7 +110,7 @@ impl Queues {
         (keys, rest): (&Compiled, &Filter),
         cx: &mut Context,
     ) -> bool {
-        if !cx.has(Feature::FaithfulRedrive) {
+        if !cx.has(Feature::RedriveKeepsWaits) {
             return false;
         }
         let DeadLetter { queue, item, died, .. } = self.dead_letter(slot);

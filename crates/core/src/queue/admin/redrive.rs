@@ -138,7 +138,7 @@ impl Queues {
         let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
         let older = older.map(|older| self.displace(older, cx));
         let due_ms = item.after.as_ref().and_then(|held| held.due_ms).filter(|due_ms| *due_ms > cx.now_ms);
-        let ignores_later_failures = ignores_failures && !cx.has(Feature::FaithfulRedrive);
+        let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
         let after = self.hold_again(queue, item.after.take(), ignores_later_failures);
         let sequence = cx.next_revision();
         let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);

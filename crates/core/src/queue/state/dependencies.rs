@@ -280,7 +280,7 @@ impl Queues {
             let has_failed = held.failed.is_some();
             if has_failed || held.others.is_empty() {
                 if let State::Delayed { due_ms } = &mut item.state {
-                    held.due_ms = Some(*due_ms).filter(|ms| *ms > cx.now_ms && cx.has(Feature::FaithfulRedrive));
+                    held.due_ms = Some(*due_ms).filter(|ms| *ms > cx.now_ms && cx.has(Feature::RedriveKeepsWaits));
                     *due_ms = if has_failed { cx.now_ms } else { cx.now_ms.max(*due_ms) };
                 }
                 if !has_failed {

@@ -99,7 +99,6 @@ impl Queues {
         let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
         let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
         let entry = item.entry(slot);
-        state.data_bytes += item.data_bytes();
         self.data_bytes += item.data_bytes();
         let waits = match &item.state {
             State::Waiting => {
@@ -144,7 +143,6 @@ impl Queues {
         let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
         let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
         let entry = item.entry(slot);
-        state.data_bytes -= item.data_bytes();
         self.data_bytes -= item.data_bytes();
         let timer = match &item.state {
             State::Waiting => {
