@@ -2,16 +2,23 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
+import json
+import socket
 import threading
 import time
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import httpx
 import pytest
 from fakes import Clock, LockServer
 
-from willow_client import AsyncClient, AsyncItem, Client, testing
+from willow_client import AsyncClient, AsyncItem, Client, LeaseLostError, testing
+from willow_client._busy_loop import eagerly
+from willow_client._clock import now
 from willow_client._leases import Lease
+from willow_client._runtime import T, Work
 from willow_client._side_loop import SideLoop
 
 LEASE = 180
@@ -49,27 +56,119 @@ def test_locks_holds_and_items_are_kept(direct: Client, server: testing.Server, 
     testing.wait_until(lambda: "willow-heartbeats" not in str(threading.enumerate()), "the end of the thread")
 
 
-def test_a_heartbeat_on_the_loop_starts_early_and_gets_more_time(clock: Clock) -> None:
-    server = LockServer(LEASE * 1000)
-    timeouts: list[float] = []
+class SteppedServer:
+    """A lock server on loopback that responds only within `step`, so the load of the machine does not matter."""
 
-    async def slowly(request: httpx.Request) -> httpx.Response:
-        if request.url.path.endswith("heartbeat"):
-            began, timeouts[:] = clock.slept, [request.extensions["timeout"]["read"]]
-            for _ in range(6):
-                await asyncio.sleep(0)
-            if clock.slept - began > timeouts[0]:
-                raise httpx.ReadTimeout("too slow")
-        return server(request)
+    def __init__(self, clock: Clock) -> None:
+        self._clock, self._answer = clock, LockServer(30_000)
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.listener.setblocking(False)
+        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.received: dict[socket.socket, bytes] = {}
+        self.is_silent = False
+
+    async def step(self, seconds: float) -> None:
+        """Blocks the loop for so long, and then yields."""
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                self.received[self.listener.accept()[0]] = b""
+        for connection in self.received:
+            with contextlib.suppress(BlockingIOError, ConnectionError):
+                self.received[connection] += connection.recv(65536, socket.MSG_DONTWAIT)
+                if self.received[connection].endswith(b"}") and not self.is_silent:
+                    path, self.received[connection] = self.received[connection].split()[1].decode(), b""
+                    body = json.dumps(self._answer(httpx.Request("POST", self.url + path)).json()).encode()
+                    connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        self._clock.slept += seconds
+        await asyncio.sleep(0)
+
+    async def run(self, seconds: float, step: float) -> None:
+        for _ in range(round(seconds / step)):
+            await self.step(step)
+
+    async def finish(self, work: Work[T]) -> T:
+        task = asyncio.create_task(work)
+        while not task.done():
+            await self.step(0.001)
+        return task.result()
+
+    @contextlib.asynccontextmanager
+    async def client(self, servers: int = 1) -> AsyncIterator[AsyncClient]:
+        client = AsyncClient(",".join([self.url] * servers), http=httpx.AsyncClient())
+        try:
+            yield client
+        finally:
+            self.is_silent = False
+            await self.finish(client.aclose())
+
+
+@pytest.fixture
+def stepped(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[SteppedServer]:
+    """The timers of asyncio and httpx follow the clock of the test, too."""
+    clock.stop()
+    monkeypatch.setattr(time, "monotonic", now)
+    monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 1.0)
+    server = SteppedServer(clock)
+    yield server
+    for opened in [server.listener, *server.received]:
+        opened.close()
+
+
+# After 5 s, httpx drops the idle connection. After 10 s, the first heartbeat starts.
+@pytest.mark.parametrize("idle", [0, 4, 8, 9.9, 10.02, 10.05, 10.08])
+@pytest.mark.parametrize("servers", [1, 2])
+def test_leases_are_kept_with_the_http_client_of_the_caller(stepped: SteppedServer, servers: int, idle: float) -> None:
+    async def main() -> None:
+        async with stepped.client(servers) as client:
+            locks = [await stepped.finish(client.lock({"a": number})) for number in range(3)]
+            await stepped.run(idle, 0.01)
+            await stepped.run(100, 1)
+            for lock in locks:
+                lock.check()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("idle", "step"), [(0, 8), (10.05, 8), (10.05, 40)])
+def test_a_loss_names_a_loop_that_is_no_longer_blocked(stepped: SteppedServer, idle: float, step: float) -> None:
+    async def main() -> None:
+        async with stepped.client() as client:
+            lock = await stepped.finish(client.lock({"a": 1}))
+            stepped.is_silent = True
+            await stepped.run(idle, 0.01)
+            while not lock.is_lost:
+                await stepped.step(step)
+            await stepped.run(1, 0.01)
+            with pytest.raises(LeaseLostError, match="event loop was blocked"):
+                lock.check()
+
+    asyncio.run(main())
+
+
+def test_a_silent_server_times_out_and_is_blamed_if_the_loop_is_not_blocked(stepped: SteppedServer) -> None:
+    async def main() -> None:
+        async with stepped.client() as client:
+            lock = await stepped.finish(client.lock({"a": 1}))
+            stepped.is_silent = True
+            await stepped.run(31, 0.01)
+            with pytest.raises(LeaseLostError, match=r"did not answer in time; the call may have taken effect$"):
+                lock.check()
+            assert sum(b"heartbeat" in request for request in stepped.received.values()) == 2
+
+    asyncio.run(main())
+
+
+def test_an_eager_coroutine_that_polls_lets_others_run_and_can_be_cancelled() -> None:
+    async def poll() -> None:
+        while True:
+            await asyncio.sleep(0)
 
     async def main() -> None:
-        http = httpx.AsyncClient(transport=httpx.MockTransport(slowly))
-        async with AsyncClient("http://a,http://b", http=http) as client, client.lock({"a": 1}) as lock:
-            await keep_busy(clock, LEASE / 30, lock)
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await eagerly(poll())
 
-    clock.stop()
     asyncio.run(main())
-    assert timeouts
 
 
 def test_the_log_names_a_loop_that_the_function_has_blocked(

@@ -219,6 +219,7 @@ class Core:
         self.space = ""
         self.is_stale = False
         self.uses_side_loop = False
+        self.lease_end: float | None = None
         self.texts: dict[str, Query] = {}
         self.noted: set[str] = set()
         self.support = ServerSupport()
@@ -425,9 +426,8 @@ class Core:
             "Authorization": self.token.header() if self.token else "",
         }
         address = f"{url}{path}" + (f"?{urlencode(parameters)}" if parameters else "")
-        return Request(
-            call.operation.split(" ")[0], address, {k: v for k, v in headers.items() if v}, body, call.is_stream
-        )
+        headers = {name: value for name, value in headers.items() if value}
+        return Request(call.operation.split(" ")[0], address, headers, body, call.is_stream, self.lease_end)
 
     def within(self, call: Call) -> str:
         """Returns what the caller does not give back before this call has ended."""

@@ -48,6 +48,8 @@ LOOP_STOOD_STILL = (
 )
 SLOW_TURN = 0.1
 """An iteration of the event loop that takes longer, in seconds, is named as a cause of a failed heartbeat."""
+SLOW_SHARE = 0.05
+"""So is a lag since the last renewal, if it is also longer than this share of the time between two heartbeats."""
 CLOSED = "the client was closed"
 CANCELLED = "it was cancelled, so stop"
 
@@ -146,7 +148,8 @@ class Lease(Part[R]):
         while True:
             sent = now()
             try:
-                return sent, await self._renew(self._core)
+                core = self._core.changed(lease_end=sent + left) if self._stays_on_loop else self._core
+                return sent, await self._renew(core)
             except WillowError as error:
                 # The server may just restart.
                 may_try_again = may_renew_later(error) and now() < until
@@ -175,12 +178,17 @@ class Lease(Part[R]):
             sent = now()
             if sent >= self._until:
                 return await self._with_blocked_loop(self._why)
-            if not (sent >= self._due or self._has_news or self._is_urgent) or await heartbeats.renew(self):
+            if not (sent >= self._due or self._has_news or self._is_urgent):
                 continue
+            with self._core.runtime.measuring_lag(self._note_lag):
+                if await heartbeats.renew(self):
+                    continue
             self._has_news = self._is_urgent = False
             self._due = sent + self._interval
             try:
-                self._prolong(sent, await self._renew(self._heartbeat_core(sent, self._interval)))
+                with self._core.runtime.measuring_lag(self._note_lag):
+                    left = await self._renew(self._heartbeat_core(sent, self._interval))
+                self._prolong(sent, left)
             except Exception as error:
                 if isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED":
                     self._note_cancelled()
@@ -194,25 +202,40 @@ class Lease(Part[R]):
         await self._core.runtime.wait(woken, pause)
         if self._core.runtime.has_turns:
             lag = now() - began - pause
-            self._lag = max(self._lag, lag)
-            if not self._core.runtime.has_side_loop and LAGS_PER_CALL * lag > self._interval / 2:
+            self._note_lag(lag)
+            if self._stays_on_loop and LAGS_PER_CALL * lag > self._interval / 2:
                 # The heartbeat will be slow, so it has to start early.
                 self._due = min(self._due, now())
 
+    def _note_lag(self, lag: float) -> None:
+        self._lag = max(self._lag, lag)
+
+    @property
+    def _stays_on_loop(self) -> bool:
+        """Whether its heartbeats need the event loop, however busy that is."""
+        return self._core.runtime.has_turns and not self._core.runtime.has_side_loop
+
     async def _with_blocked_loop(self, why: str) -> str:
-        """Adds that the event loop is blocked, if it is. The server is then probably not at fault."""
+        """Adds that the event loop is or was blocked, if so. The server is then probably not at fault."""
         if not self._core.runtime.has_turns or why == self._stood_still or now() < self._until:
             return why
         began = now()
         await self._core.runtime.let_others_run()
         took = now() - began
-        return f"{why}; the event loop was blocked for {took:.1f} s at a time" if took > SLOW_TURN else why
+        if took > SLOW_TURN:
+            return f"{why}; the event loop was blocked for {took:.1f} s at a time"
+        # The program may have stopped its blocking work because it saw `is_lost`.
+        if self._lag > max(SLOW_TURN, SLOW_SHARE * self._interval):
+            return f"{why}; the event loop was blocked, so its timers were up to {self._lag:.1f} s late"
+        return why
 
     def _heartbeat_core(self, sent: float, interval: float) -> Core:
         """Returns the client for a heartbeat. A connection can hang for ever, so there must be time for another one."""
         core, delay = self._core, LAGS_PER_CALL * self._lag
         attempt_timeout = min(3 * interval / TRIES, core.attempt_timeout)
-        if core.runtime.has_side_loop and delay > attempt_timeout / 2:
+        if self._stays_on_loop:
+            core, delay = core.changed(lease_end=self._until), 0
+        elif core.runtime.has_side_loop and delay > attempt_timeout / 2:
             core, delay = core.changed(uses_side_loop=True), 0
         # The time in which the event loop is blocked does not count against the server.
         limit = max(min(self._interval + delay, self._until - sent), 0.001)

@@ -7,6 +7,7 @@ function.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import weakref
 from abc import ABC, abstractmethod
@@ -49,9 +50,11 @@ class Request:
     headers: Mapping[str, str]
     body: bytes
     is_stream: bool = False
+    lease_end: float | None = None
+    """Only for a heartbeat that cannot leave its event loop: when its response is no longer of use."""
 
     def options(self, limit: float) -> dict[str, Any]:
-        timeout = httpx.Timeout(limit, connect=min(limit, CONNECT_TIMEOUT))
+        timeout = httpx.Timeout(limit, connect=limit if self.lease_end else min(limit, CONNECT_TIMEOUT))
         return {"headers": self.headers, "content": self.body, "timeout": timeout}
 
 
@@ -101,6 +104,10 @@ class Runtime(ABC):
     @abstractmethod
     async def let_others_run(self) -> None:
         """Waits for one turn of the event loop, if there is one."""
+
+    def measuring_lag(self, note: Callable[[float], None]) -> contextlib.AbstractContextManager[None]:
+        """Reports by how many seconds the timers of the event loop are late, if there is one."""
+        return contextlib.nullcontext()
 
     @property
     def has_side_loop(self) -> bool:

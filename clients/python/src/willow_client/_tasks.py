@@ -11,11 +11,16 @@ from typing import Any, cast
 
 import httpx
 
+from ._busy_loop import eagerly, ticking, timeout_unless_blocked
 from ._certificates import Certificates
+from ._clock import now
 from ._connections import close, forget, is_patched, pools
 from ._event import Event
 from ._runtime import CLOSE_TIMEOUT, GIVE_BACK_TIMEOUT, LIMITS, Reply, Request, Runtime, T, Work, check_size
 from ._side_loop import SideLoop
+
+LAG_PERIOD = 0.25
+"""How often the lag of the event loop is measured during a heartbeat, in seconds."""
 
 
 @dataclass
@@ -90,17 +95,13 @@ class Tasks(Runtime):
 
     async def send(self, request: Request, limit: float) -> Reply:
         http = await self._open()
-        async with asyncio.timeout(limit):
-            sent = http.build_request(request.method, request.url, **request.options(limit))
-            response = await http.send(sent, stream=True, follow_redirects=False)
-            if request.is_stream and response.status_code == 200:
-                return Reply(response.status_code, response.headers, stream=response)
-            async with contextlib.aclosing(response):
-                body = bytearray()
-                async for part in response.aiter_bytes():
-                    body += part
-                    check_size(len(body))
-            return Reply(response.status_code, response.headers, bytes(body))
+        if request.lease_end is None:
+            async with asyncio.timeout(limit):
+                return await exchange(http, request, limit)
+        # The timeouts of httpx would count the time in which the loop is blocked, so they get the rest of the lease.
+        left = max(request.lease_end - now(), 0.001)
+        async with timeout_unless_blocked(limit, left):
+            return await eagerly(exchange(http, request, left))
 
     def hides_requests(self) -> bool:
         if self._given:
@@ -118,6 +119,9 @@ class Tasks(Runtime):
 
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)
+
+    def measuring_lag(self, note: Callable[[float], None]) -> contextlib.AbstractContextManager[None]:
+        return ticking(LAG_PERIOD, note)
 
     @property
     def has_side_loop(self) -> bool:
@@ -192,6 +196,19 @@ class Tasks(Runtime):
             await here.closing.aclose()
         if http := here.http or self._given:
             await http.aclose()
+
+
+async def exchange(http: httpx.AsyncClient, request: Request, limit: float) -> Reply:
+    sent = http.build_request(request.method, request.url, **request.options(limit))
+    response = await http.send(sent, stream=True, follow_redirects=False)
+    if request.is_stream and response.status_code == 200:
+        return Reply(response.status_code, response.headers, stream=response)
+    async with contextlib.aclosing(response):
+        body = bytearray()
+        async for part in response.aiter_bytes():
+            body += part
+            check_size(len(body))
+    return Reply(response.status_code, response.headers, bytes(body))
 
 
 def begin(work: Work[None], tasks: set[asyncio.Task[None]]) -> asyncio.Task[None]:
