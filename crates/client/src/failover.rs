@@ -1,6 +1,7 @@
 //! Tests of clients with several servers, over HTTP/1.1 and HTTP/2. The servers are fakes with a fixed behaviour.
 
 mod sharing;
+mod workers;
 
 use std::{sync::Arc, time::Duration};
 

@@ -9,7 +9,7 @@ mod tasks;
 
 use std::{
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -34,6 +34,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(500);
 /// How many bytes of a reason the server keeps.
 const MAX_REASON: usize = 256;
+/// How many bytes of a consumer name the server accepts.
+const MAX_CONSUMER: usize = 256;
 
 /// How the work on an item has ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,9 +90,13 @@ struct Next {
 
 impl Items {
     /// A worker that takes items with this request, one at a time.
+    ///
+    /// Without a `consumer`, it has the name of this process, such as `ann@build-7:4711`. The server uses the name to keep
+    /// items that may have crashed a worker apart.
     #[must_use]
     pub fn worker(&self, request: DequeueRequest) -> Worker {
-        let request = DequeueRequest { max_items: Some(1), request_id: None, ..request };
+        let consumer = request.consumer.or_else(|| Some(process_name()));
+        let request = DequeueRequest { max_items: Some(1), request_id: None, consumer, ..request };
         Worker { items: self.clone(), request, prefetch: 0, next: None, unresolved: None, is_noted: false.into() }
     }
 }
@@ -227,6 +233,18 @@ impl Worker {
         let is_file = matches!(self.items.client.inner.options.token, Some(Token::File(_)));
         error.retryable() || is_file && error.code() == Some(ErrorCode::Unauthenticated)
     }
+}
+
+/// Names this process, such as `ann@build-7:4711`. Unknown parts are `?`.
+fn process_name() -> String {
+    // Looking up the user may ask a directory service.
+    static USER_AT_HOST: LazyLock<String> = LazyLock::new(|| {
+        let unknown = |_| "?".to_owned();
+        format!("{}@{}", whoami::username().unwrap_or_else(unknown), whoami::hostname().unwrap_or_else(unknown))
+    });
+    let process = std::process::id();
+    let name = format!("{}:{process}", *USER_AT_HOST);
+    if name.len() <= MAX_CONSUMER { name } else { format!("?:{process}") }
 }
 
 /// When the lease of a delivery started, at the earliest. After a long wait, this is unknown.
