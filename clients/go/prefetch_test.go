@@ -327,6 +327,35 @@ func TestItemsThatWaitForABusyWorkerGoToAnIdleOne(t *testing.T) {
 	})
 }
 
+func TestAWorkerSendsPlainRequestsToAnOlderServer(t *testing.T) {
+	for code, status := range map[Code]int{ErrInvalidField: 400, ErrChangePending: 409} {
+		synctest.Test(t, func(t *testing.T) {
+			queue := newModelQueue(5)
+			servers := newFakes(map[string]answer{"a": after(roundTrip, func(request *http.Request) (*http.Response, error) {
+				if body := bodyOf(request); strings.Contains(body, `"prefetch"`) || strings.Contains(body, `"unstarted"`) {
+					return refuses(code, status, "")(request)
+				}
+				return queue.answer(request)
+			})})
+			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+			defer stop()
+			err := servers.client(t, "a").Worker("q", func(_ context.Context, item *Item) error {
+				if item.Output = "kept"; item.Delivery.Item == "1" {
+					stop()
+				}
+				return nil
+			}, Prefetch(10)).Run(ctx)
+			if queue.expectDone(t, 2); err != nil || queue.released != 3 {
+				t.Error(code, err, queue.released)
+			}
+			settles := servers.calls("/settle")
+			if plain := settles[1].body; plain != strings.Replace(settles[0].body, `,"prefetch":true`, "", 1) || !strings.Contains(plain, "kept") {
+				t.Error(code, settles[0].body, plain)
+			}
+		})
+	}
+}
+
 func TestAWorkerPrefetchesAgainWhenItemsEndQuicklyAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue, held := newModelQueue(100), map[int]int{}

@@ -32,7 +32,7 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 	}
 	for {
 		sent := now()
-		reply, err := w.queue.Settle(run.settling, request)
+		reply, err := w.sendSettle(run, &request)
 		if err == nil {
 			return w.settled(batch, reply, sent)
 		}
@@ -69,6 +69,28 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 	}
 }
 
+// sendSettle sends a request. If an older server, or a cluster during an upgrade, may have rejected it for Unstarted or
+// Prefetch, it removes them and sends it again. The request id stays: the server ignores both when it recognizes a retry, and
+// an earlier attempt may have succeeded.
+func (w *Worker) sendSettle(run workerRun, request *SettleRequest) (*SettleReply, error) {
+	reply, err := w.queue.Settle(run.settling, *request)
+	if (errors.Is(err, ErrInvalidField) || errors.Is(err, ErrChangePending)) && removeHints(request) {
+		return w.queue.Settle(run.settling, *request)
+	}
+	return reply, err
+}
+
+// removeHints clears Unstarted and Prefetch, and reports whether any was set.
+func removeHints(request *SettleRequest) (hadHints bool) {
+	if next := request.Next; next != nil {
+		hadHints, next.Prefetch = next.Prefetch, false
+	}
+	for i, end := range request.Items {
+		hadHints, request.Items[i].Unstarted = hadHints || end.Unstarted, false
+	}
+	return hadHints
+}
+
 // settleEach gives each result a call of its own, because one of them may be why the server has refused all.
 func (w *Worker) settleEach(run workerRun, batch []*ending) {
 	var calls sync.WaitGroup
@@ -97,7 +119,7 @@ func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []tak
 // release returns an item whose work has not started. It costs neither an attempt nor quota.
 func (w *Worker) release(run workerRun, delivery Delivery) {
 	unstarted := Settlement{Item: delivery.Item, LeaseToken: delivery.LeaseToken, Action: SettleActionRelease, Unstarted: true}
-	if _, err := w.queue.Settle(run.settling, SettleRequest{Items: []Settlement{unstarted}}); err != nil {
+	if _, err := w.sendSettle(run, &SettleRequest{Items: []Settlement{unstarted}}); err != nil {
 		w.log.Debug("willow: could not release an item; its lease will expire", "error", err)
 	}
 }

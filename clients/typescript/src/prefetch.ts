@@ -3,7 +3,7 @@
 import type { Item } from "./item.js";
 import type { Moment } from "./moment.js";
 import { prefetchHold, prefetchMaxItems, prefetchWindow } from "./policy.js";
-import { type Ending, fallbacks, settle, type Settling, split } from "./settling.js";
+import { type Ending, fallbacks, releaseUnstarted, settle, type Settling, split } from "./settling.js";
 import { atEndOfTurn, onAbort } from "./time.js";
 import type { Delivery, Problem, Settlement, SettleReply } from "./types.js";
 
@@ -175,13 +175,10 @@ export class Prefetcher {
     }
   }
 
-  /** Returns an item whose work has not started. It costs neither an attempt nor quota. */
-  private async release({ item, lease_token }: Delivery): Promise<void> {
-    const { core, queue } = this.setup;
+  private async release(delivery: Delivery): Promise<void> {
     this.calls++;
-    const items: Settlement[] = [{ item, lease_token, action: "release", unstarted: true }];
     // If this fails, its lease ends by itself.
-    await core.change("POST /v1/queues/{queue}/settle", [queue], { items }, {}).catch(() => {});
+    await releaseUnstarted(this.setup, delivery).catch(() => {});
     this.calls--;
     this.dismiss();
   }

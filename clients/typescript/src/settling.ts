@@ -7,7 +7,7 @@ import { byteLength, stringify } from "./json.js";
 import { Moment } from "./moment.js";
 import { settleItemBytes, settleMaxBytes, settleMaxItems } from "./policy.js";
 import { sleep } from "./time.js";
-import type { DequeueRequest, Settlement, SettleReply } from "./types.js";
+import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "./types.js";
 
 /** The pause between two tries to settle an item, in ms. */
 export const settlePause = 500;
@@ -39,7 +39,7 @@ export async function settle(
   const max_items = wanted > 1 ? wanted : undefined;
   const next = wanted ? { ...request, max_items, prefetch: prefetch > 0 || undefined } : undefined;
   // With a request id of our own, a retry gets the recorded response, however late it comes.
-  const body = { items: part.map(({ end }) => end), request_id: crypto.randomUUID(), next };
+  let body = { items: part.map(({ end }) => end), request_id: crypto.randomUUID(), next };
   const stillOurs = () => part.find(({ item }) => !item.signal.aborted)?.item;
   for (;;) {
     const sent = new Moment();
@@ -48,6 +48,11 @@ export async function settle(
       if (Array.isArray(reply?.results)) return { reply, sent };
       throw new ReplyError("unexpected answer; check that this is a Willow server of the same version");
     } catch (error) {
+      const plain = withoutHints(body, error);
+      if (plain) {
+        body = plain;
+        continue;
+      }
       // As long as a lease lasts, its result still counts when the server is back.
       const item = error instanceof WillowError && error.isRetryable && stillOurs();
       if (item) await sleep(settlePause, item.signal);
@@ -56,6 +61,31 @@ export async function settle(
       throw error;
     }
   }
+}
+
+/** Returns an item whose work has not started. It costs neither an attempt nor quota. */
+export async function releaseUnstarted({ core, queue }: Settling, { item, lease_token }: Delivery): Promise<void> {
+  const send = (body: SettleRequest) => core.change("POST /v1/queues/{queue}/settle", [queue], body, {});
+  const body: SettleRequest = { items: [{ item, lease_token, action: "release", unstarted: true }] };
+  try {
+    await send(body);
+  } catch (error) {
+    const plain = withoutHints(body, error);
+    if (!plain) throw error;
+    await send(plain);
+  }
+}
+
+/**
+ * Returns the request without `unstarted` and `next.prefetch`, if an older server, or a cluster during an upgrade, may have
+ * rejected it for those. The request id stays: the server ignores both when it recognizes a retry, and an earlier attempt may
+ * have succeeded.
+ */
+function withoutHints<B extends SettleRequest>(body: B, error: unknown): B | undefined {
+  const isTooOld = error instanceof RefusedError && (error.code === "INVALID_FIELD" || error.code === "CHANGE_PENDING");
+  if (!isTooOld || !(body.next?.prefetch || body.items.some(({ unstarted }) => unstarted))) return undefined;
+  const items = body.items.map((end) => ({ ...end, unstarted: undefined }));
+  return { ...body, items, next: body.next && { ...body.next, prefetch: undefined } };
 }
 
 /** Returns what to send after a call has failed, each in a call of its own. */

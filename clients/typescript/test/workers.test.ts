@@ -136,6 +136,30 @@ test("items that arrive after the stop go back", async () => {
   assert.match(sent, /"action":"release","unstarted":true/);
 });
 
+for (const [status, code, retryable] of [
+  [400, "INVALID_FIELD", false],
+  [409, "CHANGE_PENDING", true],
+] as const) {
+  test(`after ${code}, a worker prefetches and releases with plain requests`, async (t) => {
+    stopClock(t);
+    await fill(5);
+    const enough = new AbortController();
+    relay.handle = ({ body }, pass) =>
+      /"prefetch"|"unstarted"/.test(JSON.stringify(body)) ? problem(status, code, { retryable }) : pass();
+    const work = ({ data }: Item<number>) => {
+      if (data === 1) enough.abort();
+      return "kept";
+    };
+    await willow.worker(name, work, { prefetch: 10 }).run(enough.signal);
+    const { waiting, in_flight } = await counts();
+    assert.deepEqual([waiting, in_flight, warnings], [3, 0, []]);
+    const [rejected, plain] = settles();
+    assert.deepEqual(rejected, { ...plain, next: { ...plain.next, prefetch: true } });
+    assert.equal(plain.items[0].output, "kept");
+    assert.equal(settles().filter(({ items }) => items[0].unstarted).length, 3);
+  });
+}
+
 test("with prefetch, a slot works while its last item is being settled, within its credit", async (t) => {
   stopClock(t);
   await fill(300);

@@ -27,6 +27,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(100);
 /// The timeout of a whole call, and of its failover.
 const CALL_TIMEOUT: Duration = Duration::from_secs(1000);
 
+type Choice = dyn Fn(&str) -> Does + Send + Sync;
+
 /// How a fake server reacts to each request.
 #[derive(Clone)]
 enum Does {
@@ -40,6 +42,8 @@ enum Does {
     TimesOut,
     /// Does one after the other. The last one is for all further requests.
     InTurn(Vec<Self>),
+    /// Chooses by the head and body of the request.
+    Chooses(Arc<Choice>),
 }
 
 impl Does {
@@ -48,11 +52,13 @@ impl Does {
         Self::Responds(202, r#"{"code": "STILL_WAITING"}"#.to_owned())
     }
 
-    /// What it does with the request of this number, starting with 1.
-    fn with(&self, number: usize) -> &Self {
+    /// Logs a request, and returns what it does with it.
+    fn with(&self, seen: &Mutex<Vec<String>>, request: &str) -> Self {
+        let number = log(seen, request.to_owned());
         match self {
-            Self::InTurn(turns) => &turns[number.min(turns.len()) - 1],
-            always => always,
+            Self::InTurn(turns) => turns[number.min(turns.len()) - 1].clone(),
+            Self::Chooses(choose) => choose(request),
+            always => always.clone(),
         }
     }
 }
@@ -133,14 +139,14 @@ async fn serve(mut stream: TcpStream, does: Does, seen: Arc<Mutex<Vec<String>>>)
     }
     loop {
         let Some(request) = read(&mut stream).await else { return };
-        match does.with(log(&seen, request)) {
+        match &does.with(&seen, &request) {
             Does::Responds(status, body) => {
                 let head = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n", body.len());
                 stream.write_all(format!("{head}{body}").as_bytes()).await.unwrap();
             }
             Does::HangsUp => return,
             Does::TimesOut => time_out().await,
-            Does::Hangs | Does::InTurn(_) => std::future::pending().await,
+            Does::Hangs | Does::InTurn(_) | Does::Chooses(_) => std::future::pending().await,
         }
     }
 }
@@ -190,14 +196,14 @@ async fn serve_call(
     while let Some(piece) = stream.data().await {
         text.push_str(std::str::from_utf8(&piece.unwrap()).unwrap());
     }
-    match does.with(log(&seen, text)) {
+    match &does.with(&seen, &text) {
         Does::Responds(status, body) => {
             let head = http::Response::builder().status(*status).body(()).unwrap();
             answer.send_response(head, false).unwrap().send_data(body.clone().into(), true).unwrap();
         }
         Does::HangsUp => {}
         Does::TimesOut => time_out().await,
-        Does::Hangs | Does::InTurn(_) => std::future::pending().await,
+        Does::Hangs | Does::InTurn(_) | Does::Chooses(_) => std::future::pending().await,
     }
 }
 

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 use willow_api::{
     ErrorCode,
-    item::{Delivery, DequeueReply, DequeueRequest, RawJson, SettleAction, SettleRequest, SettleResult, Settlement},
+    item::{Delivery, DequeueReply, DequeueRequest, RawJson, SettleAction, SettleResult, Settlement},
 };
 
 use crate::{
@@ -168,8 +168,7 @@ impl Worker {
     fn first_of(&self, deliveries: Vec<Delivery>, sent: Moment) -> Option<Next> {
         let delivery = deliveries.into_iter().next()?;
         let (items, unstarted) = (self.items.clone(), Settlement::unstarted(delivery.item, delivery.lease_token));
-        let request = SettleRequest { items: vec![unstarted], next: None, request_id: None };
-        let release = move |_| async move { items.settle(&request).await.map(drop) };
+        let release = move |_| settling::release(items, unstarted);
         Some(Next { delivery, sent, release: ReleaseOnDrop::new(&self.items.client, release) })
     }
 
@@ -207,18 +206,24 @@ impl Worker {
     }
 
     /// Sends a call until a server responds, or until `goes_on` returns false. The request id stays the same. So if a response
-    /// got lost, the next one brings the same item.
+    /// got lost, the next one brings the same item. After an error, `fallback` may replace the call.
     async fn send_until_response<T: DeserializeOwned>(
         &self,
         mut call: Call,
         longest_pause: Duration,
         goes_on: impl Fn(&Error) -> bool,
+        mut fallback: impl FnMut(&Error) -> Option<Call>,
     ) -> Result<T, Error> {
         let (client, request_id, mut pause) = (&self.items.client, Uuid::new_v4(), PAUSE);
         call.idempotency_key = Some(request_id);
         let cancel_on_drop = CancelOnDrop::new(client, call.is_grant.then_some(request_id));
         let reply = loop {
-            match client.send(&call, true).await.and_then(|body| decode(&body)) {
+            let reply = client.send(&call, true).await.and_then(|body| decode(&body));
+            if let Some(other) = reply.as_ref().err().and_then(&mut fallback) {
+                call = Call { idempotency_key: Some(request_id), ..other };
+                continue;
+            }
+            match reply {
                 Err(error) if self.may_succeed_later(&error) && goes_on(&error) => tokio::time::sleep(pause).await,
                 reply => break reply,
             }

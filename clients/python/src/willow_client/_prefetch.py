@@ -21,7 +21,7 @@ from ._policy import (
 )
 from ._settling import Ending, Owner, Settler, Taken, size, unstarted
 from .errors import WillowError
-from .types import Settlement
+from .types import Delivery, Settlement
 
 if TYPE_CHECKING:
     from ._worker import Item
@@ -91,6 +91,10 @@ class Prefetcher:
                     # The worker has just been stopped.
                     continue
             await self._core.runtime.wait(answered, None)
+
+    async def release_unstarted(self, delivery: Delivery) -> None:
+        """Returns an item that a dequeue has brought after the worker was stopped."""
+        await self._settler.settle([Ending(unstarted(delivery), None)], 0)
 
     async def release_late_items(self, done: Event) -> None:
         """Gives back what no slot starts in time, so that other workers can have it."""

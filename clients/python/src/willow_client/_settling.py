@@ -26,8 +26,11 @@ Taken = tuple[Delivery, float]
 SETTLE_PAUSE = 0.5
 """The pause between two tries to settle an item, in seconds."""
 
-NEWER = {"output", "give_up", "unstarted"}
+NEWER = {"output", "give_up"}
 """Parts of a settlement that older servers refuse."""
+
+TOO_OLD = ("INVALID_FIELD", "CHANGE_PENDING")
+"""How an older server, or a cluster during an upgrade, rejects a field that it does not support."""
 
 OUTPUT_ERROR = "_willow_result_error"
 """The only field of an output that stands for one that cannot be stored."""
@@ -69,7 +72,9 @@ class Settler:
                 reply, sent = await self._core.lease("POST /v1/queues/{queue}/settle", self._queue, body=body)
                 break
             except WillowError as error:
-                if len(endings) == 1 and (plain := without_newer(body["items"][0], error, self._owner.complain)):
+                if supported := without_hints(body, error):
+                    body = supported
+                elif len(endings) == 1 and (plain := without_newer(body["items"][0], error, self._owner.complain)):
                     body |= {"items": [plain], "request_id": str(uuid.uuid4())}
                 elif not error.is_retryable or not await self._pause(endings):
                     if wanted and not is_answer(error):
@@ -103,6 +108,23 @@ def size(settlement: Settlement) -> int:
 def output_error(error: Exception) -> dict[str, str]:
     """Returns the output that tells the producer why the real one is missing."""
     return {OUTPUT_ERROR: shortened(str(error))}
+
+
+def without_hints(body: dict[str, Any], error: WillowError) -> dict[str, Any] | None:
+    """Returns the request without `unstarted` and `next.prefetch`, if the server may have rejected it for those.
+
+    The request id stays: the server ignores both when it recognizes a retry, and an earlier attempt may have succeeded.
+    """
+    if not isinstance(error, RefusedError) or error.code not in TOO_OLD:
+        return None
+    plain = body | {"items": [without(settlement, "unstarted") for settlement in body["items"]]}
+    if "next" in body:
+        plain["next"] = without(body["next"], "prefetch")
+    return plain if plain != body else None
+
+
+def without(fields: dict[str, Any], omitted: str) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if name != omitted}
 
 
 def without_newer(

@@ -19,7 +19,7 @@ from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason
 from ._leases import CANCELLED, Lease
 from ._outputs import as_output
 from ._prefetch import Prefetcher
-from ._settling import SETTLE_PAUSE, Taken, output_error, unstarted
+from ._settling import SETTLE_PAUSE, Taken, output_error
 from ._signals import WORKERS, is_from_signal_handler
 from ._tasks import Tasks
 from ._watch import Watch
@@ -411,8 +411,7 @@ class Run(Part[R]):
         """Returns the next item. If the worker was stopped in the meantime, the item goes back."""
         if items and self._stopping.is_set():
             with contextlib.suppress(WillowError):
-                body = {"items": [unstarted(items[0])]}
-                await self._core.change("POST /v1/queues/{queue}/settle", self._queue, body=body)
+                await self._prefetcher.release_unstarted(items[0])
             return None
         return (items[0], sent) if items else None
 

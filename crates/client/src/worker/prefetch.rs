@@ -319,7 +319,7 @@ impl Worker {
                 tracing::warn!(%error, "a worker cannot dequeue; retrying");
                 true
             };
-            let reply: DequeueReply = self.send_until_response(call, LONGEST_PAUSE, go_on).await?;
+            let reply: DequeueReply = self.send_until_response(call, LONGEST_PAUSE, go_on, |_| None).await?;
             self.note_misspelt(&reply);
             if !reply.items.is_empty() {
                 return Ok(Fetched { deliveries: reply.items, sent });

@@ -1,12 +1,15 @@
 //! Shared settle requests: one call settles several items, and fetches the next ones.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use futures_util::future::join_all;
-use willow_api::item::{Delivery, DequeueRequest, SettleReply, SettleRequest, Settlement};
+use willow_api::{
+    ErrorCode,
+    item::{Delivery, DequeueRequest, SettleReply, SettleRequest, Settlement},
+};
 
 use super::{Item, PAUSE, Worker};
-use crate::{Error, clock::Moment, policy::SETTLE_ITEM_BYTES};
+use crate::{Error, Items, clock::Moment, policy::SETTLE_ITEM_BYTES};
 
 /// A finished item that is not settled yet.
 pub(super) struct Finished {
@@ -65,7 +68,11 @@ impl Worker {
         let next = || DequeueRequest { wait_ms: None, max_items: Some(wanted), prefetch, ..self.request.clone() };
         let mut request = SettleRequest { items, next: (wanted > 0).then(next), request_id: None };
         loop {
-            let reply = self.send_until_response(self.items.settle_call(&request)?, PAUSE, |_| is_valid()).await;
+            let call = self.items.settle_call(&request)?;
+            // The request id stays: the server ignores the hints when it recognizes a retry, and an attempt may have succeeded.
+            let plain =
+                |error: &Error| remove_hints(&mut request, error).then(|| self.items.settle_call(&request).ok())?;
+            let reply = self.send_until_response(call, PAUSE, |_| is_valid(), plain).await;
             match (reply, &mut request.items[..]) {
                 // The work is done all the same.
                 (Err(Error::Refused(problem)), [only]) if only.output.is_some() && !problem.retryable => {
@@ -80,6 +87,28 @@ impl Worker {
             }
         }
     }
+}
+
+/// Releases an item whose work has not started.
+pub(super) async fn release(items: Items, unstarted: Settlement) -> Result<(), Error> {
+    let mut request = SettleRequest { items: vec![unstarted], next: None, request_id: None };
+    match items.settle(&request).await {
+        Err(error) if remove_hints(&mut request, &error) => items.settle(&request).await.map(drop),
+        reply => reply.map(drop),
+    }
+}
+
+/// Clears `unstarted` and `next.prefetch`, if an older server, or a cluster during an upgrade, may have rejected the request for
+/// them. Returns whether the request has changed.
+fn remove_hints(request: &mut SettleRequest, error: &Error) -> bool {
+    if !matches!(error.code(), Some(ErrorCode::InvalidField | ErrorCode::ChangePending)) {
+        return false;
+    }
+    let mut had_hints = request.next.as_mut().is_some_and(|next| mem::take(&mut next.prefetch));
+    for settlement in &mut request.items {
+        had_hints |= mem::take(&mut settlement.unstarted);
+    }
+    had_hints
 }
 
 fn is_valid(finished: &Finished) -> bool {
