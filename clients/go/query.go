@@ -32,6 +32,7 @@ type Search struct {
 	// The order: at most 8 keys. The id decides between equals.
 	OrderBy []OrderBy `json:"order_by,omitzero"`
 	// The most results on a page. The default is 100, and the maximum is 1000.
+	// Iterators such as [Queue.Items] read all pages. For the first N results, leave the loop after N.
 	Limit uint32 `json:"limit,omitzero"`
 	// The NextPageToken of the previous page. The rest of the query must be the same.
 	PageToken string `json:"page_token,omitzero"`

@@ -42,7 +42,12 @@ export interface Page<T> {
   restricted?: boolean;
 }
 
-/** The results of a query. `for await` reads one page after the other. `page` reads only the first. */
+/**
+ * The results of a query. `for await` reads one page after the other. `page` reads only the first.
+ *
+ * The `limit` of the query is only the page size. For the first N results, set it to N, and leave the loop after N
+ * results.
+ */
 export class Results<T> implements AsyncIterable<T> {
   constructor(
     private readonly core: Core,
@@ -57,7 +62,7 @@ export class Results<T> implements AsyncIterable<T> {
     return this.get(await this.core.withQueries(this.query));
   }
 
-  /** Returns all results. */
+  /** Returns all results, even if the query has a `limit`. */
   async all(): Promise<T[]> {
     const found = [];
     for await (const item of this) found.push(item);

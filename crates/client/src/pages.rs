@@ -9,6 +9,8 @@ use crate::Error;
 type Fetched<T> = Pin<Box<dyn Future<Output = Result<Page<T>, Error>> + Send>>;
 
 /// All results of a query, page by page. A resource that exists during the whole iteration is returned exactly once.
+///
+/// The `limit` of the query is only the page size. For the first N results, set it to N, and stop after N results.
 pub struct Pages<T> {
     fetch: Box<dyn Fn(Query) -> Fetched<T> + Send + Sync>,
     query: Option<Query>,

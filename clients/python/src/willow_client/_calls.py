@@ -99,7 +99,11 @@ class Page(TypedDict, Generic[T]):
 
 
 class Results(Part[R], Generic[R, T]):
-    """The results of a query. A loop over them reads one page after the other. `page` reads only the first."""
+    """The results of a query. A loop over them reads one page after the other. `page` reads only the first.
+
+    The `limit` of the query is only the page size. For the first N results, set it to N, and use
+    `itertools.islice(results, N)`, or leave the loop after N results.
+    """
 
     def __init__(
         self, part: Part[R], query: str | Query, operation: str, *arguments: str, **parameters: str | None
