@@ -37,6 +37,33 @@ pub struct Row {
     pub line: usize,
     /// Its cells: as many as there are columns.
     pub cells: Vec<Cell>,
+    /// The cells that have white space at an end.
+    padded: Vec<Padded>,
+}
+
+/// A cell as it was before it was trimmed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Padded {
+    column: usize,
+    text: String,
+    is_quoted: bool,
+}
+
+impl Padded {
+    fn of(column: usize, text: &str, is_quoted: bool) -> Option<Self> {
+        (text.trim() != text).then(|| Self { column, text: text.to_owned(), is_quoted })
+    }
+}
+
+impl Row {
+    /// Gives these cells their white space back. Such a cell is text.
+    fn untrim(&mut self, is_exact: impl Fn(&Padded) -> bool) {
+        for Padded { column, text, .. } in self.padded.iter().filter(|padded| is_exact(padded)) {
+            if let Some(cell) = self.cells.get_mut(*column) {
+                *cell = Cell::Text(separated::escaped_formula(text).unwrap_or(text).to_owned());
+            }
+        }
+    }
 }
 
 /// A table with a header.
@@ -91,6 +118,13 @@ pub fn read_cell(text: &str) -> Option<Cell> {
 }
 
 impl Table {
+    /// Keeps the white space around the cells of these columns. In other columns, only quoted cells keep it.
+    pub fn keep_white_space(&mut self, columns: &[String]) {
+        for row in &mut self.rows {
+            row.untrim(|padded| self.columns.get(padded.column).is_some_and(|name| columns.contains(name)));
+        }
+    }
+
     /// The line of the first row that has this text in a cell, in any case.
     #[must_use]
     pub fn line_with(&self, text: &str) -> Option<usize> {
@@ -188,6 +222,7 @@ fn with_header(
             return Err(format!("line {}: there is a value in column {}, which has no name; {cure}", row.line, at + 1));
         }
         row.cells.resize(columns.len(), Cell::Empty);
+        row.untrim(|padded| padded.is_quoted && is_named(padded.column));
     }
     Ok(Table { read_as, columns, rows, skipped, doubt, layout })
 }

@@ -2,7 +2,7 @@
 
 use csv::{ReaderBuilder, StringRecord};
 
-use super::{Cell, Layout, Row, filled};
+use super::{Cell, Layout, Padded, Row, filled};
 
 const SEPARATORS: [(u8, &str); 4] = [(b',', "a comma"), (b';', "a semicolon"), (b'\t', "a tab"), (b'|', "a bar")];
 
@@ -69,9 +69,37 @@ fn rows(text: &str, separator: u8) -> Result<Vec<Row>, String> {
         let start = text.len() - text[start..].trim_start_matches(['\r', '\n']).len();
         line += text[counted..start].matches('\n').count();
         counted = start;
-        lines.push(Row { line, cells: record.iter().map(cell).collect() });
+        let padded = padded(&record, &text[start..], separator);
+        lines.push(Row { line, cells: record.iter().map(cell).collect(), padded });
     }
     Ok(lines)
+}
+
+/// The cells of a record that have white space at an end. The parser does not say which cells were quoted, so this follows
+/// them through `source`, the text that starts with the record.
+fn padded(record: &StringRecord, mut source: &str, separator: u8) -> Vec<Padded> {
+    let mut found = Vec::new();
+    for (column, mut text) in record.iter().enumerate() {
+        let quoted = source.strip_prefix('"');
+        if let Some(rest) = quoted {
+            let (mut end, mut doubled) = (rest.find('"').unwrap_or(rest.len()), 0);
+            while rest[end..].starts_with("\"\"") {
+                end = rest[end + 2..].find('"').map_or(rest.len(), |next| end + 2 + next);
+                doubled += 1;
+            }
+            // Spaces after the closing quote are padding, but other text there belongs to the cell.
+            text = text
+                .split_at_checked(end - doubled)
+                .filter(|(_, after)| after.trim().is_empty())
+                .map_or(text, |(inner, _)| inner);
+            source = &rest[end..];
+        }
+        found.extend(Padded::of(column, text, quoted.is_some()));
+        if column + 1 < record.len() {
+            source = source.split_once(char::from(separator)).map_or("", |(_, next)| next);
+        }
+    }
+    found
 }
 
 /// The one that divides the most lines into the same number of cells.
@@ -106,12 +134,16 @@ fn records(text: &str, separator: u8) -> impl Iterator<Item = Result<StringRecor
 
 pub(super) fn cell(text: &str) -> Cell {
     let text = text.trim();
-    // Spreadsheets would run text that starts like a formula. So it is exported with an apostrophe in front.
-    match text.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@'])) {
+    match escaped_formula(text) {
         _ if text.is_empty() => Cell::Empty,
         Some(text) => Cell::Text(text.to_owned()),
         None => Cell::Typed(text.to_owned()),
     }
+}
+
+/// Spreadsheets would run text that starts like a formula. So it is exported with an apostrophe in front, which this removes.
+pub(super) fn escaped_formula(text: &str) -> Option<&str> {
+    text.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@']))
 }
 
 /// A cell that starts with a quote ends with one. If this is missing, the cell would have the next lines in it, too.

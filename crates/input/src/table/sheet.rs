@@ -5,7 +5,7 @@ use std::io::{Cursor, Write as _};
 use calamine::{Data, ExcelDateTime, Reader as _, Sheets, open_workbook_auto_from_rs};
 use zip::{CompressionMethod, ZipArchive, ZipWriter, write::SimpleFileOptions};
 
-use super::{Cell, Row};
+use super::{Cell, Padded, Row};
 
 /// Entries of an ODS file that `calamine` requires, but that some programs leave out, with their usual content.
 const ODS_ENTRIES: [(&str, &str); 2] =
@@ -44,16 +44,19 @@ pub(super) fn read(bytes: &[u8], wanted: Option<&str>) -> Result<(Vec<Row>, Stri
     let mut lines = Vec::new();
     for (at, cells) in range.rows().enumerate() {
         let line = first as usize + at + 1;
-        let mut row = vec![Cell::Empty; indent as usize];
+        let (mut row, mut padded) = (vec![Cell::Empty; indent as usize], Vec::new());
         for (column, value) in cells.iter().enumerate() {
             let position = (first + at as u32, indent + column as u32);
             // Programs that write spreadsheets do not calculate.
             if *value == Data::Empty && formulas.get_value(position).is_some_and(|formula| !formula.is_empty()) {
                 return Err(format!("line {line}: a formula has no result; open the file, and save it again"));
             }
+            if let Data::String(text) = value {
+                padded.extend(Padded::of(row.len(), text, false));
+            }
             row.push(cell(value));
         }
-        lines.push(Row { line, cells: row });
+        lines.push(Row { line, cells: row, padded });
     }
     Ok((lines, format!("the sheet {name:?}")))
 }
