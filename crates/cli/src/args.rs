@@ -265,6 +265,11 @@ pub(crate) struct QueryArguments {
 }
 
 impl QueryArguments {
+    /// For a command that takes its query as an option.
+    pub(crate) fn new(query: String, all: bool) -> Self {
+        Self { query, json: false, all }
+    }
+
     pub(crate) fn all(&self) -> bool {
         self.all
     }

@@ -271,14 +271,13 @@ impl Output {
             self.erased_list(&page.items, columns)?;
         }
         if let Some(token) = &page.next_page_token {
-            let all = if has_limit { "use --all without `limit`" } else { "use --all" };
-            eprintln!("there are more: add `page_token \"{token}\"` to the end of the query, or {all}");
+            note_more(Some(token), has_limit);
         }
         if self.format == Format::Json { Ok(()) } else { self.about(page) }
     }
 
     /// Prints to stderr what a page says about all results.
-    pub(crate) fn about(&self, page: &Page<&Response<'_>>) -> Result<(), Failure> {
+    pub(crate) fn about(&self, page: &Page<impl Sized>) -> Result<(), Failure> {
         if let Some(count) = page.count {
             eprintln!("{}{} in all", if count.exact { "" } else { "about " }, count.total);
         }
@@ -287,6 +286,13 @@ impl Output {
         }
         Ok(())
     }
+}
+
+/// Says how to get the results after a page. `token` is `None` if the same query cannot be sent again.
+pub(crate) fn note_more(token: Option<&dyn std::fmt::Display>, has_limit: bool) {
+    let next = token.map(|token| format!("add `page_token \"{token}\"` to the end of the query, or "));
+    let all = if has_limit { "use --all without `limit`" } else { "use --all" };
+    eprintln!("there are more: {}{all}", next.unwrap_or_default());
 }
 
 /// Writes to stdout. The reader may have ended, like `head` after ten lines. Then the program ends as if by the signal

@@ -24,6 +24,9 @@ pub(crate) enum Verb {
         /// Continue after the page that printed this token
         #[arg(long, value_name = "TOKEN")]
         page_token: Option<String>,
+        /// Fetch all pages
+        #[arg(long, conflicts_with = "limit")]
+        all: bool,
     },
     /// Show one space
     Get {
@@ -69,8 +72,13 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Create { name } => {
             output.one(&client.create_space(&CreateSpaceRequest { name, request_id: None }).await?)
         }
-        Verb::List { limit, page_token } => {
-            let page = client.page_of_spaces(limit, page_token.as_deref()).await?;
+        Verb::List { limit, page_token, all } => {
+            let mut page = client.page_of_spaces(limit, page_token.as_deref()).await?;
+            while let Some(token) = page.next_page_token.take_if(|_| all) {
+                let mut next = client.page_of_spaces(limit, Some(&token)).await?;
+                page.spaces.append(&mut next.spaces);
+                page.next_page_token = next.next_page_token;
+            }
             output.list(&page.spaces, SPACES)?;
             if let Some(token) = page.next_page_token {
                 eprintln!("note: there are more; add --page-token {token}");

@@ -12,6 +12,9 @@ use crate::{
     output::{Output, failure::Failure},
 };
 
+/// The most changes in one response.
+const PAGE_MAX: u32 = 1000;
+
 /// What to show.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -33,16 +36,26 @@ pub(crate) struct Arguments {
     /// Continue after the page that had this `next_page_token`
     #[arg(long, value_name = "TOKEN")]
     page_token: Option<String>,
+    /// Fetch all pages
+    #[arg(long, conflicts_with = "limit")]
+    all: bool,
 }
 
 pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
-    let Arguments { rule, queue, lock, limit, before, page_token } = arguments;
+    let Arguments { rule, queue, lock, limit, before, page_token, all } = arguments;
     let lock = if lock.is_empty() { None } else { Some(lock_id(&lock)?) };
     let of = rule.as_ref().map(|_| Changed::Rule).or_else(|| lock.map(|_| Changed::Lock));
     let id = rule.or_else(|| lock.map(|lock| lock.to_string()));
     let has_token = page_token.is_some();
-    let request = QueryChangesRequest { of, id, queue, limit: Some(limit), before, page_token };
-    let changes = client.changes(&request).await?;
+    let limit = Some(if all { PAGE_MAX } else { limit });
+    let mut request = QueryChangesRequest { of, id, queue, limit, before, page_token };
+    let mut changes = client.changes(&request).await?;
+    while let Some(token) = changes.next_page_token.take_if(|_| all) {
+        (request.before, request.page_token) = (None, Some(token));
+        let mut next = client.changes(&request).await?;
+        changes.changes.append(&mut next.changes);
+        (changes.next, changes.next_page_token) = (next.next, next.next_page_token);
+    }
     let headings = ["when", "who", "what", "name", "details"].map(str::to_owned);
     output.table(&changes, &headings, changes.changes.iter().map(row).collect())?;
     if let Some(token) = changes.next_page_token.filter(|_| has_token) {

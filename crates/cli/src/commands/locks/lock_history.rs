@@ -7,11 +7,13 @@ use willow_api::{
     lock_history::{GrantEnd, PastHolder},
 };
 use willow_client::Client;
+use willow_model::fields;
 use willow_query::{Filter, Query};
 
 use crate::{
-    args::{self, as_query, query_of, read_query, time},
-    output::{Columns, Format, Output, failure::Failure},
+    args::{self, QueryArguments, as_query, query_of, time},
+    commands::{fetch, note_unknown_keys},
+    output::{Columns, Format, Output, failure::Failure, note_more},
 };
 
 const COLUMNS: Columns = &["from", "to", "held_for_ms", "owner", "end", "mode", "token", "key_values"];
@@ -27,9 +29,12 @@ pub(crate) struct Arguments {
     /// Time zone of --at and of the table, such as Europe/Berlin [default: local time zone]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// Additional filter, such as '@end = "expired"'
+    /// Additional query, such as '@end = "expired" limit 10 count'
     #[arg(long, default_value = "")]
     query: String,
+    /// Fetch all pages, up to the `limit` of the query if it has one
+    #[arg(long)]
+    all: bool,
 }
 
 /// A past holder with the times of the clock.
@@ -43,7 +48,8 @@ struct Row<'a> {
 
 pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
     let zone = time::zone(arguments.time_zone.as_deref())?;
-    let mut query = read_query(&arguments.query)?;
+    let paging = QueryArguments::new(arguments.query.clone(), arguments.all);
+    let mut query = paging.read()?;
     if !arguments.key_values.is_empty() {
         add(&mut query, query_of(&locks(&arguments)?));
     }
@@ -54,29 +60,32 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
     }
     let then = at.map(|(first_ago_ms, _)| clock(Timestamp::now(), first_ago_ms, &zone)).unwrap_or_default();
     let history = client.locks().history();
-    let Some(page) = history.query_all(query).next_page().await? else { return Ok(()) };
+    let Some(page) = fetch(&paging, &query, &|query| history.query_all(query), "grant").await? else { return Ok(()) };
+    note_unknown_keys("lock", &fields::PAST_HOLDERS, &page.unknown_keys);
     let now = Timestamp::now();
     if page.items.is_empty() && output.format() == Format::Table {
         let order: Query = "order by @began_ago_ms desc limit 1".parse().expect("the query is well-formed");
         let oldest = history.query_all(Query { filter: of_any_time.filter, ..order }).next_page().await?;
         match oldest.and_then(|page| page.items.into_iter().next()) {
+            Some(_) if at.is_none() => eprintln!("there are no more grants"),
             Some(oldest) => {
                 let since = clock(now, oldest.began_ago_ms, &zone);
                 eprintln!("no holder is recorded at {then}; the oldest recorded grant started at {since}");
             }
             None => eprintln!("no such lock was held recently"),
         }
-        return Ok(());
+        return output.about(&page);
     }
     let rows = page.items.iter().map(|holder| {
         let to = (holder.end != GrantEnd::Held).then(|| clock(now, holder.ended_ago_ms, &zone));
         Row { from: clock(now, holder.began_ago_ms, &zone), to, holder }
     });
     output.list(&rows.collect::<Vec<_>>(), COLUMNS)?;
-    if page.next_page_token.is_some() {
-        eprintln!("note: there are more; name a lock, or use --at or --query");
+    if let Some(token) = &page.next_page_token {
+        // A token belongs to one query, and the query for --at changes with the clock.
+        note_more(if at.is_none() { Some(token) } else { None }, paging.limit()?.is_some());
     }
-    Ok(())
+    output.about(&page)
 }
 
 /// The key values of the locks that were asked for.
