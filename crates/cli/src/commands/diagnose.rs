@@ -2,6 +2,7 @@
 
 pub(super) mod causes;
 pub(crate) mod changes;
+mod dependencies;
 pub(crate) mod explain;
 pub(super) mod keys;
 pub(crate) mod lookalikes;

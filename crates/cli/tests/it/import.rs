@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use willow_harness::Server;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
+pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 
 /// Whether a command succeeds, and what it writes to stdout and stderr.
 fn call(server: &Server, words: &[&str]) -> (bool, String, String) {
@@ -14,13 +14,13 @@ fn call(server: &Server, words: &[&str]) -> (bool, String, String) {
 }
 
 #[track_caller]
-fn ok(server: &Server, words: &[&str]) -> (String, String) {
+pub(crate) fn ok(server: &Server, words: &[&str]) -> (String, String) {
     let (succeeds, stdout, stderr) = call(server, words);
     assert!(succeeds, "{words:?}: {stderr}");
     (stdout, stderr)
 }
 
-fn write(folder: &Path, name: &str, text: &str) -> String {
+pub(crate) fn write(folder: &Path, name: &str, text: &str) -> String {
     let path = folder.join(name);
     std::fs::write(&path, text).expect("a file");
     path.display().to_string()

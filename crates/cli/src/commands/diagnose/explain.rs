@@ -63,6 +63,7 @@ fn row(reason: &Reason, queue: &str) -> Row {
 fn other(item: &Item) -> String {
     let state = match item.state {
         ItemState::InFlight => "in flight",
+        ItemState::Delayed if !item.after.is_empty() => "waiting for its own dependencies",
         ItemState::Delayed => "delayed",
         _ => "waiting",
     };
@@ -77,6 +78,17 @@ pub(in crate::commands) async fn print(
     queue: &str,
     output: &Output,
 ) -> Result<(), Failure> {
+    print_reasons(client, explanation, queue, explanation.eligible, output).await
+}
+
+/// The same. The advice to start a worker only helps if an item `can_start`.
+async fn print_reasons(
+    client: &Client,
+    explanation: &ChannelExplanation,
+    queue: &str,
+    can_start: bool,
+    output: &Output,
+) -> Result<(), Failure> {
     let rows = rows(explanation, queue);
     if !rows.is_empty() {
         output.list(&rows, REASONS)?;
@@ -84,7 +96,10 @@ pub(in crate::commands) async fn print(
     eprintln!("{}", verdict(explanation));
     let is_alone = explanation.reasons.contains(&Reason::NoConsumerMatches { waiting: 0 });
     // Who may ask for a channel need not have the right to see the queue.
-    if is_alone && let Ok(found) = client.queue(queue).get().await {
+    if is_alone
+        && let Ok(found) = client.queue(queue).get().await
+        && (can_start || found.counts.in_flight > 0)
+    {
         eprintln!("{}", workers(found.counts.in_flight, queue));
     }
     Ok(())
@@ -256,7 +271,8 @@ pub(in crate::commands) async fn item(client: &Client, queue: &str, item: Id, ou
         }
         (ItemState::InFlight, _) => eprintln!("a worker has it"),
         (ItemState::Waiting | ItemState::Delayed, Some(channel)) => {
-            print(client, &channel, queue, output).await?;
+            let can_start = channel.eligible && item.state == ItemState::Waiting;
+            print_reasons(client, &channel, queue, can_start, output).await?;
         }
         (ItemState::Waiting | ItemState::Delayed, None) => {}
     }

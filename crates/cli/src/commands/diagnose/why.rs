@@ -6,11 +6,11 @@ use willow_api::{
     Id,
     chain::{Chain, ChainEnd, ChainLink, PartyKind},
     channel::{ItemExplanation, Reason},
-    item::ItemState,
+    item::{Item, ItemState},
 };
-use willow_client::Client;
+use willow_client::{Client, Items};
 
-use super::explain;
+use super::{dependencies, explain};
 use crate::{
     output::{Format, Output, failure::Failure, human_ms, printable},
     quote::{arguments, word},
@@ -31,24 +31,70 @@ struct Why {
     /// All reasons why the item does not run. Absent if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     explanation: Option<ItemExplanation>,
+    /// The unfinished dependencies that lead to the item that is really blocked, which is the last one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    dependencies: Vec<Item>,
+    /// The chain and the explanation of the last of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    blocked_dependency: Option<Box<Why>>,
+}
+
+impl Why {
+    /// What blocks the item itself.
+    async fn of(items: &Items, item: &Item) -> Result<Self, Failure> {
+        let nothing = Chain { links: Vec::new(), end: ChainEnd::Works, back_to: None };
+        let chain = if item.state == ItemState::Dead { nothing } else { items.chain(item.id).await? };
+        let explanation = if item.state == ItemState::InFlight { None } else { Some(items.explain(item.id).await?) };
+        Ok(Self { chain, explanation, dependencies: Vec::new(), blocked_dependency: None })
+    }
 }
 
 /// `willow why`
 pub(crate) async fn of_item(client: &Client, queue: &str, id: Id, output: &Output) -> Result<(), Failure> {
     let items = client.queue(queue).items();
     let item = items.get(id).await?;
-    let nothing = Chain { links: Vec::new(), end: ChainEnd::Works, back_to: None };
-    let chain = if item.state == ItemState::Dead { nothing } else { items.chain(id).await? };
-    let explanation = if item.state == ItemState::InFlight { None } else { Some(items.explain(id).await?) };
+    let dependencies = dependencies::path(&items, &item).await?;
+    let last = dependencies.last().unwrap_or(&item);
+    let of_last = Why::of(&items, last).await?;
     if output.format() != Format::Table {
-        return output.one(&Why { chain, explanation });
+        if dependencies.is_empty() {
+            return output.one(&of_last);
+        }
+        let blocked_dependency = Some(Box::new(of_last));
+        return output.one(&Why { dependencies, blocked_dependency, ..Why::of(&items, &item).await? });
     }
+    for (dependent, dependency) in std::iter::once(&item).chain(&dependencies).zip(&dependencies) {
+        output.line(&printable(&depends(dependent, dependency)))?;
+    }
+    if !dependencies.is_empty() && !last.after.is_empty() {
+        eprintln!("that item has dependencies, too; continue with `willow why {} {}`", word(queue), last.id);
+        return Ok(());
+    }
+    let subject = if dependencies.is_empty() { "it".to_owned() } else { printable(&last.key_values.to_string()) };
+    print(client, queue, (last, &subject), of_last, output).await
+}
+
+/// One step from an item to a dependency.
+fn depends(item: &Item, dependency: &Item) -> String {
+    let others = if item.after.len() > 1 { format!(" (1 of {})", item.after.len()) } else { String::new() };
+    let delay = item.due_in_ms.map(|ms| format!(", and is delayed for {}", human_ms(ms))).unwrap_or_default();
+    format!("{} waits for its dependency {}{others}{delay}", item.key_values, dependency.key_values)
+}
+
+/// Prints what blocks an item. `subject` refers to it in a sentence.
+async fn print(
+    client: &Client,
+    queue: &str,
+    (item, subject): (&Item, &str),
+    Why { chain, explanation, .. }: Why,
+    output: &Output,
+) -> Result<(), Failure> {
     let who = match (item.state, &item.consumer) {
         (ItemState::InFlight, Some(consumer)) => format!("{consumer} has {}, and", item.key_values),
         (ItemState::InFlight, None) => format!("a worker has {}, and", item.key_values),
         _ if chain.links.is_empty() && chain.end == ChainEnd::Works => {
-            eprintln!("it is not blocked by a lock or limit");
-            return explain::item(client, queue, id, output).await;
+            eprintln!("{subject} is not blocked by a lock or limit");
+            return explain::item(client, queue, item.id, output).await;
         }
         _ if item.weight > 1 => format!("{}, with the weight {},", item.key_values, item.weight),
         _ => item.key_values.to_string(),
@@ -122,7 +168,13 @@ fn text(who: &str, chain: &Chain) -> String {
             let cycle = chain.links.get(chain.back_to.unwrap_or(0) as usize..).unwrap_or_default();
             say(&format!("waits for {}: deadlock", cycle.first().map(ChainLink::awaited).unwrap_or_default()));
             lines.push("None of them can proceed. Any one of these resolves the deadlock:".to_owned());
-            lines.extend(cycle.iter().flat_map(remedies).map(|remedy| format!("  {remedy}")));
+            for remedy in cycle.iter().flat_map(|link| remedies(link).into_iter().chain(cancel_awaited(link))) {
+                let line = format!("  {remedy}");
+                // The awaited item can also be a party.
+                if !lines.contains(&line) {
+                    lines.push(line);
+                }
+            }
         }
     }
     lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n")
@@ -141,6 +193,11 @@ fn party(link: &ChainLink) -> Option<String> {
         others => format!(", and {others} others that are stuck, too"),
     };
     Some(format!("{party}{time}{others}"))
+}
+
+/// The command that ends a wait for a result.
+fn cancel_awaited(link: &ChainLink) -> Option<String> {
+    link.result_of.as_ref().map(|awaited| format!("willow item cancel {} {}", word(&awaited.queue), awaited.item))
 }
 
 /// Commands that resolve a deadlock at this link.
@@ -162,6 +219,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn cancelling_the_awaited_item_resolves_a_deadlock() {
+        let (parent, child) = ("0190163d-8694-739b-aea5-966c26f8ad98", "0190163d-8694-739b-aea5-966c26f8ad99");
+        let link = json!({
+            "limit": {"rule": parent, "rule_name": "one", "key_values": {"a": 1}, "used": 1, "limit": 1}, "others_stuck": 0,
+            "result_of": {"queue": "q", "item": child, "key_values": {"a": 1}},
+            "party": {"kind": "item", "queue": "q", "item": parent, "key_values": {"a": 1}}
+        });
+        let chain = serde_json::from_value(json!({"links": [link, link], "end": "circle", "back_to": 0})).unwrap();
+        let remedies = format!("deadlock:\n  willow item cancel q {parent}\n  willow item cancel q {child}");
+        assert!(text("a=1", &chain).ends_with(&remedies), "{}", text("a=1", &chain));
+    }
 
     #[test]
     fn a_chain_reads_from_the_top() {
