@@ -1,6 +1,7 @@
 //! Prints responses: as tables for people, or as JSON or CSV for programs.
 
 pub(crate) mod cells;
+pub(crate) mod export;
 pub(crate) mod failure;
 mod rows;
 pub(crate) mod terms;
@@ -132,25 +133,6 @@ pub(crate) const ITEMS: Columns = &[
     "begins",
     "reason",
     "data",
-];
-/// The same with everything that a new item can have, for files that are read again.
-pub(crate) const EXPORTED_ITEMS: Columns = &[
-    "id",
-    "key_values",
-    "state",
-    "due_in_ms",
-    "consumer",
-    "cancelled",
-    "attempts",
-    "priority",
-    "age_ms",
-    "reason",
-    "data_bytes",
-    "data",
-    "data_base64",
-    "after",
-    "if_failed",
-    "revision",
 ];
 pub(crate) const DEAD_LETTERS: Columns =
     &["id", "key_values", "death", "attempts", "priority", "age_ms", "reason", "data"];

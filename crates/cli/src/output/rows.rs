@@ -7,7 +7,7 @@ use serde_json::{Value, value::RawValue};
 use willow_model::KeyValues;
 
 use super::{Columns, PAIRS, Response, WHOLE, at, pairs};
-use super::{cells, failure::Failure};
+use super::{cells, export, failure::Failure};
 
 /// JSON without white space between its parts. All else stays, digit for digit.
 pub(crate) fn on_one_line(json: &str) -> String {
@@ -40,10 +40,13 @@ fn exact_data(response: &Response<'_>) -> Result<Option<String>, serde_json::Err
 /// A header and a line for each response. Each key has a column of its own.
 pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Result<String, Failure> {
     let (mut header, mut rows) = (Vec::<(usize, String)>::new(), Vec::new());
-    let fields: Vec<&str> = columns.unwrap_or_default().iter().map(|path| last(path)).collect();
+    let mut fields: Vec<&str> = columns.unwrap_or_default().iter().map(|path| column_of(path)).collect();
     if responses.is_empty() {
         let always = fields.iter().filter(|name| !IF_PRESENT.contains(name) && **name != "key_values");
         header.extend(always.map(|name| (0, (*name).to_owned())));
+    }
+    if columns.is_some_and(|columns| [export::ITEMS, export::DEAD_LETTERS].contains(&columns)) {
+        fields = export::fields().collect();
     }
     for &response in responses {
         let row = with_exact_data(response).map_err(anyhow::Error::from)?;
@@ -53,6 +56,7 @@ pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Resu
             let mut found = Vec::new();
             match &data {
                 Some(data) if *path == "data" => found.push(Cell::new(path, cells::write_data(data))),
+                _ if path.starts_with(export::OPTIONS) => found.push(option(path, &row)),
                 _ => flatten(path, if path.is_empty() { Some(&row) } else { at(&row, path) }, &fields, &mut found),
             }
             for (name, text) in with_unique_names(&found) {
@@ -85,6 +89,22 @@ fn last(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)
 }
 
+fn column_of(path: &str) -> &str {
+    if path.starts_with(export::OPTIONS) { path } else { last(path) }
+}
+
+/// An option of an exported item. It is written like data, so that it is read back with its type.
+fn option(column: &str, item: &Value) -> Cell {
+    let path = &column[export::OPTIONS.len()..];
+    let text = match at(item, path) {
+        Some(value) => cells::write_data(&value.to_string()),
+        // The API omits `false`, but an empty cell would mean the default of the queue.
+        None if path == "in_order" => false.to_string(),
+        None => String::new(),
+    };
+    Cell::new(column, text)
+}
+
 /// A value in a row.
 struct Cell {
     /// The name of its column, unless another cell has the same name.
@@ -96,7 +116,7 @@ struct Cell {
 
 impl Cell {
     fn new(path: &str, text: String) -> Self {
-        Self { name: last(path).to_owned(), path: path.to_owned(), text }
+        Self { name: column_of(path).to_owned(), path: path.to_owned(), text }
     }
 }
 

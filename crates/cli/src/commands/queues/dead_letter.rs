@@ -15,23 +15,8 @@ use super::{
 use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_query};
 use crate::{
     args::{QueryArguments, some_query},
-    output::{DEAD_LETTERS, Format, Output, failure::Failure},
+    output::{DEAD_LETTERS, Format, Output, export, failure::Failure},
 };
-
-/// The columns of a CSV file, which can be imported again.
-const EXPORTED_DEAD_LETTERS: &[&str] = &[
-    "id",
-    "key_values",
-    "death",
-    "attempts",
-    "priority",
-    "age_ms",
-    "reason",
-    "data",
-    "data_base64",
-    "after",
-    "if_failed",
-];
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -120,7 +105,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 |query| letters.query_all(query),
                 output,
                 ("dead letter", &fields::DEAD_LETTERS),
-                if output.format() == Format::Csv { EXPORTED_DEAD_LETTERS } else { DEAD_LETTERS },
+                if output.format() == Format::Csv { export::DEAD_LETTERS } else { DEAD_LETTERS },
             )
             .await
         }

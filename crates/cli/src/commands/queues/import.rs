@@ -3,6 +3,7 @@
 
 mod copies;
 mod exported;
+mod json_error;
 mod location;
 mod present;
 mod read;
@@ -65,7 +66,7 @@ pub(crate) struct Import {
     /// Columns to use as data, separated by commas [default: all that are not in --keys]
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     data: Vec<String>,
-    /// Columns to read as text, even if some values look like numbers
+    /// Columns to read as text, even if some values look like numbers; their white space is kept
     #[arg(long, value_delimiter = ',', value_name = "COLUMNS")]
     text: Vec<String>,
     /// Preview the items from the first rows, without enqueuing anything
@@ -110,6 +111,7 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
     if !again {
         items = present::leave_out(client, &queue, items).await?;
     }
+    present::note_lost_dependencies(client, &queue, &items).await;
     let advice = if again { &AGAIN } else { &REPEATABLE };
     add(client, &queue, items, &named, &source, advice, output).await
 }

@@ -31,7 +31,7 @@ use crate::commands::{
 use crate::{
     args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time},
     commands::interrupt,
-    output::{DELIVERIES, EXPORTED_ITEMS, Format, ITEMS, Output, failure::Failure},
+    output::{DELIVERIES, Format, ITEMS, Output, export, failure::Failure},
     quote::word,
 };
 
@@ -359,7 +359,7 @@ async fn list(
             pages,
             output,
             about,
-            if output.format() == Format::Csv { EXPORTED_ITEMS } else { ITEMS },
+            if output.format() == Format::Csv { export::ITEMS } else { ITEMS },
         )
         .await;
     }

@@ -1,5 +1,8 @@
 //! Items that `willow item list` or `willow dead-letter list` has written as a table, with `--output csv`.
 
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json, value::RawValue};
 use willow_api::{
     Id,
     item::{Earlier, NewItem, RawJson},
@@ -7,10 +10,9 @@ use willow_api::{
 use willow_input::table::{Cell, Row};
 use willow_model::{KeyValues, Origin};
 
-use crate::output::{DEAD_LETTERS, EXPORTED_ITEMS, cells};
+use crate::output::{cells, export};
 
-pub(super) const WITHOUT_DATA: &str =
-    "the data of this item is not in the file; export it with `willow item list --data`";
+pub(super) const WITHOUT_DATA: &str = "the data of this item is not in the file; export it with `willow item list --data` or `willow dead-letter list --data`";
 
 /// Columns that only such a table has together. The user may have removed one of them in a spreadsheet, as others.
 const USUAL: [&str; 5] = ["id", "attempts", "priority", "age_ms", "data_bytes"];
@@ -26,19 +28,31 @@ pub(super) fn is_list(columns: &[String]) -> bool {
     USUAL.iter().filter(|name| columns.iter().any(|column| column == *name)).count() >= USUAL.len() - 2
 }
 
+/// Whether these are the fields of an item in a list.
+pub(super) fn is_listed(fields: &BTreeMap<String, &RawValue>) -> bool {
+    ["id", "state", "revision"].iter().all(|name| fields.contains_key(*name))
+}
+
+/// The items, if this JSON is a page of them, as `--output json` writes it without `--all`.
+pub(super) fn page(json: &str) -> Option<Vec<&RawValue>> {
+    let fields = |json| serde_json::from_str::<BTreeMap<String, &RawValue>>(json).ok();
+    let items: Vec<&RawValue> = serde_json::from_str(fields(json)?.get("items")?.get()).ok()?;
+    fields(items.first()?.get()).filter(|first| first.contains_key("key_values") && is_listed(first)).map(|_| items)
+}
+
 /// What an item was, and what to add.
 pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), String> {
     let mut keys = KeyValues::builder(Origin::User);
     let mut fields = Vec::new();
     for (column, cell) in columns.iter().zip(&row.cells).filter(|(_, cell)| **cell != Cell::Empty) {
-        if EXPORTED_ITEMS.iter().chain(DEAD_LETTERS).any(|field| field == column) {
+        if export::fields().any(|field| field == column) {
             fields.push((column.as_str(), cell));
             continue;
         }
         let value = cells::read(cell).map_err(|error| format!("the column {column:?}: {error}"))?;
         keys.push(cells::read_key(column), value).map_err(|error| error.to_string())?;
     }
-    let mut item = NewItem::new(keys.build().map_err(|error| error.to_string())?);
+    let mut item = with_options(&keys.build().map_err(|error| error.to_string())?, &fields)?;
     let (mut before, mut has_data) = (Before::default(), false);
     for (column, cell) in fields {
         let (Cell::Typed(text) | Cell::Text(text)) = cell else { continue };
@@ -71,6 +85,29 @@ pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), S
         return Err(WITHOUT_DATA.to_owned());
     }
     Ok((before, item))
+}
+
+/// A new item with the options that these cells have.
+fn with_options(key_values: &KeyValues, fields: &[(&str, &Cell)]) -> Result<NewItem, String> {
+    let set = |item: &mut Value, path: &str, value: Value| {
+        *path.split('.').fold(item, |parent, name| &mut parent[name]) = value;
+    };
+    let read = |item: &Value| serde_json::from_str::<NewItem>(&item.to_string());
+    let options = || fields.iter().filter_map(|(column, cell)| Some((column.strip_prefix(export::OPTIONS)?, *cell)));
+    let value = |cell: &Cell| serde_json::from_str(&cells::read_data(cell)).unwrap_or(Value::String(String::new()));
+    let mut item = json!({ "key_values": {} });
+    options().for_each(|(path, cell)| set(&mut item, path, value(cell)));
+    let item = read(&item).map_err(|error| {
+        // The error of the parser does not name the field.
+        let wrong = options().find(|(path, cell)| {
+            let mut alone = json!({ "key_values": {} });
+            set(&mut alone, path, value(cell));
+            read(&alone).is_err()
+        });
+        let column = wrong.map_or("*", |(path, _)| path);
+        format!("the column \"{}{column}\": {}", export::OPTIONS, super::json_error::reason(&error))
+    })?;
+    Ok(NewItem { key_values: key_values.clone().into(), ..item })
 }
 
 /// What an item waits for, as lists show it.

@@ -36,6 +36,24 @@ pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<Found>) -
     Ok(others)
 }
 
+/// Names the exported items that lose a dependency, because it is neither in the file nor in the queue.
+pub(super) async fn note_lost_dependencies(client: &Client, queue: &str, items: &[Found]) {
+    let in_file: HashSet<Id> = items.iter().filter_map(|found| found.id).collect();
+    let outside = |found: &Found| -> Vec<Id> {
+        found.item.after.iter().filter_map(|other| other.item).filter(|id| !in_file.contains(id)).collect()
+    };
+    let exported = || items.iter().filter(|found| found.id.is_some());
+    // Permission to enqueue items does not imply permission to read them.
+    let Ok(present) = find(client, queue, &exported().flat_map(outside).collect::<Vec<_>>()).await else { return };
+    let mut lost = exported().filter(|found| outside(found).iter().any(|id| !present.contains_key(id)));
+    if let Some(Found { line, .. }) = lost.next() {
+        let items = 1 + lost.count();
+        eprintln!(
+            "note: items cannot wait for a dependency that is neither in the file nor in the queue: {items}, the first in line {line}"
+        );
+    }
+}
+
 /// Rows that were added before, but whose items have got other data since, because the file had another version in between. They are
 /// added once more. Returns their indexes.
 pub(super) async fn restore(

@@ -18,6 +18,7 @@ use willow_model::{KeyValues, Origin, Value, limits::ITEM_DATA_BYTES, text};
 
 use super::{
     exported::{self, Before},
+    json_error::reason,
     location::Source,
 };
 use crate::{
@@ -101,6 +102,7 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
     }
     notes.extend(choice.adopt_spelling(&mut table.columns));
     choice.check_header(&table)?;
+    table.keep_white_space(&choice.text);
     notes.append(&mut table.layout.notes);
     let mut found = Vec::new();
     for row in &table.rows {
@@ -190,6 +192,8 @@ fn objects<'a>(text: &'a str) -> Result<Vec<(usize, &'a str)>, String> {
         if value.starts_with('[') {
             let parts = serde_json::from_str::<Vec<&RawValue>>(value).map_err(|error| reason(&error))?;
             found.extend(parts.into_iter().map(RawValue::get));
+        } else if let Some(items) = exported::page(value) {
+            found.extend(items.into_iter().map(RawValue::get));
         } else {
             found.push(value);
         }
@@ -205,17 +209,6 @@ fn objects<'a>(text: &'a str) -> Result<Vec<(usize, &'a str)>, String> {
     Ok(found.into_iter().map(with_line).collect())
 }
 
-/// What is wrong with the JSON, without its line: that is the line of the file.
-fn reason(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    let text = text.rsplit_once(" at line ").map_or(text.as_str(), |(reason, _)| reason);
-    match text {
-        _ if error.is_eof() => format!("the JSON ends too early ({text})"),
-        "expected value" => "expected a JSON value; JSON has no comments, code fences, NaN or Infinity".to_owned(),
-        _ => text.to_owned(),
-    }
-}
-
 /// The item of an object, and what it was before if it was listed.
 fn item_of(
     object: &str,
@@ -226,8 +219,7 @@ fn item_of(
         let item = choice.item(fields.iter().map(|(name, value)| (name.as_str(), Field::Json(value))));
         return item.map(|item| (Before::default(), item));
     }
-    let is_listed = ["id", "state", "revision"].iter().all(|name| fields.contains_key(*name));
-    if !is_listed {
+    if !exported::is_listed(&fields) {
         return serde_json::from_str(object).map(|item| (Before::default(), item)).map_err(|error| reason(&error));
     }
     let has_data = fields.contains_key("data") || fields.contains_key("data_base64");
@@ -244,7 +236,9 @@ fn item_of(
     fields.retain(|name, _| KEPT.contains(&name.as_str()));
     let kept = serde_json::to_string(&fields).map_err(|error| error.to_string())?;
     let item: NewItem = serde_json::from_str(&kept).map_err(|error| reason(&error))?;
-    Ok((before, NewItem { delay_ms: due_in_ms, after, ..item }))
+    // A list omits `false`, but an absent option would mean the default of the queue.
+    let in_order = item.in_order.or(Some(false));
+    Ok((before, NewItem { delay_ms: due_in_ms, after, in_order, ..item }))
 }
 
 impl Choice {

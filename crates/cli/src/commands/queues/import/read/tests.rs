@@ -1,11 +1,11 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use proptest::prelude::*;
 use serde_json::json;
-use willow_api::item::{IfFailed, Item};
+use willow_api::item::{IfFailed, Item, ItemState};
 use willow_model::testing;
 
 use super::*;
-use crate::output::{EXPORTED_ITEMS, csv};
+use crate::output::{csv, export};
 
 fn read(file: &str, keys: &[&str], data: &[&str]) -> Result<Vec<String>, String> {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
@@ -175,25 +175,77 @@ fn listed() -> impl Strategy<Value = Item> {
     })
 }
 
+/// Items with all options, and with keys that are named like the columns of either list.
+fn with_options() -> impl Strategy<Value = Item> {
+    let key = prop::option::of(prop::sample::select(vec!["death", "state", "weight", "after", "options.weight"]));
+    (listed(), key, any::<[bool; 5]>(), 1..1000_u32).prop_map(|(item, key, [a, b, c, d, e], number)| Item {
+        key_values: key.map_or(item.key_values.clone(), |key| serde_json::from_value(json!({ key: "x" })).unwrap()),
+        updatable: a,
+        in_order: b,
+        weight: number,
+        lease_ms: u64::from(number) * 7,
+        max_attempts: serde_json::from_value(if c { json!("unlimited") } else { json!(number) }).unwrap(),
+        retry_position: serde_json::from_value(json!(if d { "front" } else { "back" })).unwrap(),
+        expires_in_ms: e.then_some(2_000_000),
+        traceparent: d.then(|| "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01".to_owned()),
+        content_type: if item.data_base64.is_some() { "text/plain; charset=utf-8" } else { "application/json" }
+            .to_owned(),
+        ..item
+    })
+}
+
+/// The items in every export format.
+fn exports(listed: &[Item], are_dead: bool) -> [String; 4] {
+    let lines: Vec<String> = listed.iter().map(|item| serde_json::to_string(item).unwrap()).collect();
+    let array = serde_json::to_string_pretty(listed).unwrap();
+    let columns = if are_dead { export::DEAD_LETTERS } else { export::ITEMS };
+    let table = csv(&crate::output::erased(listed), Some(columns)).unwrap();
+    [table, lines.join("\n"), format!("{{\n\"items\": {array}\n}}"), array]
+}
+
 proptest! {
     #[test]
-    fn what_is_exported_is_imported_as_the_same(listed in prop::collection::vec(listed(), 1..5)) {
-        let lines: Vec<String> = listed.iter().map(|item| serde_json::to_string(item).unwrap()).collect();
-        for file in [csv(&crate::output::erased(&listed), Some(EXPORTED_ITEMS)).unwrap(), lines.join("\n")] {
+    fn what_is_exported_is_imported_as_the_same(mut listed in prop::collection::vec(with_options(), 1..5), are_dead: bool) {
+        for item in listed.iter_mut().filter(|_| are_dead) {
+            (item.state, item.death) = (ItemState::Dead, serde_json::from_value(json!("given_up")).unwrap());
+        }
+        for file in exports(&listed, are_dead) {
             let found = items(file.as_bytes(), &Choice::default(), &Hints::default());
             let found = found.map_err(|error| TestCaseError::fail(format!("{error}\n{file}")))?.items;
             prop_assert_eq!(found.len(), listed.len());
-            for (Found { item, id, .. }, old) in found.iter().zip(&listed) {
-                prop_assert_eq!(*id, Some(old.id));
+            for (Found { item, id, revision, .. }, old) in found.iter().zip(&listed) {
+                prop_assert_eq!((*id, *revision), (Some(old.id), old.revision.0));
                 prop_assert_eq!(&item.key_values.check(Origin::User).unwrap(), &old.key_values, "{}", file);
                 prop_assert_eq!(&item.data, &old.data, "{}", file);
-                prop_assert_eq!(&item.data_base64, &old.data_base64, "{}", file);
-                prop_assert_eq!((item.priority, item.delay_ms), (Some(old.priority), old.due_in_ms));
-                prop_assert_eq!(item.if_failed, old.if_failed);
+                prop_assert_eq!((item.delay_ms, item.in_order), (old.due_in_ms, Some(old.in_order)));
                 prop_assert_eq!(&item.after, &exported::earlier(old.after.clone()));
+                let (new, old) = (json!(item), json!(old));
+                for name in KEPT.iter().filter(|name| !["key_values", "in_order"].contains(name)) {
+                    prop_assert_eq!(&new[name], &old[name], "{} in {}", name, file);
+                }
             }
         }
     }
+}
+
+#[test]
+fn a_wrong_option_names_its_column() {
+    let error = read("id,a,attempts,priority,options.weight\nx,1,0,0,heavy\n", &[], &[]).unwrap_err();
+    assert!(error.starts_with("line 2: the column \"options.weight\": "), "{error}");
+}
+
+#[test]
+fn quoted_cells_and_text_columns_keep_their_spaces() {
+    let file = "\"tenant \", note\n\"acme \",\"  \"\"a\"\",\n\"\n\"acme\" , x \nacme,\" \"\n";
+    let kept = [
+        r#"2: tenant="acme " {"note":"  \"a\",\n"}"#,
+        r#"4: tenant=acme {"note":"x"}"#,
+        r#"5: tenant=acme {"note":" "}"#,
+    ];
+    assert_eq!(read(file, &["tenant"], &[]).unwrap(), kept);
+    let choice = Choice { keys: vec!["tenant".to_owned()], data: vec![], text: vec!["note".to_owned()] };
+    let found = items(file.as_bytes(), &choice, &Hints::default()).unwrap().items;
+    assert_eq!(found[1].item.data.as_ref().unwrap().get(), r#"{"note":" x "}"#);
 }
 
 #[test]

@@ -1,0 +1,73 @@
+//! The columns of CSV files that `willow item import` reads again. They have everything that a new item can have.
+
+use super::Columns;
+
+/// The prefix of a column with an option of an item. Without it, `weight` would take the column of a key with that name.
+pub(crate) const OPTIONS: &str = "options.";
+
+pub(crate) const ITEMS: Columns = &[
+    "id",
+    "key_values",
+    "state",
+    "due_in_ms",
+    "consumer",
+    "cancelled",
+    "attempts",
+    "priority",
+    "age_ms",
+    "reason",
+    "data_bytes",
+    "data",
+    "data_base64",
+    "after",
+    "if_failed",
+    "revision",
+    "options.content_type",
+    "options.traceparent",
+    "options.updatable",
+    "options.max_attempts",
+    "options.backoff.initial_ms",
+    "options.backoff.factor",
+    "options.backoff.max_ms",
+    "options.backoff.jitter",
+    "options.retry_position",
+    "options.lease_ms",
+    "options.weight",
+    "options.in_order",
+    "options.expires_in_ms",
+];
+
+pub(crate) const DEAD_LETTERS: Columns = &[
+    "id",
+    "key_values",
+    "death",
+    "attempts",
+    "priority",
+    "age_ms",
+    "reason",
+    "data",
+    "data_bytes",
+    "data_base64",
+    "due_in_ms",
+    "after",
+    "if_failed",
+    "revision",
+    "options.content_type",
+    "options.traceparent",
+    "options.updatable",
+    "options.max_attempts",
+    "options.backoff.initial_ms",
+    "options.backoff.factor",
+    "options.backoff.max_ms",
+    "options.backoff.jitter",
+    "options.retry_position",
+    "options.lease_ms",
+    "options.weight",
+    "options.in_order",
+    "options.expires_in_ms",
+];
+
+/// The columns that an import does not read as keys. It does not know which of the two lists it has.
+pub(crate) fn fields() -> impl Iterator<Item = &'static str> {
+    ITEMS.iter().chain(DEAD_LETTERS).copied()
+}
