@@ -193,7 +193,8 @@ pub struct Toleration {
     "wait_ms": 0, "consumer": "runner-3"
 })))]
 pub struct DequeueRequest {
-    /// Selects channels. Leave it out for all channels. Only the filter of the query matters here.
+    /// Selects channels. Leave it out for all channels. Its `pick` or `order_by` replaces the default order, and its `limit`
+    /// caps the number of items.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
@@ -205,8 +206,9 @@ pub struct DequeueRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schema(max_items = 32))]
     pub tolerations: Vec<Toleration>,
-    /// The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
-    /// few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
+    /// The batch size: the maximum number of items to take, 1 to 1000. The default is 1, or without `consumer` the `limit` of
+    /// the query. One request returns at most a few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get
+    /// more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub max_items: Option<u32>,

@@ -196,6 +196,18 @@ fn a_dead_letter_is_redriven_without_its_dependency_only_on_request() {
 }
 
 #[test]
+fn a_dequeue_follows_the_pick_and_the_limit_of_its_query() {
+    let willow = Willow::start();
+    for channel in ["n=a", "n=a", "n=a", "n=b"] {
+        willow.ok(&["item", "enqueue", "q", channel]);
+    }
+    let taken = willow.ok(&["item", "dequeue", "q", "--query", "pick round robin \"c\" limit 2"]);
+    assert_eq!((taken.matches("n=a").count(), taken.matches("n=b").count()), (1, 1), "{taken}");
+    let (code, _, stderr) = willow.run(&["item", "dequeue", "q", "--query", "pick random", "--order", "priority"]);
+    assert!(code == 2 && stderr.contains("two different orders"), "{stderr}");
+}
+
+#[test]
 fn the_latest_time_also_bounds_the_first_debounce_delay() {
     let willow = Willow::start();
     willow.ok(&["item", "enqueue", "q", "a=1", "--debounce", "5d", "--at-the-latest", "3h"]);

@@ -17,7 +17,7 @@ use willow_model::{
     Id, Origin,
     limits::{ITEM_DATA_BYTES, OUTPUT_BYTES, SOURCE_ID_BYTES, SOURCE_NAME_BYTES, SOURCE_POSITION_MAX},
 };
-use willow_query::OrderBy;
+use willow_query::{OrderBy, Pick, Query};
 
 use super::{UTC, chosen_name, key_values, label, misplaced, order_key, out_of_bounds, queue, readable};
 use crate::{config::JSON_DEPTH, reply::Failure, trace_context};
@@ -289,12 +289,16 @@ pub(crate) fn dequeue(request: DequeueRequest, queue: Selector) -> Result<core::
         return Err(misplaced("prefetch", "a prefetch never waits; leave out `prefetch` or `wait_ms`"));
     }
     let tolerations = request.tolerations.into_iter().enumerate().map(|(at, toleration)| tolerate(toleration, at));
+    let tolerations = tolerations.collect::<Result<_, _>>()?;
+    let (query, limit) = super::query_with_limit(request.query.as_ref())?;
+    // The Python and TypeScript workers leave out `max_items` to get one item, and would drop any others. They name themselves.
+    let max_items = request.max_items.or_else(|| limit.filter(|_| request.consumer.is_none())).unwrap_or(1);
     Ok(core::Dequeue {
         queue,
-        tolerations: tolerations.collect::<Result<_, _>>()?,
-        query: super::some_query(request.query.as_ref())?.unwrap_or_default(),
-        order: order(request.order.unwrap_or_default())?,
-        max_items: request.max_items.unwrap_or(1),
+        tolerations,
+        order: order_with(&query, order(request.order.unwrap_or_default())?)?,
+        query,
+        max_items: limit.map_or(max_items, |limit| limit.min(max_items)),
         lease_ms: request.lease_ms,
         wait_ms: request.wait_ms.unwrap_or(0),
         consumer: label(request.consumer, "consumer")?,
@@ -312,6 +316,21 @@ pub(crate) fn next(request: DequeueRequest, queue: Selector) -> Result<core::Deq
         return Err(misplaced("next.request_id", "the id belongs to the whole request, beside `items`"));
     }
     dequeue(request, queue)
+}
+
+/// The order of the query applies unless the request has another than the default. Released command lines always name the default.
+fn order_with(query: &Query, requested: core::Order) -> Result<core::Order, Failure> {
+    use core::Order;
+    match (&query.pick, requested) {
+        (None, Order::Priority) if !query.order_by.is_empty() => Ok(Order::By(query.order_by.clone())),
+        (Some(Pick::Random), Order::Priority | Order::Random) => Ok(Order::Random),
+        (Some(Pick::RoundRobin { cursor }), Order::Priority) => {
+            chosen_name(cursor, "query.pick.round_robin.cursor")?;
+            Ok(Order::RoundRobin { cursor: cursor.clone() })
+        }
+        (None, order) | (Some(Pick::RoundRobin { .. }), order @ Order::RoundRobin { .. }) => Ok(order),
+        (Some(_), _) => Err(misplaced("order", "the query picks in another order than `order`; leave out one of them")),
+    }
 }
 
 fn order(order: DequeueOrder) -> Result<core::Order, Failure> {

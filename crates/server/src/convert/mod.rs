@@ -89,12 +89,22 @@ pub(crate) fn some_query_with(input: Option<&QueryInput>, fields: &Fields) -> Re
     input.map(|input| checked(input, fields, "query")).transpose()
 }
 
+/// Checks the query of a dequeue. Also returns its limit, unless it leaves that out.
+fn query_with_limit(input: Option<&QueryInput>) -> Result<(Query, Option<u32>), Failure> {
+    input.map_or_else(|| Ok((Query::default(), None)), |input| checked_with_limit(input, &COMMANDS, "query"))
+}
+
 fn checked(input: &QueryInput, fields: &Fields, at: &str) -> Result<Query, Failure> {
+    checked_with_limit(input, fields, at).map(|(query, _)| query)
+}
+
+fn checked_with_limit(input: &QueryInput, fields: &Fields, at: &str) -> Result<(Query, Option<u32>), Failure> {
     let checked = input.check().and_then(|query| query.check_fields(fields).map(|()| query));
     let mut query = checked.map_err(|error| invalid::query(&error, at))?;
+    let limit = query.explicit_limit();
     // Only a round robin needs this, and older nodes cannot read it.
     query.asks_default_limit &= matches!(query.pick, Some(Pick::RoundRobin { .. }));
-    Ok(query)
+    Ok((query, limit))
 }
 
 /// Whether the query has nothing that orders or limits what it selects.

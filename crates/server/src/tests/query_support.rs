@@ -21,7 +21,11 @@ struct Kind<'a> {
 
 /// The cells of the table, with the headings in the first row.
 fn table() -> Vec<Vec<&'static str>> {
-    let (_, section) = PAGE.split_once("## What each resource supports").unwrap();
+    table_below("## What each resource supports")
+}
+
+fn table_below(heading: &str) -> Vec<Vec<&'static str>> {
+    let (_, section) = PAGE.split_once(heading).unwrap();
     let lines = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
     let cells =
         |line: &'static str| line.trim_matches('|').split('|').map(|cell| cell.trim().trim_matches('`')).collect();
@@ -224,6 +228,71 @@ async fn every_cell_of_the_table_of_resources_is_true() {
             }
         }
     }
+}
+
+/// The channels of the items that 20 such dequeues get from a new queue, which has 20 items in each of 4 channels.
+async fn dequeued(request: &Value) -> Vec<Vec<String>> {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    let items: Vec<Value> = LABELS.iter().flat_map(|n| vec![json!({"key_values": {"n": n}}); 20]).collect();
+    server.post("/v1/queues/q/items/batch", &json!({"items": items})).await.ok(200);
+    let mut replies = Vec::new();
+    for _ in 0..20 {
+        replies.push(labels(&server.post("/v1/queues/q/dequeue", request).await.ok(200)));
+    }
+    replies
+}
+
+fn query(text: &str) -> Value {
+    json!(text.parse::<willow_query::Query>().unwrap())
+}
+
+#[tokio::test]
+async fn every_row_of_the_table_of_dequeues_is_true() {
+    let plain = dequeued(&json!({})).await;
+    for row in &table_below("## Queries in a dequeue")[1..] {
+        let found = dequeued(&json!({"query": query(row[0])})).await;
+        // The chance that a random order is the plain one is below 10^-12.
+        assert_ne!(found, plain, "{}", row[0]);
+        let expected = dequeued(&serde_json::from_str(row[1]).unwrap()).await;
+        match row[0] {
+            "pick random" => {}
+            // The turns follow the ids of the channels, which differ between queues.
+            clause if clause.starts_with("pick round robin") => {
+                let rounds =
+                    |turns: Vec<Vec<String>>| turns.chunks(4).map(|round| sorted(round.concat())).collect::<Vec<_>>();
+                assert_eq!(rounds(found), rounds(expected));
+            }
+            clause => assert_eq!(found, expected, "{clause}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_query_of_a_dequeue_combines_with_its_other_fields() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    server
+        .post("/v1/queues/q/items/batch", &json!({"items": vec![json!({"key_values": {"n": 1}}); 200]}))
+        .await
+        .ok(200);
+    let dequeue = async |text: &str, mut request: Value| {
+        request["query"] = query(text);
+        server.post("/v1/queues/q/dequeue", &request).await
+    };
+    for (text, request, items) in [
+        ("limit 3", json!({"max_items": 2}), 2),
+        ("limit 3", json!({"max_items": 9}), 3),
+        ("limit 3", json!({"consumer": "worker"}), 1),
+        ("limit 100", json!({}), 100),
+        ("pick random", json!({"order": "priority"}), 1),
+        ("pick random", json!({"order": "random"}), 1),
+        ("pick round robin \"c\"", json!({"order": {"round_robin": {"cursor": "d"}}}), 1),
+    ] {
+        assert_eq!(labels(&dequeue(text, request.clone()).await.ok(200)).len(), items, "{text} with {request}");
+    }
+    dequeue("pick random", json!({"order": "oldest"})).await.problem(ErrorCode::InvalidField);
+    dequeue("pick round robin \"c\"", json!({"order": "random"})).await.problem(ErrorCode::InvalidField);
 }
 
 #[test]

@@ -69,6 +69,7 @@ pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<ExitCod
     run_command::check_lease("--lease", lease)?;
     let wanted = read_query(&query)?;
     let request = DequeueRequest {
+        max_items: Some(1),
         lease_ms: Some(ms(lease)),
         consumer: Some(consumer.unwrap_or_else(|| owner(std::process::id()))),
         ..Which::of(query).request()?
@@ -134,7 +135,7 @@ fn danger(item: &Item, queue: &str) -> Option<String> {
 /// Who has the things that match. `None` if none is borrowed.
 async fn borrowers(client: &Client, queue: &str, wanted: &Query) -> Result<Option<String>, Failure> {
     let items = client.queue(queue).items().in_states(&[ItemState::InFlight]);
-    let wanted = Query { limit: LISTED, order_by: vec![], ..wanted.clone() };
+    let wanted = Query { limit: LISTED, ..wanted.conditions() };
     let page = items.query_all(wanted).next_page().await?;
     Ok(page.filter(|page| !page.items.is_empty()).map(|page| table_of(&page.items, BORROWED)))
 }

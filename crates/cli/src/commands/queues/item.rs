@@ -246,9 +246,9 @@ pub(crate) struct Dequeue {
     queue: String,
     #[command(flatten)]
     which: Which,
-    /// Maximum number of items (batch size)
-    #[arg(long, default_value_t = 1)]
-    max_items: u32,
+    /// Maximum number of items (batch size) [default: the limit of the query, otherwise 1]
+    #[arg(long)]
+    max_items: Option<u32>,
     /// Lease of the delivery (visibility timeout)
     #[arg(long, value_parser = duration)]
     lease: Option<Duration>,
@@ -467,7 +467,7 @@ pub(in crate::commands) fn json(data: &str) -> Result<RawJson, Failure> {
 async fn take(client: &Client, dequeue: Dequeue, output: &Output) -> Result<(), Failure> {
     let query = read_query(&dequeue.which.query)?;
     let request = DequeueRequest {
-        max_items: Some(dequeue.max_items),
+        max_items: dequeue.max_items.or_else(|| query.explicit_limit()),
         lease_ms: dequeue.lease.map(ms),
         wait_ms: Some(ms(dequeue.wait)),
         consumer: dequeue.consumer,

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use willow_api::item::{DequeueOrder, DequeueRequest, Fair, FairWeight, RoundRobin, Toleration, TolerationOperator};
 use willow_client::{Client, Error};
-use willow_query::Query;
+use willow_query::{Pick, Query};
 
 use crate::{
     args::{key_values, read_query},
@@ -31,9 +31,9 @@ pub(crate) struct Which {
     /// Only channels that match this query, in its order
     #[arg(long, default_value = "")]
     pub(crate) query: String,
-    /// Order in which channels are served
-    #[arg(long, value_enum, default_value = "priority")]
-    order: Order,
+    /// Order in which channels are served [default: that of the query, otherwise priority]
+    #[arg(long, value_enum)]
+    order: Option<Order>,
     /// Fair queuing: round robin across the values of this key, such as one item per namespace, regardless of its
     /// backlog
     #[arg(long, value_name = "KEY", conflicts_with = "order")]
@@ -41,9 +41,9 @@ pub(crate) struct Which {
     /// Weight of a value of the --fair key, in consecutive turns, such as prod=3; can be repeated
     #[arg(long = "fair-weight", value_name = "VALUE=TURNS", requires = "fair")]
     fair_weights: Vec<String>,
-    /// Cursor that stores the position of --order round-robin
-    #[arg(long, default_value = "cli")]
-    cursor: String,
+    /// Cursor that stores the position of --order round-robin [default: that of the query, otherwise cli]
+    #[arg(long)]
+    cursor: Option<String>,
     /// Also dequeue from channels with this taint: KEY or KEY=VALUE; can be repeated
     #[arg(long = "tolerate")]
     tolerations: Vec<String>,
@@ -52,8 +52,7 @@ pub(crate) struct Which {
 impl Which {
     /// Items that match this query, in its order.
     pub(crate) fn of(query: String) -> Self {
-        let (order, cursor) = (Order::Priority, String::new());
-        Self { query, order, cursor, fair: None, fair_weights: vec![], tolerations: vec![] }
+        Self { query, order: None, cursor: None, fair: None, fair_weights: vec![], tolerations: vec![] }
     }
 
     /// A dequeue of these items.
@@ -61,15 +60,25 @@ impl Which {
         let mut query = read_query(&self.query)?;
         let tolerations = self.tolerations.iter().map(|text| toleration(text)).collect();
         if let Some(key) = self.fair {
-            if !query.order_by.is_empty() {
-                return Err(Failure::usage("--fair and `order by` are two different orders; use one of them"));
+            if !query.order_by.is_empty() || query.pick.is_some() {
+                let clause = if query.pick.is_some() { "pick" } else { "order by" };
+                return Err(Failure::usage(format!("--fair and `{clause}` are two different orders; use one of them")));
             }
             let weights = self.fair_weights.iter().map(|text| fair_weight(text)).collect::<Result<_, _>>()?;
             let order = Some(DequeueOrder::Fair(Fair { key, weights }));
             return Ok(DequeueRequest { query: Some(query.into()), order, tolerations, ..DequeueRequest::default() });
         }
-        let order = match self.order {
-            Order::RoundRobin => DequeueOrder::RoundRobin(RoundRobin { cursor: self.cursor }),
+        let (order, cursor) = match (&query.pick, self.order) {
+            (None, order) => (order.unwrap_or(Order::Priority), "cli"),
+            (Some(Pick::Random), None | Some(Order::Random)) => (Order::Random, "cli"),
+            (Some(Pick::RoundRobin { cursor }), None | Some(Order::RoundRobin)) => (Order::RoundRobin, &**cursor),
+            (Some(_), Some(_)) => {
+                return Err(Failure::usage("--order and `pick` are two different orders; use one of them"));
+            }
+        };
+        let cursor = self.cursor.unwrap_or_else(|| cursor.to_owned());
+        let order = match order {
+            Order::RoundRobin => DequeueOrder::RoundRobin(RoundRobin { cursor }),
             Order::Random => DequeueOrder::Random,
             Order::LongestIdle => DequeueOrder::LongestIdle,
             Order::Oldest if query.order_by.is_empty() => DequeueOrder::Oldest,
@@ -105,7 +114,7 @@ fn toleration(text: &str) -> Toleration {
 /// If no channel matches, says which keys of the query none has, or which value has another type.
 pub(crate) async fn note_misspelt_query(client: &Client, queue: &str, query: &Query) -> Result<(), Error> {
     let channels = client.queue(queue).channels();
-    let page = channels.query_all(Query { limit: 1, ..query.clone() }).next_page().await?;
+    let page = channels.query_all(Query { limit: 1, ..query.conditions() }).next_page().await?;
     let Some(page) = page else { return Ok(()) };
     note_unknown_keys("channel", &NO_FIELDS, &page.unknown_keys);
     if page.items.is_empty() {
