@@ -99,6 +99,9 @@ impl super::Vocabulary for Vocabulary {
         }
         let command = match self.limits(words)? {
             Some(command) => Command::Limit(command),
+            None if words.verb == "create" => {
+                Command::from(CreateQueue { name: words.text().into(), key_values: None, config: config() })
+            }
             None if words.verb == "due" => Command::from(due(words, logged)?),
             None if words.verb == "stop" => {
                 Command::from(CancelItem { queue: q(), item: self.item(words.text(), logged)? })
