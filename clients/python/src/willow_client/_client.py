@@ -178,7 +178,8 @@ class Calls(Part[R]):
 
         The function is called for each item. If it returns, the item is done. `Queue.result` has what it has returned,
         if this is JSON of at most 16 KiB. If it raises an error, the item is tried again, or becomes a dead letter. See
-        also `Again`, `Retry`, `GiveUp` and `Release`.
+        also `Again`, `Retry`, `GiveUp` and `Release`. A returned awaitable is awaited. A returned exception or
+        generator never completes the item.
 
         The worker has up to `concurrency` items at the same time, and only those that match the `query`. When it is
         stopped, the running work has `grace` seconds to end. `lease` is how long an item stays with this worker if the

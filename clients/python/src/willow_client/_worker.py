@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
-import inspect
 import os
 import uuid
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, cast
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 from ._calls import Part, R, both, milliseconds
 from ._clock import now
@@ -19,6 +19,7 @@ from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason
 from ._leases import CANCELLED, Lease
 from ._outputs import as_output
 from ._prefetch import Prefetcher
+from ._returns import awaited, check_function, is_pending, mistake_in
 from ._settling import SETTLE_PAUSE, Taken, output_error
 from ._signals import WORKERS, is_from_signal_handler
 from ._tasks import Tasks
@@ -174,10 +175,7 @@ class Worker(Part[R]):
         request: dict[str, Any],
     ) -> None:
         super().__init__(core)
-        if inspect.iscoroutinefunction(function) != isinstance(core.runtime, Tasks):
-            raise TypeError(
-                "a worker of a Client needs a normal function, and one of an AsyncClient needs an async function"
-            )
+        check_function(function, has_event_loop=isinstance(core.runtime, Tasks))
         if not isinstance(prefetch, int) or prefetch < 0:
             raise ValueError(f"prefetch={prefetch!r} is not valid; give a number of items, or 0 to disable prefetch")
         self._queue, self._function, self._concurrency, self._grace = queue, function, concurrency, grace
@@ -468,23 +466,26 @@ class Run(Part[R]):
             result = await self._core.runtime.call(call, item, item._interrupts)
             if isinstance(result, Again):
                 end["again_in_ms"] = milliseconds(result.seconds)
+            elif isinstance(result, Retry | GiveUp | Release):
+                self._add_error(end, item, result)
+            elif result is Again:
+                self._add_error(end, item, TypeError("the function returned the class Again; write `return Again(…)`"))
+            elif mistake := mistake_in(result):
+                self._add_error(end, item, mistake)
             elif result is not None:
                 self._add_output(end, result)
-        except Release:
-            end["action"] = "release"
         except BaseException as raised:
             if isinstance(self._core.runtime, Tasks) and ends_event_loop(raised, item.is_lost):
                 raise
-            if item.is_lost:
-                # It was interrupted, which is not a failure.
-                end["action"] = "release"
-            else:
-                self._add_failure(end, item, raised.exit if isinstance(raised, ExitOfWork) else raised)
+            self._add_error(end, item, raised.exit if isinstance(raised, ExitOfWork) else raised)
         return end
 
-    def _add_failure(self, end: Settlement, item: Item[R], error: BaseException) -> None:
+    def _add_error(self, end: Settlement, item: Item[R], error: BaseException) -> None:
         end["action"] = "nack"
-        if isinstance(error, GiveUp):
+        # Work that was interrupted has not failed.
+        if isinstance(error, Release) or item.is_lost:
+            end["action"] = "release"
+        elif isinstance(error, GiveUp):
             end["reason"], end["give_up"] = shortened(message(error) or "GiveUp"), True
         elif isinstance(error, Retry) and is_duration(error.seconds):
             end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
@@ -494,13 +495,19 @@ class Run(Part[R]):
 
     def _call_function(self, item: Item[R]) -> object:
         with working_on(item):
-            return self._function(item)
+            result = self._function(item)
+        # The thread of a slot has no event loop.
+        return asyncio.run(self._await_result(item, result)) if is_pending(result) else result
+
+    async def _await_result(self, item: Item[R], result: object) -> object:
+        with working_on(item):
+            return await awaited(result)
 
     async def _await_function(self, item: Item[R]) -> object:
         """This runs in the task of the item."""
         with working_on(item):
             try:
-                return await cast(Awaitable[object], self._function(item))
+                return await awaited(self._function(item))
             except SystemExit as error:
                 if item._is_of_parent or is_from_signal_handler(error):
                     raise
