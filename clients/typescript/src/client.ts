@@ -205,7 +205,7 @@ export class Willow {
    *
    * If the function returns, the item is done. `Queue.result` has what it has returned, if this is JSON of at most
    * 16 KiB. If it throws, the item is tried again, or becomes a dead letter. See also `Again`, `Retry`, `GiveUp` and
-   * `Release`.
+   * `Release`. A returned error or generator never completes the item.
    */
   worker<T = any>(queue: string, work: (item: Item<T>) => unknown, options: WorkerOptions = {}): Worker<T> {
     return new Worker(this.core, queue, work, options);

@@ -1,4 +1,4 @@
-// Describes what the function of a worker has thrown.
+// Describes what the function of a worker has thrown, or has returned by mistake.
 
 import { byteLength } from "./json.js";
 
@@ -19,6 +19,28 @@ export function reasonOf(thrown: unknown, hasType = true): string {
   } catch {
     return "a value that cannot be converted to a string";
   }
+}
+
+/** Returns the error for a result which shows that the work has failed or has not run. */
+export function mistakeIn(result: unknown): TypeError | undefined {
+  // Unlike `instanceof`, the tag also works for values of another realm, as under Jest.
+  const tag = tagOf(result);
+  if (result instanceof Error || tag === "Error")
+    return new TypeError(`the function returned an error; throw it instead: ${reasonOf(result)}`, { cause: result });
+  if (typeof result === "function" && (result === Error || result.prototype instanceof Error))
+    return new TypeError(`the function returned the class ${result.name}; write \`throw new ${result.name}(…)\``);
+  if (tag === "Generator" || tag === "AsyncGenerator")
+    return new TypeError("the function returned a generator, which a worker does not run; remove the *, or consume it");
+  return undefined;
+}
+
+/** Returns whether a call of this function only creates a generator. */
+export function isGeneratorFunction(work: unknown): boolean {
+  return tagOf(work).endsWith("GeneratorFunction");
+}
+
+function tagOf(value: unknown): string {
+  return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 
 /** Returns the stack traces of an error and its causes. Other values have none. */

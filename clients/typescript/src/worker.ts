@@ -2,7 +2,7 @@
 
 import { type Core, withOwnOptions } from "./core.js";
 import { RefusedError, StoppingError, WillowError } from "./errors.js";
-import { reasonOf, stackOf } from "./failures.js";
+import { isGeneratorFunction, mistakeIn, reasonOf, stackOf } from "./failures.js";
 import { Item, shortened } from "./item.js";
 import { byteLength, parse, stringify } from "./json.js";
 import { Lease } from "./lease.js";
@@ -130,6 +130,8 @@ export class Worker<T> {
     private readonly work: (item: Item<T>) => unknown,
     { concurrency = 1, prefetch = 0, grace = "20s", lease, consumer = processName(), ...request }: WorkerOptions,
   ) {
+    if (isGeneratorFunction(work))
+      throw new TypeError("a worker cannot use a generator function, because a call does not run it; remove the *");
     if (!Number.isInteger(prefetch) || prefetch < 0)
       throw new TypeError(`the prefetch ${prefetch} is not valid; give a number of items, or 0 for none`);
     this.concurrency = concurrency;
@@ -324,8 +326,12 @@ export class Worker<T> {
   private async workOn(item: Item<T>): Promise<Settlement> {
     const end = { item: item.id, lease_token: item.delivery.lease_token };
     try {
-      const result = await workingOn(item, () => this.work(item));
+      const result = await workingOn(item, async () => awaitParts(await this.work(item)));
       if (result instanceof Again) return { ...end, action: "ack", again_in_ms: milliseconds(result.delay) };
+      if (result instanceof Retry || result instanceof GiveUp || result instanceof Release) throw result;
+      if (result === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
+      const mistake = mistakeIn(result);
+      if (mistake) throw mistake;
       return { ...end, action: "ack", output: this.outputOf(result) };
     } catch (error) {
       // If it was interrupted, this is not a failure.
@@ -369,6 +375,11 @@ export class Worker<T> {
     if (!this.hasComplained) this.core.warn(message, error);
     this.hasComplained = true;
   }
+}
+
+/** Awaits the promises in an array, such as the result of `map` with an async function. */
+function awaitParts(result: unknown): unknown {
+  return Array.isArray(result) && result.some((part) => typeof part?.then === "function") ? Promise.all(result) : result;
 }
 
 /** Returns whether there may soon be a new token. */
