@@ -2,6 +2,8 @@ package willow_test
 
 import (
 	"errors"
+	"fmt"
+	"reflect"
 	"testing"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -45,18 +47,57 @@ func TestARuleIsCreatedOnceAndThenChanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request = willow.CreateRuleRequest{Name: "host-jobs", KeyValues: request.KeyValues, Limit: 2, Per: 60_000}
+	request = willow.CreateRuleRequest{Name: "jobs", KeyValues: request.KeyValues, Limit: 2}
 	second, err := rules.Ensure(ctx, request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if second.ID != first.ID || second.Name != "host-jobs" || second.Limit != 2 || second.Mode != willow.RuleModeShadow ||
+	if second.ID != first.ID || second.Limit != 2 || second.Mode != willow.RuleModeShadow ||
 		second.Per == nil || *second.Per != 60_000 {
 		t.Errorf("%+v", second)
 	}
 	request.KeyValues = willow.KV{"gpu": willow.Any}
 	if _, err := rules.Ensure(ctx, request); !errors.Is(err, willow.ErrAlreadyExists) {
 		t.Error(err)
+	}
+}
+
+func TestEachFieldOfARuleChangesAlone(t *testing.T) {
+	rules, ctx := connect(t).Rules(), t.Context()
+	for number, request := range []willow.CreateRuleRequest{
+		{}, {Per: 60_000}, {Each: willow.CalendarPeriodDay}, {Each: willow.CalendarPeriodDay, TimeZone: "Asia/Tokyo"},
+	} {
+		request.Name, request.KeyValues, request.Limit = fmt.Sprint("alone-", number), willow.KV{"number": number}, 1
+		want, err := rules.Ensure(ctx, request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		steps := []func(){
+			func() { request.Limit, want.Limit = 2, 2 },
+			func() { request.Limit, want.Limit = willow.Unlimited, willow.Unlimited },
+			func() { request.Limit, want.Limit = 0, 0 },
+			func() { request.Name, want.Name = request.Name+"-renamed", want.Name+"-renamed" },
+			func() { request.Mode, want.Mode = willow.RuleModeShadow, willow.RuleModeShadow },
+			func() { request.Mode, want.Mode = willow.RuleModeEnforce, willow.RuleModeEnforce },
+		}
+		if request.Each == "" {
+			steps = append(steps, func() { request.Per, want.Per = 1000, new(willow.Millis(1000)) })
+		} else {
+			steps = append(steps,
+				func() { request.TimeZone, want.TimeZone = "Europe/Berlin", "Europe/Berlin" },
+				func() { request.Each, want.Each = willow.CalendarPeriodMonth, willow.CalendarPeriodMonth },
+				func() { request.TimeZone, want.TimeZone = "UTC", "UTC" },
+			)
+		}
+		settings := func(rule *willow.Rule) []any {
+			return []any{rule.ID, rule.Name, rule.Limit, rule.Per, rule.Each, rule.TimeZone, rule.Mode}
+		}
+		for _, step := range steps {
+			step()
+			if got, err := rules.Ensure(ctx, request); err != nil || !reflect.DeepEqual(settings(got), settings(want)) {
+				t.Fatalf("got %+v, %v; want %+v", got, err, want)
+			}
+		}
 	}
 }
 

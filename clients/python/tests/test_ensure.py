@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -46,8 +47,37 @@ def test_a_rule_is_created_and_then_changed(client: Client) -> None:
     with pytest.raises(RefusedError, match="ALREADY_EXISTS"):
         client.rules.ensure(name="jobs", key_values={"host": "g1"}, limit=3)
     assert client.rules.get("jobs")["limit"] == 2
-    renamed = client.rules.ensure(name="gpu-jobs", key_values={"host": ANY}, limit=2, per_ms=60_000)
+    renamed = client.rules.ensure(name="gpu-jobs", key_values={"host": ANY}, limit=2, per_ms=60_000, mode="shadow")
     assert (renamed["id"], renamed["name"]) == (first["id"], "gpu-jobs")
+
+
+@pytest.mark.parametrize(
+    "window", [{}, {"per_ms": 60_000}, {"each": "day"}, {"each": "day", "time_zone": "Asia/Tokyo"}]
+)
+def test_each_field_of_a_rule_changes_alone(client: Client, window: dict[str, Any]) -> None:
+    steps: list[dict[str, Any]] = [{"limit": 2}, {"limit": "unlimited"}, {"limit": 0}, {"name": "other"}]
+    steps += [{"mode": "shadow"}, {"mode": "enforce"}]
+    if "each" in window:
+        steps += [{"time_zone": "Europe/Berlin"}, {"each": "month"}, {"time_zone": "UTC"}]
+    else:
+        steps += [{"per_ms": 1000}]
+    request: Any = {"name": "jobs", "key_values": {"host": ANY}, "limit": 1, **window}
+    before: Any = client.rules.ensure(**request)
+    for step in steps:
+        request |= step
+        after: Any = client.rules.ensure(**request)
+        for field in ("id", "name", "limit", "per_ms", "each", "time_zone", "mode"):
+            assert after.get(field) == (before | step).get(field), (step, field)
+        assert client.rules.ensure(**request)["revision"] == after["revision"], step
+        before = after
+
+
+def test_a_rule_changes_its_kind_of_window(client: Client) -> None:
+    calendar = {"each": "day", "time_zone": "Asia/Tokyo"}
+    windows: list[Any] = [{}, calendar, {"per_ms": 1000}, calendar]
+    for window in windows:
+        rule: Any = client.rules.ensure(name="jobs", key_values={"host": ANY}, limit=1, **window)
+        assert {field: rule[field] for field in ("per_ms", "each", *window) if field in rule} == window
 
 
 @pytest.mark.parametrize("order", [1, -1])

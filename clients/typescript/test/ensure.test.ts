@@ -5,6 +5,7 @@ import { after, before, test } from "node:test";
 
 import { any, type RefusedError, Willow } from "../src/index.js";
 import { Server } from "../src/testing.js";
+import type { CreateRuleRequest, Rule } from "../src/types.js";
 
 let server: Server;
 let willow: Willow;
@@ -35,9 +36,29 @@ test("a rule is created once, and then changed", async () => {
   const first = await willow.rules.ensure({ ...rule, mode: "shadow", per_ms: 60_000 });
   const second = await willow.rules.ensure({ ...rule, limit: 2 });
   assert.deepEqual([second.id, second.limit, second.mode, second.per_ms], [first.id, 2, "shadow", 60_000]);
-  const renamed = await willow.rules.ensure({ ...rule, name: "host-jobs", per_ms: 60_000 });
+  const renamed = await willow.rules.ensure({ ...rule, name: "host-jobs", per_ms: 60_000, mode: "shadow" });
   assert.deepEqual([renamed.id, renamed.name], [first.id, "host-jobs"]);
   await assert.rejects(willow.rules.ensure({ name: "host-jobs", key_values: { gpu: any }, limit: 1 }), exists);
+});
+
+test("each field of a rule changes alone", async () => {
+  type Step = Partial<CreateRuleRequest>;
+  const fields = ["id", "name", "limit", "per_ms", "each", "time_zone", "mode"] as const;
+  const settings = (rule: Step | Rule) => fields.map((field) => (rule as Rule)[field]);
+  const windows: Step[] = [{}, { per_ms: 60_000 }, { each: "day" }, { each: "day", time_zone: "Asia/Tokyo" }];
+  for (const [number, window] of windows.entries()) {
+    const steps: Step[] = [{ limit: 2 }, { limit: "unlimited" }, { limit: 0 }, { name: `renamed-${number}` }];
+    steps.push({ mode: "shadow" }, { mode: "enforce" });
+    if (window.each) steps.push({ time_zone: "Europe/Berlin" }, { each: "month" }, { time_zone: "UTC" });
+    else steps.push({ per_ms: 1000 });
+    const request: CreateRuleRequest = { name: `alone-${number}`, key_values: { number }, limit: 1, ...window };
+    let before = await willow.rules.ensure(request);
+    for (const step of steps) {
+      const after = await willow.rules.ensure(Object.assign(request, step));
+      assert.deepEqual(settings(after), settings({ ...before, ...step }));
+      before = after;
+    }
+  }
 });
 
 test("a rate limit and a concurrency limit coexist", async () => {

@@ -39,6 +39,9 @@ async def ensure_rule(core: Core, request: CreateRuleRequest) -> Rule:
             return present
         # This call replaces both.
         body = {"limit": present["limit"], "mode": present["mode"]} | settings
+        if "time_zone" in settings:
+            # The server accepts a time zone only together with its period.
+            body["each"] = request.get("each")
         return await core.change("PUT /v1/limiter/rules/{rule}", rule, body=body, if_revision=present["revision"])
 
     core = core.changed(is_stale=False)
