@@ -35,6 +35,27 @@ impl Layout {
         }
     }
 
+    /// For a table whose title may be the header of a list instead, in which most values have the separator.
+    pub(super) fn of_table(lines: &[Row], is_punctuated: bool) -> Self {
+        let lines: Vec<&Row> = lines.iter().filter(|row| filled(row) > 0).collect();
+        let Some(at @ 1..) = lines.iter().position(|row| row.cells.len() > 1) else { return Self::default() };
+        let (title, header) = (lines[0], lines[at]);
+        let names = || header.cells.iter().map(name);
+        let is_like_value = is_punctuated && names().any(|name| name.starts_with(|first: char| !first.is_lowercase()))
+            || names().any(|name| name.contains('=') || name.contains("://"));
+        let has_no_gap = header.line == title.line + at;
+        let ambiguity = (is_like_value && has_no_gap && is_column_name(&title.cells[0])).then(|| {
+            format!(
+                "line {0}: {1:?} may be a title; use --header {0} if it is the name of the only column, or --header {2} if that \
+                 line has the names of the columns",
+                title.line,
+                text(title),
+                header.line
+            )
+        });
+        Self { ambiguity, notes: Vec::new() }
+    }
+
     /// Looks for a title in the place of the header, if there is one column.
     pub(super) fn check_title(&mut self, header: &Row, rows: &[Row]) {
         if self.ambiguity.is_none() && filled(header) == 1 {

@@ -25,7 +25,10 @@ pub(super) fn read(text: &str, header: Option<usize>) -> Result<(Vec<Row>, Strin
     }
     let is_divided = lines.iter().any(|row| row.cells.len() > 1);
     let columns = if is_divided { format!("{name} between the columns") } else { "one column".to_owned() };
-    Ok((lines, columns, Layout::default()))
+    let may_be_list = header.is_none() && !text.starts_with("sep=") && b",;".contains(&separator);
+    let layout =
+        if may_be_list { Layout::of_table(&lines, is_punctuation(text, separator)) } else { Layout::default() };
+    Ok((lines, columns, layout))
 }
 
 fn starts_like(text: &str, start: &str) -> bool {
@@ -43,10 +46,9 @@ fn is_one_column(text: &str, separator: u8, lines: &[Row], header: Option<usize>
     if !is_whole(&&lines[0]) || lines.iter().filter(is_whole).count() * 2 <= lines.len() {
         return Ok(false);
     }
-    let ends_phrase = |rest: &str| rest.is_empty() || rest.starts_with([' ', '\r', '\n']);
     // If all undivided lines come first, they may be the title of a small table.
     let list_continues = lines.iter().filter(is_whole).any(|row| row.line > divided.line);
-    if list_continues && b",;".contains(&separator) && text.split(char::from(separator)).skip(1).all(ends_phrase) {
+    if list_continues && b",;".contains(&separator) && is_punctuation(text, separator) {
         return Ok(true);
     }
     Err(format!(
@@ -54,6 +56,11 @@ fn is_one_column(text: &str, separator: u8, lines: &[Row], header: Option<usize>
          {1} if the lines above are a title",
         lines[0].line, divided.line
     ))
+}
+
+/// Whether each separator ends a phrase, as in prose.
+fn is_punctuation(text: &str, separator: u8) -> bool {
+    text.split(char::from(separator)).skip(1).all(|rest| rest.is_empty() || rest.starts_with([' ', '\r', '\n']))
 }
 
 fn rows(text: &str, separator: u8) -> Result<Vec<Row>, String> {

@@ -181,6 +181,23 @@ fn a_title_above_one_column_is_ambiguous() {
 }
 
 #[test]
+fn a_list_in_which_most_values_have_a_separator_is_ambiguous() {
+    for list in [
+        "customer\nSmith, Jones\nMiller, Inc.\nAcme, Ltd\n",
+        "name\nAcme\nSmith, Jones\nMiller, Inc.\nDoe, Jane\nRoe, Jim\n",
+        "url\nhttp://a/?x=1;y=2\nhttp://b/?x=1;y=3\nhttp://c/?x=1;y=4\n",
+    ] {
+        assert!(
+            layout_of(list).ambiguity.unwrap().contains("--header 1 if it is the name of the only column"),
+            "{list}"
+        );
+    }
+    for table in ["Plan\nApp,Region\nshop,eu\n", "Plan\napp, region\nshop, eu\n", "Plan\n\nApp, Region\nshop, eu\n"] {
+        assert_eq!(layout_of(table).ambiguity, None, "{table}");
+    }
+}
+
+#[test]
 fn a_code_fence_is_skipped() {
     for (text, wanted) in [("app\nshop", "app\n3: shop"), ("app,region\nshop,eu", "app region\n3: shop eu")] {
         let table = read(format!("```csv\n{text}\n```\n").as_bytes(), &Hints::default()).unwrap();
