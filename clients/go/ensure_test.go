@@ -47,12 +47,12 @@ func TestARuleIsCreatedOnceAndThenChanged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request = willow.CreateRuleRequest{Name: "jobs", KeyValues: request.KeyValues, Limit: 2}
+	request = willow.CreateRuleRequest{Name: "host-jobs", KeyValues: request.KeyValues, Limit: 2, Per: 60_000}
 	second, err := rules.Ensure(ctx, request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if second.ID != first.ID || second.Limit != 2 || second.Mode != willow.RuleModeShadow ||
+	if second.ID != first.ID || second.Name != "host-jobs" || second.Limit != 2 || second.Mode != willow.RuleModeShadow ||
 		second.Per == nil || *second.Per != 60_000 {
 		t.Errorf("%+v", second)
 	}

@@ -124,6 +124,8 @@ type AwaitedLimit struct {
 	RuleName string `json:"rule_name"`
 	// What counts there now.
 	Used uint64 `json:"used"`
+	// True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request.
+	Reserved bool `json:"reserved,omitzero"`
 }
 
 // AwaitedLock is a lock that a waiter cannot acquire.
@@ -454,6 +456,8 @@ type Changes struct {
 	Next *uint64 `json:"next,omitzero"`
 	// Send this token with the same request to get the next page. It is absent only on the last page.
 	NextPageToken string `json:"next_page_token,omitzero"`
+	// How many isolated queues were unreachable, so that their changes are missing. Absent if there are none.
+	MissingQueues *uint64 `json:"missing_queues,omitzero"`
 }
 
 // Channel has all items of a queue with the same key values.
@@ -664,7 +668,8 @@ type CreateRuleRequest struct {
 	// The time zone of each, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 	// Whether other rules may have the same key values, if they have another window, or none. The default is true. All
-	// of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+	// of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can also
+	// be added beside an enforced rule with the same window.
 	Beside bool `json:"beside,omitzero"`
 }
 
@@ -705,8 +710,9 @@ type DeadLetterActionRequest struct {
 	DryRun bool `json:"dry_run,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
-	// Only for a redrive. With continue, dead letters start even if a dependency has failed or was cancelled. Otherwise
-	// these stay.
+	// Only for a redrive. With continue, dead letters no longer wait for dependencies that have failed or were
+	// cancelled, and that this request does not bring back. Otherwise these dead letters stay. A later failure still
+	// stops them.
 	IfFailed IfFailed `json:"if_failed,omitzero"`
 }
 
@@ -801,15 +807,17 @@ type DequeueReply struct {
 
 // DequeueRequest takes items of the channels that match.
 type DequeueRequest struct {
-	// Selects channels. Leave it out for all channels. Only the filter of the query matters here.
+	// Selects channels. Leave it out for all channels. Its pick or order_by replaces the default order, and its limit
+	// caps the number of items.
 	Query *Search `json:"query,omitzero"`
 	// Which of them goes first: "priority" (the default), "oldest", "random", "longest_idle", {"round_robin": {"cursor":
 	// …}}, {"order_by": […]} or {"fair": "namespace"}.
 	Order *DequeueOrder `json:"order,omitzero"`
 	// Taints that the worker tolerates, at most 32.
 	Tolerations []Toleration `json:"tolerations,omitzero"`
-	// The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
-	// few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
+	// The batch size: the maximum number of items to take, 1 to 1000. The default is 1, or without consumer the limit of
+	// the query. One request returns at most a few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again
+	// to get more.
 	MaxItems uint32 `json:"max_items,omitzero"`
 	// The lease (visibility timeout), in ms. The default is that of the item.
 	Lease Millis `json:"lease_ms,omitzero"`
@@ -885,8 +893,11 @@ type EnqueueReply struct {
 	Status EnqueueStatus `json:"status"`
 	// Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised.
 	MaxWeight *uint64 `json:"max_weight,omitzero"`
-	// With after: the number of unfinished items that it waits for. If this is 0, check the key values in after.
+	// With after: the number of unfinished items that it waits for.
 	WaitsFor *uint32 `json:"waits_for,omitzero"`
+	// The positions in after, from 0, of channels that are neither in the queue nor in its history. The item does not
+	// wait for them, so check their key values.
+	UnknownAfter []uint32 `json:"unknown_after,omitzero"`
 }
 
 // EnqueueRequest adds one item. Options that you leave out come from the queue's defaults.
@@ -1436,7 +1447,7 @@ type ItemInfo struct {
 	Weight uint32 `json:"weight"`
 	// The time since it was enqueued, in ms.
 	Age Millis `json:"age_ms"`
-	// The time until it can be delivered, in ms.
+	// The time until it can be delivered, in ms. A dead letter has it if it was not due yet when a dependency failed.
 	DueIn *Millis `json:"due_in_ms,omitzero"`
 	// The time until it expires, in ms.
 	ExpiresIn *Millis `json:"expires_in_ms,omitzero"`
@@ -1460,6 +1471,8 @@ type ItemInfo struct {
 	Waited *Millis `json:"waited_ms,omitzero"`
 	// How long its worker has held it, in ms.
 	Worked *Millis `json:"worked_ms,omitzero"`
+	// True if it was moved to the front of its queue, and waits there.
+	Front bool `json:"front,omitzero"`
 }
 
 // ItemResult is the result of an item, or its progress.
@@ -1983,6 +1996,8 @@ type Override struct {
 	Guarantee *uint64 `json:"guarantee,omitzero"`
 	// What the share uses now. Absent if the rule has a bucket for each value of a key: then see the list of buckets.
 	Used *uint64 `json:"used,omitzero"`
+	// Only when it is created or changed: the isolated queues that this has no effect on, as for a rule.
+	MissedQueues []string `json:"missed_queues,omitzero"`
 }
 
 // Overview is the activity in a space. Everything that you may not see is left out.
@@ -2404,8 +2419,11 @@ type Quotas struct {
 type RedriveReply struct {
 	// How many were moved.
 	Items uint64 `json:"items"`
-	// True if more dead letters match. If so, send the request again.
+	// True if more dead letters may be moved. If so, send the request again.
 	More bool `json:"more"`
+	// How many matching dead letters stay, because a dependency has failed or was cancelled. Redrive the dependency with
+	// them, or set if_failed. Absent if there are none, while more is true, and in a dry run.
+	Blocked *uint64 `json:"blocked,omitzero"`
 }
 
 // ReleaseHoldReply says how much a hold had.

@@ -47,7 +47,7 @@ def test_a_rule_is_created_and_then_changed(client: Client) -> None:
     with pytest.raises(RefusedError, match="ALREADY_EXISTS"):
         client.rules.ensure(name="jobs", key_values={"host": "g1"}, limit=3)
     assert client.rules.get("jobs")["limit"] == 2
-    renamed = client.rules.ensure(name="gpu-jobs", key_values={"host": ANY}, limit=2, per_ms=60_000, mode="shadow")
+    renamed = client.rules.ensure(name="gpu-jobs", key_values={"host": ANY}, limit=2, per_ms=60_000)
     assert (renamed["id"], renamed["name"]) == (first["id"], "gpu-jobs")
 
 
@@ -77,7 +77,7 @@ def test_a_rule_changes_its_kind_of_window(client: Client) -> None:
     windows: list[Any] = [{}, calendar, {"per_ms": 1000}, calendar]
     for window in windows:
         rule: Any = client.rules.ensure(name="jobs", key_values={"host": ANY}, limit=1, **window)
-        assert {field: rule[field] for field in ("per_ms", "each", *window) if field in rule} == window
+        assert {field: rule[field] for field in ("per_ms", "each", "time_zone") if field in rule} == window
 
 
 @pytest.mark.parametrize("order", [1, -1])

@@ -714,9 +714,9 @@ export class DeadLetters extends Part {
   }
 
   /**
-   * Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again. A dead letter
-   * stays if one of its dependencies is a dead letter, too, or was cancelled. If only such dead letters match, the
-   * request is refused.
+   * Moves dead letters back to their channels, the oldest first, but after their dependencies. Their attempts count
+   * from 0 again. A dead letter stays if one of its dependencies remains a dead letter, or was cancelled. If only
+   * such dead letters match, the request is refused.
    */
   redrive(request: t.DeadLetterActionRequest = {}, options: CallOptions = {}): Promise<t.RedriveReply> {
     return this.core.change("POST /v1/queues/{queue}/dead-letters/redrive", [...this.scope], request, options);

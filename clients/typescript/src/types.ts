@@ -108,6 +108,8 @@ export interface AwaitedLimit {
   key_values: KeyValues;
   /** What is allowed. */
   limit: Integer;
+  /** True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request. */
+  reserved?: boolean;
   /** The id of the rule. */
   rule: Id;
   /** The name of the rule. */
@@ -421,6 +423,8 @@ export type Changed = "rule" | "override" | "lock" | "queue" | "channel" | "sche
 export interface Changes {
   /** The changes. */
   changes: Change[];
+  /** How many isolated queues were unreachable, so that their changes are missing. Absent if there are none. */
+  missing_queues?: number;
   /** If there are more, the value of `before` for the next page. */
   next?: number;
   /** Send this token with the same request to get the next page. It is absent only on the last page. */
@@ -638,7 +642,8 @@ export interface CreateQueueRequest {
 export interface CreateRuleRequest {
   /**
    * Whether other rules may have the same key values, if they have another window, or none. The default is `true`.
-   * All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+   * All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can
+   * also be added beside an enforced rule with the same window.
    */
   beside?: boolean;
   /**
@@ -713,8 +718,9 @@ export interface DeadLetterActionRequest {
    */
   dry_run?: boolean;
   /**
-   * Only for a redrive. With `continue`, dead letters start even if a dependency has failed or was cancelled.
-   * Otherwise these stay.
+   * Only for a redrive. With `continue`, dead letters no longer wait for dependencies that have failed or were
+   * cancelled, and that this request does not bring back. Otherwise these dead letters stay. A later failure still
+   * stops them.
    */
   if_failed?: IfFailed;
   /** At most this many, 1 to 1000; 1000 when absent. */
@@ -867,8 +873,9 @@ export interface DequeueRequest {
   /** The lease (visibility timeout), in ms. The default is that of the item. */
   lease_ms?: number;
   /**
-   * The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
-   * few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
+   * The batch size: the maximum number of items to take, 1 to 1000. The default is 1, or without `consumer` the
+   * `limit` of the query. One request returns at most a few hundred items, and fewer if their data exceeds 16 MiB.
+   * Dequeue again to get more.
    */
   max_items?: number;
   /**
@@ -881,7 +888,10 @@ export interface DequeueRequest {
    * behind such an item: dequeue without `prefetch` when a slot is free. Cannot be combined with `wait_ms`.
    */
   prefetch?: boolean;
-  /** Selects channels. Leave it out for all channels. Only the filter of the query matters here. */
+  /**
+   * Selects channels. Leave it out for all channels. Its `pick` or `order_by` replaces the default order, and its
+   * `limit` caps the number of items.
+   */
   query?: Query | string;
   /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
@@ -960,8 +970,11 @@ export interface EnqueueReply {
   /** Whether it is new. */
   status: EnqueueStatus;
   /**
-   * With `after`: the number of unfinished items that it waits for. If this is 0, check the key values in `after`.
+   * The positions in `after`, from 0, of channels that are neither in the queue nor in its history. The item does not
+   * wait for them, so check their key values.
    */
+  unknown_after?: number[];
+  /** With `after`: the number of unfinished items that it waits for. */
   waits_for?: number;
 }
 
@@ -1677,10 +1690,14 @@ export interface ItemInfo {
   data_bytes: number;
   /** Why it was dead-lettered. */
   death?: Death;
-  /** The time until it can be delivered, in ms. */
+  /**
+   * The time until it can be delivered, in ms. A dead letter has it if it was not due yet when a dependency failed.
+   */
   due_in_ms?: number;
   /** The time until it expires, in ms. */
   expires_in_ms?: number;
+  /** True if it was moved to the front of its queue, and waits there. */
+  front?: boolean;
   /** Its id. */
   id: Id;
   /** What happens if a dependency fails. Absent for `give_up`. */
@@ -2311,6 +2328,8 @@ export interface Override {
   key_values: KeyValues;
   /** The limit of each bucket. */
   limit: Limit;
+  /** Only when it is created or changed: the isolated queues that this has no effect on, as for a rule. */
+  missed_queues?: string[];
   /** Its name. */
   name: string;
   /**
@@ -2862,9 +2881,14 @@ export type Reason =
 
 /** Dead letters were moved back to their channels. */
 export interface RedriveReply {
+  /**
+   * How many matching dead letters stay, because a dependency has failed or was cancelled. Redrive the dependency
+   * with them, or set `if_failed`. Absent if there are none, while `more` is true, and in a dry run.
+   */
+  blocked?: number;
   /** How many were moved. */
   items: number;
-  /** True if more dead letters match. If so, send the request again. */
+  /** True if more dead letters may be moved. If so, send the request again. */
   more: boolean;
 }
 

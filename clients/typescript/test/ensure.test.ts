@@ -36,7 +36,7 @@ test("a rule is created once, and then changed", async () => {
   const first = await willow.rules.ensure({ ...rule, mode: "shadow", per_ms: 60_000 });
   const second = await willow.rules.ensure({ ...rule, limit: 2 });
   assert.deepEqual([second.id, second.limit, second.mode, second.per_ms], [first.id, 2, "shadow", 60_000]);
-  const renamed = await willow.rules.ensure({ ...rule, name: "host-jobs", per_ms: 60_000, mode: "shadow" });
+  const renamed = await willow.rules.ensure({ ...rule, name: "host-jobs", per_ms: 60_000 });
   assert.deepEqual([renamed.id, renamed.name], [first.id, "host-jobs"]);
   await assert.rejects(willow.rules.ensure({ name: "host-jobs", key_values: { gpu: any }, limit: 1 }), exists);
 });

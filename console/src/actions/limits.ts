@@ -17,6 +17,11 @@ export function allowed(limit: Limit, rule: Counted): string {
 
 const LIMIT: Field = { label: 'Limit', help: 'A number, or “unlimited”' }
 const pathOf = (rule: Rule) => `/limiter/rules/${rule.id}`
+/** Changes a limit. Returns a sentence, with a space before it, if isolated queues do not follow. */
+async function changeHere(...request: Parameters<typeof change>): Promise<string> {
+  return missed(await change<Pick<Rule, 'missed_queues'>>(...request))
+}
+const missed = ({ missed_queues }: Pick<Rule, 'missed_queues'>) => (missed_queues?.length ? ` This has no effect on isolated queues: ${missed_queues.join(', ')}.` : '')
 const instead = (rule: Rule, pairs: KeyValues, limit: string, before: Limit) =>
   `Allows ${allowed(limitOf(limit), rule)} for ${inWords(pairs)}, instead of ${before === 'unlimited' ? 'any number' : Number(before) ? count(Number(before)) : 'nothing'}.`
 
@@ -32,9 +37,10 @@ function changing(rule: Rule, override: Override | undefined, value: Limit, afte
     command: (limit) => command(override ? 'override update' : 'rule update', override ? [rule.name, name] : [name], { limit: limit || '…' }),
     run: async (text) => {
       const limit = limitOf(text)
-      if (override) await change('PUT', `${pathOf(rule)}/overrides/${override.id}`, { limit }, { revision })
-      else await change('PUT', pathOf(rule), { mode: rule.mode, limit }, { revision })
-      return `${name} now allows ${allowed(limit, rule)}.`
+      const note = override
+        ? await changeHere('PUT', `${pathOf(rule)}/overrides/${override.id}`, { limit }, { revision })
+        : await changeHere('PUT', pathOf(rule), { mode: rule.mode, limit }, { revision })
+      return `${name} now allows ${allowed(limit, rule)}.${note}`
     },
     after,
   }
@@ -45,7 +51,7 @@ export const changeLimit = (rule: Rule, after: After, override?: Override, limit
 export function deleteRule(rule: Rule, after: After) {
   ask({
     title: `Delete the rule ${rule.name}`,
-    text: 'Work that it held back can start immediately. Its overrides are deleted, too.',
+    text: 'Work that it held back can start immediately. Its overrides are deleted, too. Isolated queues keep their copies.',
     verb: 'Delete',
     isDangerous: true,
     command: () => command('rule delete', [rule.name]),
@@ -83,8 +89,8 @@ export function createRule(after: After) {
     },
     command: (name, pairs, limit, per) => command('rule create', [name, ...(pairs ? split(pairs) : [''])], { limit: limit || '…', per: per || undefined }),
     run: async (...inputs) => {
-      await change('POST', '/limiter/rules', request(...inputs))
-      return `The rule ${inputs[0]} is active.`
+      const note = await changeHere('POST', '/limiter/rules', request(...inputs))
+      return `The rule ${inputs[0]} is active.${note}`
     },
     after,
   })
@@ -120,8 +126,9 @@ function nameOf(rule: Rule, pairs: KeyValues): string {
 }
 
 async function addOverride(rule: Rule, name: string, key_values: KeyValues, limit: string): Promise<string> {
-  const { overlaps } = await change<Override>('POST', `${pathOf(rule)}/overrides`, { name, key_values, limit: limitOf(limit) })
-  return `The override ${name} is active.${overlaps.length ? ` Where ${overlaps.join(', ')} also applies, the lower limit is enforced.` : ''}`
+  const created = await change<Override>('POST', `${pathOf(rule)}/overrides`, { name, key_values, limit: limitOf(limit) })
+  const { overlaps } = created
+  return `The override ${name} is active.${overlaps.length ? ` Where ${overlaps.join(', ')} also applies, the lower limit is enforced.` : ''}${missed(created)}`
 }
 
 export function createOverride(rule: Rule, after: After) {
@@ -187,8 +194,8 @@ export function createShare(rule: Rule, after: After) {
     command: (pairs, guarantee) => command('share create', [rule.name, ...partWords(rule, pairs)], { guarantee: guarantee || '…' }),
     run: async (...inputs) => {
       const share = request(...inputs)
-      await change('POST', `${pathOf(rule)}/overrides`, share)
-      return `${share.guarantee} of ${rule.name} are guaranteed to ${share.name}.`
+      const note = await changeHere('POST', `${pathOf(rule)}/overrides`, share)
+      return `${share.guarantee} of ${rule.name} are guaranteed to ${share.name}.${note}`
     },
     after,
   })

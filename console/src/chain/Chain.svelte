@@ -41,7 +41,7 @@
         {#if limit}
           <a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>
           {#if Object.keys(pairsOf(link)).length}<Pairs pairs={pairsOf(link)} most={PAIRS} />{/if}
-          <small>{limit.limit || limit.used ? `${count(limit.used)} of ${count(limit.limit)} in use` : 'allows nothing'}</small>
+          <small>{limit.limit || limit.used ? `${count(limit.used)} of ${count(limit.limit)} in use${limit.reserved ? ', the rest is reserved' : ''}` : 'allows nothing'}</small>
         {:else if lock}
           <a href={route.to(['locks', lock.id])}>lock</a> <Pairs pairs={lock.key_values} most={PAIRS} />
         {/if}

@@ -9,7 +9,7 @@
   let { of, id, queue }: { of?: string; id?: string; queue?: string } = $props()
   const changes = live(() => {
     const which = { of, id, queue, limit: 10 }
-    return async (signal) => (await read<Changes>('/changes/query', which, signal)).changes
+    return (signal) => read<Changes>('/changes/query', which, signal)
   }, 10_000)
 
   const WORDS = { 'dead_letters_redriven': 'dead letters retried', 'dead_letters_purged': 'dead letters deleted' }
@@ -20,11 +20,12 @@
   }
 </script>
 
-{#if changes.value?.length}
+{#if changes.value?.changes.length}
   <section class="card">
     <h2>Changes</h2>
     <ul>
-      {#each changes.value as change (change.number)}
+      <!-- An isolated queue numbers its own changes, so the number is no key. -->
+      {#each changes.value.changes as change}
         {@const [kind, action] = inWords(change.what)}
         <li>
           <span class="quiet"><Time at={Date.parse(change.at)} /></span>
@@ -33,7 +34,8 @@
         </li>
       {/each}
     </ul>
-    {#if !changes.value.some(({ by }) => by)}<p class="quiet">With access control, this also shows who made each change.</p>{/if}
+    {#if changes.value.missing_queues}<p class="quiet">The changes of unreachable isolated queues are missing.</p>{/if}
+    {#if !changes.value.changes.some(({ by }) => by)}<p class="quiet">With access control, this also shows who made each change.</p>{/if}
   </section>
 {/if}
 

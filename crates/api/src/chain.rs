@@ -88,6 +88,9 @@ pub struct AwaitedLimit {
     pub used: u64,
     /// What is allowed.
     pub limit: u64,
+    /// True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reserved: bool,
 }
 
 /// A lock that a waiter cannot acquire.
@@ -177,7 +180,7 @@ pub enum ChainEnd {
     /// No party holds anything that it could release: the limit has a window, allows too little, or keeps its capacity
     /// for others.
     Nobody,
-    /// The chain is longer than one request can examine.
+    /// The chain is longer than one request can examine, or may continue in an isolated queue that is unreachable.
     TooLong,
     /// You may not see the rest.
     Hidden,

@@ -3,6 +3,7 @@
 mod delivery;
 mod fair;
 mod new_item;
+mod positions;
 mod source;
 mod upkeep;
 
@@ -24,7 +25,7 @@ use crate::{
 
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
-pub use self::{delivery::*, fair::*, new_item::*, source::*, upkeep::*};
+pub use self::{delivery::*, fair::*, new_item::*, positions::*, source::*, upkeep::*};
 pub use crate::{
     order::{OrderBy, RoundRobin},
     queue::IfFailed,
@@ -69,10 +70,15 @@ pub struct EnqueueReply {
     pub revision: Revision,
     /// Whether it is new.
     pub status: EnqueueStatus,
-    /// With `after`: the number of unfinished items that it waits for. If this is 0, check the key values in `after`.
+    /// With `after`: the number of unfinished items that it waits for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub waits_for: Option<u32>,
+    /// The positions in `after`, from 0, of channels that are neither in the queue nor in its history. The item does not wait
+    /// for them, so check their key values.
+    #[serde(default, skip_serializing_if = "Positions::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<u32>))]
+    pub unknown_after: Positions,
     /// Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
@@ -393,9 +399,12 @@ pub struct Item {
     /// Whether the items of its channel are processed in strict FIFO order.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_order: bool,
+    /// True if it was moved to the front of its queue, and waits there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub front: bool,
     /// The time since it was enqueued, in ms.
     pub age_ms: u64,
-    /// The time until it can be delivered, in ms.
+    /// The time until it can be delivered, in ms. A dead letter has it if it was not due yet when a dependency failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub due_in_ms: Option<u64>,

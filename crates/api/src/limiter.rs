@@ -145,7 +145,8 @@ pub struct CreateRuleRequest {
     #[cfg_attr(feature = "schema", schema(max_length = 64))]
     pub time_zone: Option<String>,
     /// Whether other rules may have the same key values, if they have another window, or none. The default is `true`.
-    /// All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+    /// All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can also be
+    /// added beside an enforced rule with the same window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<bool>,
     /// Whether it refuses requests. The default is `enforce`.
@@ -518,6 +519,12 @@ impl Blocking {
         let (name, used, limit, share, lent) = (self.name(), self.used, self.limit, self.share.as_ref()?, self.lent?);
         let coming = if self.has_window() { "" } else { ", and asked back while you wait" };
         Some(format!("{name:?} has {used} of {limit} in use; {lent} of them are lent by your share {share:?}{coming}"))
+    }
+
+    /// Whether the request would fit, but the free capacity is reserved for those that are `waiting`.
+    #[must_use]
+    pub const fn is_reserved(&self) -> bool {
+        self.waiting > 0 && self.requested <= self.limit.saturating_sub(self.used)
     }
 
     /// If there is a window: a sentence that says when it has room again.

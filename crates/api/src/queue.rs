@@ -419,8 +419,8 @@ pub struct DeadLetterActionRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 1000))]
     pub max_items: Option<u32>,
-    /// Only for a redrive. With `continue`, dead letters start even if a dependency has failed or was cancelled. Otherwise
-    /// these stay.
+    /// Only for a redrive. With `continue`, dead letters no longer wait for dependencies that have failed or were cancelled, and
+    /// that this request does not bring back. Otherwise these dead letters stay. A later failure still stops them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_failed: Option<IfFailed>,
     /// Changes nothing. The response says how many dead letters match, including those that a dependency would hold back.
@@ -440,8 +440,13 @@ pub struct DeadLetterActionRequest {
 pub struct RedriveReply {
     /// How many were moved.
     pub items: u64,
-    /// True if more dead letters match. If so, send the request again.
+    /// True if more dead letters may be moved. If so, send the request again.
     pub more: bool,
+    /// How many matching dead letters stay, because a dependency has failed or was cancelled. Redrive the dependency with
+    /// them, or set `if_failed`. Absent if there are none, while `more` is true, and in a dry run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub blocked: Option<u64>,
 }
 
 /// An empty response. The request has succeeded.

@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(11);
+    pub const NEWEST: Self = Self(12);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -175,6 +175,20 @@ features! {
     RedriveKeepsWaits = 11,
     /// An item that a newer version replaces without a failed attempt has an entry in the history, and so a result.
     SupersededInHistory = 11,
+    /// A deadlock says if the free capacity of a limit is reserved for another request.
+    ReservationsInChains = 12,
+    /// A share that names a value for a key of its rule has a refusal of its own.
+    ShareRefusals = 12,
+    /// The reply to an enqueue says which of the channels in `after` are unknown.
+    UnknownDependencies = 12,
+    /// A redrive returns dependencies before their dependents, and counts the dead letters that stay.
+    OrderedRedrives = 12,
+    /// Capacity is also reserved for a heavy item that is passed over in its turn. If no consumer waits when it fits, it goes next.
+    HeavyItemsInTurn = 12,
+    /// A shadow rule can be added beside an enforced rule with the same key values and the same window.
+    ShadowsBesideRules = 12,
+    /// Queries find the due time of an item that also waits for dependencies.
+    DueTimesOfDependents = 12,
 }
 
 /// This build is too old for the log.

@@ -105,7 +105,7 @@ pub const CHANNELS: Fields = Fields {
 pub const QUEUES: Fields = Fields {
     of: "queues",
     all: &[
-        ("state", Takes::OneOf(&["active", "paused", "draining", "deleting"])),
+        ("state", Takes::OneOf(&["active", "paused", "draining", "deleting", "unreachable"])),
         ("waiting", Takes::Number),
         ("delayed", Takes::Number),
         ("in_flight", Takes::Number),

@@ -1004,9 +1004,9 @@ class DeadLetters(Part[R]):
 
     @both
     async def redrive(self, **request: Unpack[t.DeadLetterActionRequest]) -> t.RedriveReply:
-        """Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again. A dead letter
-        stays if one of its dependencies is a dead letter, too, or was cancelled. If only such dead letters match, the
-        request is refused.
+        """Moves dead letters back to their channels, the oldest first, but after their dependencies. Their attempts
+        count from 0 again. A dead letter stays if one of its dependencies remains a dead letter, or was cancelled. If
+        only such dead letters match, the request is refused.
 
         Arguments:
             dry_run (bool): Changes nothing.

@@ -141,6 +141,9 @@ class AwaitedLimit(TypedDict):
     limit: int
     """What is allowed."""
 
+    reserved: NotRequired[bool]
+    """True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request."""
+
     rule: Id
     """The id of the rule."""
 
@@ -537,6 +540,9 @@ class Changes(TypedDict):
     changes: list[Change]
     """The changes."""
 
+    missing_queues: NotRequired[int]
+    """How many isolated queues were unreachable, so that their changes are missing. Absent if there are none."""
+
     next: NotRequired[int]
     """If there are more, the value of `before` for the next page."""
 
@@ -798,7 +804,8 @@ class CreateRuleRequest(TypedDict):
 
     beside: NotRequired[bool]
     """Whether other rules may have the same key values, if they have another window, or none. The default is `true`. All
-    of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute.
+    of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can also
+    be added beside an enforced rule with the same window.
     """
 
     each: NotRequired[CalendarPeriod]
@@ -880,8 +887,9 @@ class DeadLetterActionRequest(TypedDict):
     """Changes nothing. The response says how many dead letters match, including those that a dependency would hold back."""
 
     if_failed: NotRequired[IfFailed]
-    """Only for a redrive. With `continue`, dead letters start even if a dependency has failed or was cancelled.
-    Otherwise these stay.
+    """Only for a redrive. With `continue`, dead letters no longer wait for dependencies that have failed or were
+    cancelled, and that this request does not bring back. Otherwise these dead letters stay. A later failure still
+    stops them.
     """
 
     max_items: NotRequired[int]
@@ -1054,8 +1062,9 @@ class DequeueRequest(TypedDict):
     """The lease (visibility timeout), in ms. The default is that of the item."""
 
     max_items: NotRequired[int]
-    """The batch size: the maximum number of items to take, 1 to 1000. The default is 1. One request returns at most a
-    few hundred items, and fewer if their data exceeds 16 MiB. Dequeue again to get more.
+    """The batch size: the maximum number of items to take, 1 to 1000. The default is 1, or without `consumer` the
+    `limit` of the query. One request returns at most a few hundred items, and fewer if their data exceeds 16 MiB.
+    Dequeue again to get more.
     """
 
     order: NotRequired[DequeueOrder]
@@ -1069,7 +1078,9 @@ class DequeueRequest(TypedDict):
     """
 
     query: NotRequired[Query | str]
-    """Selects channels. Leave it out for all channels. Only the filter of the query matters here."""
+    """Selects channels. Leave it out for all channels. Its `pick` or `order_by` replaces the default order, and its
+    `limit` caps the number of items.
+    """
 
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
@@ -1160,8 +1171,13 @@ class EnqueueReply(TypedDict):
     status: EnqueueStatus
     """Whether it is new."""
 
+    unknown_after: NotRequired[list[int]]
+    """The positions in `after`, from 0, of channels that are neither in the queue nor in its history. The item does not
+    wait for them, so check their key values.
+    """
+
     waits_for: NotRequired[int]
-    """With `after`: the number of unfinished items that it waits for. If this is 0, check the key values in `after`."""
+    """With `after`: the number of unfinished items that it waits for."""
 
 
 class EnqueueRequest(TypedDict):
@@ -2020,10 +2036,13 @@ class ItemInfo(TypedDict):
     """Why it was dead-lettered."""
 
     due_in_ms: NotRequired[int]
-    """The time until it can be delivered, in ms."""
+    """The time until it can be delivered, in ms. A dead letter has it if it was not due yet when a dependency failed."""
 
     expires_in_ms: NotRequired[int]
     """The time until it expires, in ms."""
+
+    front: NotRequired[bool]
+    """True if it was moved to the front of its queue, and waits there."""
 
     id: Id
     """Its id."""
@@ -2829,6 +2848,9 @@ class Override(TypedDict):
     limit: Limit
     """The limit of each bucket."""
 
+    missed_queues: NotRequired[list[str]]
+    """Only when it is created or changed: the isolated queues that this has no effect on, as for a rule."""
+
     name: str
     """Its name."""
 
@@ -3499,11 +3521,16 @@ Reason: TypeAlias = 'ReasonEmpty | ReasonNotDue | ReasonPaused | ReasonTainted |
 class RedriveReply(TypedDict):
     """Dead letters were moved back to their channels."""
 
+    blocked: NotRequired[int]
+    """How many matching dead letters stay, because a dependency has failed or was cancelled. Redrive the dependency with
+    them, or set `if_failed`. Absent if there are none, while `more` is true, and in a dry run.
+    """
+
     items: int
     """How many were moved."""
 
     more: bool
-    """True if more dead letters match. If so, send the request again."""
+    """True if more dead letters may be moved. If so, send the request again."""
 
 
 class ReleaseHoldReply(TypedDict):

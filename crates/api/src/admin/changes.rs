@@ -76,6 +76,10 @@ pub struct Changes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub next_page_token: Option<String>,
+    /// How many isolated queues were unreachable, so that their changes are missing. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub missing_queues: Option<u64>,
 }
 
 /// A change in the journal.

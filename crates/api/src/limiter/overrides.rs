@@ -114,6 +114,9 @@ pub struct Override {
     /// of them are enforced. There are at most 100 names. Willow checks the first 1,000 overrides of the rule, or fewer
     /// if the server is busy.
     pub overlaps: Vec<String>,
+    /// Only when it is created or changed: the isolated queues that this has no effect on, as for a rule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missed_queues: Vec<String>,
     /// If this is a share: how much of the rule's limit is guaranteed to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]

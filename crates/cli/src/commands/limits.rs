@@ -2,5 +2,6 @@
 
 pub(crate) mod bucket;
 pub(crate) mod counter;
+mod isolated;
 pub(crate) mod rule;
 pub(crate) mod share;

@@ -5,6 +5,9 @@ use super::Columns;
 /// The prefix of a column with an option of an item. Without it, `weight` would take the column of a key with that name.
 pub(crate) const OPTIONS: &str = "options.";
 
+/// A new item has no such option, so an import moves it to the front afterwards.
+pub(crate) const FRONT: &str = "options.front";
+
 pub(crate) const ITEMS: Columns = &[
     "id",
     "key_values",
@@ -35,6 +38,7 @@ pub(crate) const ITEMS: Columns = &[
     "options.weight",
     "options.in_order",
     "options.expires_in_ms",
+    FRONT,
 ];
 
 pub(crate) const DEAD_LETTERS: Columns = &[

@@ -49,7 +49,7 @@ fn an_export_keeps_the_dependencies_of_dead_letters() {
     let folder = tempfile::tempdir().expect("a folder");
     run(&server, "queue create old");
     run(&server, "item enqueue old stage=build --max-attempts 1");
-    run(&server, "item enqueue old stage=deploy --after stage=build");
+    run(&server, "item enqueue old stage=deploy --after stage=build --delay 5h");
     let taken: Value = serde_json::from_str(&run(&server, "item dequeue old --lease 1h -o jsonl").0).expect("JSON");
     let token = taken["lease_token"].to_string();
     run(&server, &format!("item nack old stage=build {}", token.trim_matches('"')));
@@ -62,6 +62,23 @@ fn an_export_keeps_the_dependencies_of_dead_letters() {
         run(&server, &format!("queue create {format}"));
         ok(&server, &["item", "import", format, &file]);
         assert_eq!(get(&server, format, "deploy")["after"][0], get(&server, format, "build")["id"], "{format}");
+        assert!(get(&server, format, "deploy")["due_in_ms"].as_u64() > Some(4 * 3_600_000), "{format}");
+    }
+}
+
+#[test]
+fn an_export_keeps_an_item_at_the_front() {
+    let server = Server::willow(PROGRAM).expect("the server starts");
+    let folder = tempfile::tempdir().expect("a folder");
+    run(&server, "queue create old");
+    run(&server, "item enqueue old stage=urgent --priority 9");
+    run(&server, "item enqueue old stage=moved");
+    run(&server, "item front old stage=moved");
+    for format in ["jsonl", "json", "csv"] {
+        let file = write(folder.path(), format, &run(&server, &format!("item list old --all --data -o {format}")).0);
+        run(&server, &format!("queue create {format}"));
+        ok(&server, &["item", "import", format, &file]);
+        assert!(run(&server, &format!("item dequeue {format}")).0.contains("stage=moved"), "{format}");
     }
 }
 

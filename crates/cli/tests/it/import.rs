@@ -152,6 +152,18 @@ fn an_exported_list_can_be_imported() {
 }
 
 #[test]
+fn a_list_whose_values_all_have_a_comma_is_not_read_as_a_table() {
+    let server = Server::willow(PROGRAM).expect("the server starts");
+    let folder = tempfile::tempdir().expect("a folder");
+    ok(&server, &["queue", "create", "q"]);
+    let file = write(folder.path(), "list.csv", "Customer\nSmith, Jones\nMiller, Inc.\nAcme, Ltd\n");
+    let (is_ok, _, stderr) = call(&server, &["item", "import", "q", &file]);
+    assert!(!is_ok && stderr.contains("use --header 1"), "{stderr}");
+    assert!(ok(&server, &["item", "import", "q", &file, "--keys", "customer"]).1.contains("3 added"));
+    assert!(ok(&server, &["item", "list", "q"]).0.contains(r#"customer="Smith, Jones""#));
+}
+
+#[test]
 fn exported_items_keep_their_order() {
     let server = Server::willow(PROGRAM).expect("the server starts");
     let folder = tempfile::tempdir().expect("a folder");

@@ -208,6 +208,62 @@ fn a_dequeue_follows_the_pick_and_the_limit_of_its_query() {
 }
 
 #[test]
+fn a_redrive_says_which_dead_letters_stay() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "build=1"]);
+    willow.ok(&["item", "enqueue", "q", "deploy=1", "--after", "build=1"]);
+    willow.ok(&["item", "cancel", "q", "build=1"]);
+    willow.ok(&["item", "enqueue", "q", "other=1"]);
+    willow.work("exit 65");
+    let (_, _, stderr) = willow.run(&["dead-letter", "redrive", "q", "--dry-run"]);
+    assert!(stderr.contains("would stay") && !stderr.contains("would happen"), "{stderr}");
+    let (_, _, stderr) = willow.run(&["dead-letter", "redrive", "q"]);
+    assert!(stderr.contains("1 dead letter stays") && !stderr.contains("there are more"), "{stderr}");
+    let (code, _, stderr) = willow.run(&["dead-letter", "redrive", "q"]);
+    assert!(code != 0 && stderr.contains("of the dead letter deploy=1"), "{stderr}");
+}
+
+#[test]
+fn capacity_that_is_reserved_for_a_heavy_item_is_explained() {
+    let willow = Willow::start();
+    willow.ok(&["rule", "create", "conc", "tenant=*", "--limit", "3"]);
+    for (job, weight) in [("job=first", "1"), ("job=heavy", "3"), ("job=light", "1")] {
+        willow.ok(&["item", "enqueue", "q", "tenant=a", job, "--weight", weight]);
+    }
+    willow.ok(&["item", "dequeue", "q", "--max-items", "3", "--lease", "1h"]);
+    let reserved = "the rest is reserved for an earlier or more urgent request that needs more";
+    let why = |job| willow.ok(&["why", "q", "tenant=a", job]);
+    assert!(why("job=light").contains(&format!("(1 of 3 in use; {reserved})")), "{}", why("job=light"));
+    assert!(why("job=heavy").contains("(1 of 3 in use)"), "{}", why("job=heavy"));
+    let (code, _, stderr) = willow.run(&["counter", "increment", "tenant=a"]);
+    assert!(code == 3 && stderr.contains(reserved), "{stderr}");
+    let explained = willow.ok(&["channel", "explain", "q", "tenant=a", "job=light"]);
+    assert!(explained.contains("the rest is reserved for 1 waiting ahead of it"), "{explained}");
+}
+
+#[test]
+fn deleting_a_limit_names_the_isolated_queues() {
+    let willow = Willow::start();
+    willow.ok(&["rule", "create", "conc", "tenant=*", "--limit", "3"]);
+    willow.ok(&["override", "create", "conc", "small", "tenant=a", "--limit", "1"]);
+    willow.ok(&["queue", "isolate", "q", "--copy-rules"]);
+    willow.ok(&["queue", "create", "other"]);
+    for command in [&["override", "delete", "conc", "small"][..], &["rule", "delete", "conc"]] {
+        let (code, _, stderr) = willow.run(command);
+        assert!(code == 0 && stderr.contains("no effect on isolated queues: q;"), "{stderr}");
+    }
+}
+
+#[test]
+fn a_misspelt_dependency_is_noted_beside_a_valid_one() {
+    let willow = Willow::start();
+    willow.ok(&["item", "enqueue", "q", "stage=deploy"]);
+    let (code, _, stderr) =
+        willow.run(&["item", "enqueue", "q", "a=1", "--after", "stage=deploy", "--after", "stage=biuld"]);
+    assert!(code == 0 && stderr.contains("does not wait for stage=biuld") && !stderr.contains("deploy"), "{stderr}");
+}
+
+#[test]
 fn the_latest_time_also_bounds_the_first_debounce_delay() {
     let willow = Willow::start();
     willow.ok(&["item", "enqueue", "q", "a=1", "--debounce", "5d", "--at-the-latest", "3h"]);

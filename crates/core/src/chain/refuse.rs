@@ -4,7 +4,7 @@ use willow_model::bugs::{self, Bug};
 
 use super::{Holding, search::Search};
 use crate::{
-    Refusal, Space, WaiterId, limits,
+    Feature, Refusal, Space, WaiterId, limits,
     types::chain::{Chain, Circle, Denial},
 };
 
@@ -17,6 +17,7 @@ impl Space {
         }
         let rows = self.cx.work.left().clamp(limits::DEADLOCK_ROWS_MIN, limits::DEADLOCK_ROWS);
         let mut search = Search::new(self, self.cx.now_ms, rows);
+        search.shows_reservations = self.cx.has(Feature::ReservationsInChains);
         search.look_at(waiter);
         let links = search.circle_of(waiter).filter(|_| !bugs::is_on(Bug::CircleNotSeen));
         let spent = rows - search.rows;

@@ -75,6 +75,8 @@ pub(super) struct Search<'a> {
     pub(super) now_ms: u64,
     /// Rows that it may still read.
     pub(super) rows: usize,
+    /// Whether links have [`Link::is_reserved`]. A refusal is recorded, so it must be the same on older nodes.
+    pub(super) shows_reservations: bool,
     /// Each need with its index in `users`.
     waits: BTreeMap<WaiterId, Vec<(Need, usize)>>,
     /// The first list is empty, for unused resources.
@@ -89,7 +91,17 @@ pub(super) struct Search<'a> {
 impl<'a> Search<'a> {
     pub(super) fn new(space: &'a Space, now_ms: u64, rows: usize) -> Self {
         let (waits, stuck, users) = (BTreeMap::new(), BTreeSet::new(), vec![Users::default()]);
-        Self { space, now_ms, rows, waits, users, users_of_buckets: None, stuck, stuck_within: BTreeMap::new() }
+        Self {
+            space,
+            now_ms,
+            rows,
+            shows_reservations: true,
+            waits,
+            users,
+            users_of_buckets: None,
+            stuck,
+            stuck_within: BTreeMap::new(),
+        }
     }
 
     /// Returns whether rows are left after that.
@@ -330,7 +342,9 @@ impl<'a> Search<'a> {
             Resource::Limit(need) => self.space.limiter.awaited_limit(need),
             Resource::Item(item) => Awaited::Item(*item),
         };
-        Link { awaited, party, others_stuck: 0, result_of: self.space.queues.awaited_by(waiter) }
+        let is_reserved =
+            self.shows_reservations && matches!(&need.resource, Resource::Limit(need) if need.is_reserved);
+        Link { awaited, party, others_stuck: 0, result_of: self.space.queues.awaited_by(waiter), is_reserved }
     }
 
     /// Who has a holding. `None` if it was given back.

@@ -182,6 +182,7 @@ fn items(answers: &[Result<Enqueued, queue::Error>]) -> Vec<RecordedItem> {
             how: how @ (How::Created | How::Updated),
             waits_for: None,
             max_weight: None,
+            unknown_after: None,
             channel: _,
         }) => {
             let after = now.0.wrapping_sub(std::mem::replace(&mut revision, now.0));

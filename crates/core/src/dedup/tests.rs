@@ -205,6 +205,7 @@ fn failure_20_batches_are_remembered_compactly() {
             100 => Err(queue::Error::Draining),
             _ => Ok(queue::Enqueued {
                 waits_for: (number == 200).then_some(3),
+                unknown_after: (number == 200).then(|| [1].into()),
                 ..queue::Enqueued::new(queue::item_id(channel, created), channel, revision, how)
             }),
         }

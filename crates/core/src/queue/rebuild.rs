@@ -59,9 +59,7 @@ impl Queues {
             self.place_channel(slot, limiter);
         }
         self.offers.forget_channels();
-        let claims =
-            self.channels.iter().filter_map(|(slot, channel)| Some((channel.limit_history.as_ref()?.waiter?, slot)));
-        claims.for_each(|(claim, channel)| self.waiting_claims.insert(claim, channel));
+        self.channels.iter().for_each(|(slot, channel)| self.waiting_claims.insert(slot, channel));
         for (_, offer) in self.offers.table().iter() {
             let queue = self.channels.get(offer.channel).expect("an offer's channel is stored").queue;
             let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");

@@ -174,7 +174,9 @@ fn items_of(outcome: &Outcome) -> Option<Removed> {
         queue::Outcome::Removed(removed) => Some(removed),
         queue::Outcome::Rescheduled(Rescheduled { items, continuing }) => Some(Removed { items, continuing }),
         // If there are more, the caller has to repeat the command, unless it has only just started.
-        queue::Outcome::Redriven(Redriven { items, more }) => Some(Removed { items, continuing: more && items == 0 }),
+        queue::Outcome::Redriven(Redriven { items, more, .. }) => {
+            Some(Removed { items, continuing: more && items == 0 })
+        }
         _ => None,
     }
 }

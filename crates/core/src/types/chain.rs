@@ -46,6 +46,9 @@ pub struct Link {
     /// Set if the wait is for the result of this item. Then it is the item that needs what is awaited.
     #[serde(rename = "+11 result_of")]
     pub result_of: Option<AwaitedItem>,
+    /// Whether the awaited limit has enough free capacity, but keeps it for another request.
+    #[serde(rename = "+12 is_reserved")]
+    pub is_reserved: bool,
 }
 
 /// An item whose result a client waits for.

@@ -78,4 +78,13 @@ pub enum Error {
         crate::limits::SHAPES
     )]
     TooManyShapes,
+    /// A share has another value than its rule.
+    #[error(
+        "a share divides the limit of each bucket, so it cannot choose a value for {key:?}, which is a key of its rule; name a \
+         key that the rule does not have, or use a rule without {key:?} to divide one limit among its values"
+    )]
+    ShareOfRuleKey {
+        /// The first such key.
+        key: Box<str>,
+    },
 }

@@ -77,13 +77,16 @@ pub struct Enqueued {
     /// The largest weight that its limits allow, if its own weight is larger.
     #[serde(rename = "+9 max_weight")]
     pub max_weight: Option<u64>,
+    /// The positions in its `after` of the channels of which the queue has no trace. `None` if there are none.
+    #[serde(rename = "+12 unknown_after")]
+    pub unknown_after: Option<Box<[u8]>>,
 }
 
 impl Enqueued {
     /// A result that has nothing to say about dependencies or weight.
     #[must_use]
     pub const fn new(item: Id, channel: Id, revision: Revision, how: How) -> Self {
-        Self { item, channel, revision, how, waits_for: None, max_weight: None }
+        Self { item, channel, revision, how, waits_for: None, max_weight: None, unknown_after: None }
     }
 }
 
@@ -228,8 +231,11 @@ pub struct Removed {
 pub struct Redriven {
     /// Number of dead letters that were moved back.
     pub items: u64,
-    /// Whether there are more matching dead letters.
+    /// Whether there are, or may be, more matching dead letters that can be moved back.
     pub more: bool,
+    /// Matching dead letters that stay because a dependency has failed. 0 if there are `more`.
+    #[serde(rename = "+12 blocked")]
+    pub blocked: u64,
 }
 
 /// The number of items that were brought forward at once. The rest follows in steps.

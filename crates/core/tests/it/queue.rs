@@ -13,4 +13,5 @@ mod picks;
 mod random_model;
 mod search;
 mod shares;
+mod starvation;
 mod work;

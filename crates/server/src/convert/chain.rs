@@ -17,9 +17,17 @@ pub(crate) fn chain(chain: core::Chain) -> Chain {
 
 fn link(link: core::Link) -> ChainLink {
     let (limit, lock) = match link.awaited {
-        core::Awaited::Limit { rule, rule_name, key_values, used, limit } => {
-            (Some(AwaitedLimit { rule, rule_name: rule_name.into(), key_values, used, limit }), None)
-        }
+        core::Awaited::Limit { rule, rule_name, key_values, used, limit } => (
+            Some(AwaitedLimit {
+                rule,
+                rule_name: rule_name.into(),
+                key_values,
+                used,
+                limit,
+                reserved: link.is_reserved,
+            }),
+            None,
+        ),
         core::Awaited::Lock { lock, key_values } => (None, Some(AwaitedLock { id: lock, key_values })),
         core::Awaited::Item(_) => (None, None),
     };

@@ -420,6 +420,7 @@ pub(crate) fn enqueued(done: &core::Enqueued) -> EnqueueReply {
             core::How::Duplicate => EnqueueStatus::Duplicate,
         },
         waits_for: done.waits_for,
+        unknown_after: done.unknown_after.iter().flatten().map(|at| usize::from(*at)).collect(),
         max_weight: done.max_weight,
     }
 }
@@ -559,6 +560,7 @@ pub(crate) fn item(view: core::ItemView) -> Item {
         priority: options.priority,
         weight: options.weight,
         in_order: options.in_order,
+        front: view.is_in_front,
         age_ms: view.age_ms,
         due_in_ms: view.due_in_ms,
         expires_in_ms: view.expires_in_ms,

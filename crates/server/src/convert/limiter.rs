@@ -77,7 +77,8 @@ pub(crate) fn rule(view: core::RuleView) -> Rule {
         limit: limit_out(view.limit),
         per_ms: sliding_ms(view.limit),
         each: view.limit.calendar(),
-        time_zone: owned(view.time_zone),
+        // A rule that no longer has a calendar period still stores its zone.
+        time_zone: owned(view.time_zone).filter(|_| view.limit.calendar().is_some()),
         mode: view.mode,
         state: state(view.state),
         revision: view.revision,
@@ -90,6 +91,7 @@ pub(crate) fn rule(view: core::RuleView) -> Rule {
 
 pub(crate) fn override_(view: core::OverrideView) -> Override {
     Override {
+        missed_queues: Vec::new(),
         id: view.id,
         rule: view.rule,
         name: view.name.into(),

@@ -247,7 +247,7 @@ fn limit(error: limiter::Error, detail: String) -> Problem {
             let has_room_again = || last.and_then(Blocking::has_room_again);
             let is_lent = || denied_by.iter().find_map(Blocking::is_lent);
             let sentence = denied_by.iter().find_map(Blocking::never_fits).or_else(has_room_again).or_else(is_lent);
-            let problem = match sentence {
+            let problem = match sentence.or_else(|| reservation(&denied_by)) {
                 Some(detail) => Problem::new(ErrorCode::LimitReached, detail),
                 None => Problem::new(ErrorCode::LimitReached, "the limit is reached")
                     .advise("`denied_by` lists every rule that refuses"),
@@ -270,7 +270,9 @@ fn limit(error: limiter::Error, detail: String) -> Problem {
         E::KeyValuesChanged => Problem::new(ErrorCode::KeyValuesImmutable, "the key values cannot be changed")
             .advise("delete it, and create it again with the new `key_values`")
             .at("key_values"),
-        E::NotNarrower { key } => plain(ErrorCode::OverrideNotNarrower).at(format!("key_values.{key}")),
+        E::NotNarrower { key } | E::ShareOfRuleKey { key } => {
+            plain(ErrorCode::OverrideNotNarrower).at(format!("key_values.{key}"))
+        }
         E::Underflow { available } => {
             plain(ErrorCode::CounterUnderflow).with(|facts| facts.available = Some(available))
         }
@@ -278,6 +280,15 @@ fn limit(error: limiter::Error, detail: String) -> Problem {
         E::OutOfBounds { field, bounds } => out_of_bounds(field, bounds),
         E::TooMany | E::TooManyShapes => plain(ErrorCode::TooManyRules),
     }
+}
+
+/// If no limit is too full for the request: a sentence that says why it cannot have the free capacity.
+fn reservation(denied_by: &[Blocking]) -> Option<String> {
+    let first = denied_by.first().filter(|_| denied_by.iter().all(Blocking::is_reserved))?;
+    let (name, used, limit) = (first.override_name.as_ref().unwrap_or(&first.rule_name), first.used, first.limit);
+    Some(format!(
+        "{name:?} has {used} of {limit} in use, and the rest is reserved for an earlier or more urgent request that needs more"
+    ))
 }
 
 /// Why a queue command, or one item of a batch, was refused.

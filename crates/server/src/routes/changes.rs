@@ -39,14 +39,15 @@ pub(crate) async fn query_changes(
     let last: Option<Place> = tokens.open(page_token.as_deref())?;
     let query = to::query(body.value)?;
     let (limit, sight) = (query.limit as usize, Sight::of(&app));
-    let mut entries = whole_journal(&app, query, params.consistency).await?;
+    let (mut entries, missing_queues) = whole_journal(&app, query, params.consistency).await?;
     entries.retain(|(place, entry)| last.is_none_or(|last| *place < last) && sight.shows(entry));
     let rest = entries.split_off(limit.min(entries.len()));
     let next_page_token = entries.last().filter(|_| !rest.is_empty()).map(|(place, _)| tokens.seal(place));
     let own = |(place, entry): &(Place, Entry)| place.isolated.is_none().then_some(entry.number);
     let next = rest.iter().find_map(own).map(|next| entries.iter().rev().find_map(own).unwrap_or(next + 1));
     let changes = entries.into_iter().map(|(_, entry)| to::change(entry, app.space_name())).collect();
-    Ok(reply::json(&Changes { changes, next, next_page_token }))
+    let missing_queues = (missing_queues > 0).then_some(missing_queues);
+    Ok(reply::json(&Changes { changes, next, next_page_token, missing_queues }))
 }
 
 /// The position of an entry among those of a space and of its isolated queues.
@@ -57,18 +58,22 @@ struct Place {
     number: u64,
 }
 
-/// All matching entries, the newest first. A journal is short.
+/// All matching entries, the newest first, and how many isolated queues were unreachable. A journal is short.
 ///
 /// Each isolated queue numbers its own entries. So a query with `before`, which names an entry by its number, leaves them out.
 async fn whole_journal(
     app: &InSpace,
     query: QueryJournal,
     consistency: Consistency,
-) -> Result<Vec<(Place, Entry)>, Failure> {
+) -> Result<(Vec<(Place, Entry)>, u64), Failure> {
     let query = QueryJournal { limit: JOURNAL_ENTRIES as u32, ..query };
-    let mut isolated = Vec::new();
+    let (mut isolated, mut missing_queues) = (Vec::new(), 0);
     if query.queue.is_none() && query.before.is_none() {
-        isolated = app.with_isolated(consistency).await?.journal_entries(&query).await?;
+        let found = app.with_isolated(consistency).await?.journal_entries(&query).await?;
+        missing_queues = found.missing_queues;
+        for (space, entries) in found.replies {
+            isolated.extend(entries.into_iter().map(|entry| (space, entry)));
+        }
     }
     let own = app.read(query, consistency).await?;
     // The isolation has copied the entries that existed then.
@@ -78,7 +83,7 @@ async fn whole_journal(
     let own = own.into_iter().map(|entry| place(None, entry));
     let mut entries: Vec<_> = own.chain(isolated.into_iter().map(|(space, entry)| place(Some(space), entry))).collect();
     entries.sort_by_key(|(place, _)| Reverse(*place));
-    Ok(entries)
+    Ok((entries, missing_queues))
 }
 
 /// What a caller may see.

@@ -4,7 +4,7 @@ use axum::response::Response;
 use http::StatusCode;
 use willow_api::{
     Consistency, ErrorCode, KeyValuesInput, Problem, QueryInput,
-    limiter::{CreateOverrideRequest, CreateRuleRequest, Rule, UpdateOverrideRequest, UpdateRuleRequest},
+    limiter::{CreateOverrideRequest, CreateRuleRequest, Override, Rule, UpdateOverrideRequest, UpdateRuleRequest},
     queue::DoneReply,
 };
 use willow_core::{
@@ -29,20 +29,24 @@ use crate::{
 /// The most isolated queues that a reply names.
 const MISSED_QUEUES: usize = 100;
 
-/// The reply for a rule that was created or changed. It names the isolated queues that the rule misses.
-async fn changed_rule_reply(app: &InSpace, status: StatusCode, view: RuleView) -> Response {
-    let named = view.key_values.get(reserved::QUEUE_NAME).and_then(|queue| queue.as_str());
-    let may_see = !app.seen_with(Permission::QueuesRead).is_restricted();
+/// The isolated queues that a limit with these key values would apply to, if they did not have their own rules.
+async fn missed_queues(app: &InSpace, key_values: &KeyValues) -> Vec<String> {
+    let named = key_values.get(reserved::QUEUE_NAME).and_then(|queue| queue.as_str());
     // The change was made, so this must not fail the request.
     let isolated = app.isolated_queues(Consistency::Stale).await.unwrap_or_default();
     let missed = isolated.into_iter().map(|(queue, _)| String::from(queue));
-    let missed = missed.filter(|queue| may_see && named.is_none_or(|named| named == queue));
-    let missed_queues = missed.take(MISSED_QUEUES).collect();
+    let may_see = !app.seen_with(Permission::QueuesRead).is_restricted();
+    missed.filter(|queue| may_see && named.is_none_or(|named| named == queue)).take(MISSED_QUEUES).collect()
+}
+
+async fn changed_rule_reply(app: &InSpace, status: StatusCode, view: RuleView) -> Response {
+    let missed_queues = missed_queues(app, &view.key_values).await;
     reply::json_at(status, view.revision, &Rule { missed_queues, ..to::rule(view) })
 }
 
-fn override_reply(status: StatusCode, view: OverrideView) -> Response {
-    reply::json_at(status, view.revision, &to::override_(view))
+async fn changed_override_reply(app: &InSpace, status: StatusCode, view: OverrideView) -> Response {
+    let missed_queues = missed_queues(app, &view.key_values).await;
+    reply::json_at(status, view.revision, &Override { missed_queues, ..to::override_(view) })
 }
 
 pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRuleRequest>) -> HandlerResult {
@@ -148,7 +152,7 @@ pub(crate) async fn create_override(
         limit: to::limit(request.limit, None, None, "")?,
         guarantee: request.guarantee,
     };
-    Ok(override_reply(StatusCode::CREATED, app.propose(create, body.caller).await?))
+    Ok(changed_override_reply(&app, StatusCode::CREATED, app.propose(create, body.caller).await?).await)
 }
 
 pub(crate) async fn query_overrides(
@@ -167,7 +171,8 @@ pub(crate) async fn get_override(
     Args((Named(rule), Named(override_))): Args<(Named, Named)>,
     Parameters(params): Parameters<ReadParams>,
 ) -> HandlerResult {
-    Ok(override_reply(StatusCode::OK, app.read(GetOverride { rule, override_ }, params.consistency).await?))
+    let view = app.read(GetOverride { rule, override_ }, params.consistency).await?;
+    Ok(reply::json_at(StatusCode::OK, view.revision, &to::override_(view)))
 }
 
 pub(crate) async fn update_override(
@@ -186,7 +191,7 @@ pub(crate) async fn update_override(
         if_match,
         guarantee: request.guarantee,
     };
-    Ok(override_reply(StatusCode::OK, app.propose(update, body.caller).await?))
+    Ok(changed_override_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
 }
 
 pub(crate) async fn delete_override(

@@ -50,7 +50,7 @@ pub(crate) struct WithIsolated<'a> {
 pub(crate) struct Replies<T> {
     pub(crate) replies: Vec<(SpaceNumber, T)>,
     /// Isolated queues that were unreachable.
-    missing_queues: u64,
+    pub(crate) missing_queues: u64,
 }
 
 /// Whether the answer to a read includes isolated queues. A cursor is stored in one space, so a round robin stays there.
@@ -185,11 +185,10 @@ impl<'a> WithIsolated<'a> {
         Ok(all)
     }
 
-    /// What was changed in the isolated queues, with the space whose journal has it.
-    pub(crate) async fn journal_entries(&self, read: &QueryJournal) -> Result<Vec<(SpaceNumber, Entry)>, Failure> {
+    /// What was changed in each isolated queue.
+    pub(crate) async fn journal_entries(&self, read: &QueryJournal) -> Result<Replies<Vec<Entry>>, Failure> {
         let of_queue = |queue: &str| QueryJournal { queue: Some(Selector::Name(queue.into())), ..read.clone() };
-        let replies = self.read_each(|_, queue| queue.map(of_queue)).await?.replies.into_iter();
-        Ok(replies.flat_map(|(space, entries)| entries.into_iter().map(move |entry| (space, entry))).collect())
+        self.read_each(|_, queue| queue.map(of_queue)).await
     }
 
     /// One page over all parts. `ask` gets the query, the position after which a part starts, and the name of its queue.

@@ -78,6 +78,16 @@ async fn overrides_refine_their_rule() {
 }
 
 #[tokio::test]
+async fn a_share_cannot_choose_a_value_for_a_key_of_its_rule() {
+    let server = Harness::start().await;
+    server.post(RULES, &json!({"name": "conc", "key_values": {"tenant": {"any": true}}, "limit": 3})).await.ok(201);
+    let share = json!({"name": "gold", "key_values": {"tenant": "gold"}, "limit": "unlimited", "guarantee": 1});
+    let problem = server.post(&format!("{RULES}/conc/overrides"), &share).await.problem(ErrorCode::OverrideNotNarrower);
+    assert!(problem.detail.contains("use a rule without \"tenant\""), "{}", problem.detail);
+    assert_eq!(problem.facts.field.as_deref(), Some("key_values.tenant"));
+}
+
+#[tokio::test]
 async fn a_share_gets_back_what_it_has_lent() {
     let server = Harness::start().await;
     server.post(RULES, &json!({"name": "llm", "key_values": {"service": "llm"}, "limit": 2})).await.ok(201);
@@ -198,6 +208,34 @@ async fn a_rule_with_a_window_limits_the_rate() {
     let problem = server.put(&path, &change(json!(99))).await.problem(ErrorCode::OutOfBounds);
     assert_eq!(problem.facts.field.as_deref(), Some("per_ms"));
     assert_eq!(server.put(&path, &change(json!(0))).await.ok(200).get("per_ms"), None);
+}
+
+#[tokio::test]
+async fn a_shadow_rule_does_not_replace_an_enforced_one() {
+    let server = Harness::start().await;
+    let enforced = server.post(RULES, &per_branch(json!(2))).await.ok(201);
+    let mut trial = per_branch(json!(1));
+    (trial["name"], trial["mode"]) = (json!("trial"), json!("shadow"));
+    let shadow = server.post(RULES, &trial).await.ok(201);
+    let one = json!({"key_values": main_branch()});
+    for _ in 0..2 {
+        server.post(INCREMENT, &one).await.ok(200);
+    }
+    server.post(INCREMENT, &one).await.problem(ErrorCode::LimitReached);
+    assert_eq!(server.get(&format!("{RULES}/trial")).await.ok(200)["shadow_denials"], 1);
+
+    // `ensure` changes the rule that the refusal names.
+    let existing = async |request: &Value| {
+        json!(server.post(RULES, request).await.problem(ErrorCode::AlreadyExists).facts.existing)
+    };
+    trial["mode"] = json!("enforce");
+    assert_eq!(existing(&trial).await, shadow["id"]);
+    trial["name"] = json!("renamed");
+    assert_eq!(existing(&trial).await, enforced["id"]);
+    let promoted = json!({"limit": 1, "mode": "enforce"});
+    server.put(&format!("{RULES}/trial"), &promoted).await.problem(ErrorCode::AlreadyExists);
+    server.delete(&format!("{RULES}/{}", enforced["id"].as_str().unwrap())).await.ok(200);
+    assert_eq!(existing(&trial).await, shadow["id"], "a shadow rule alone can be renamed");
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
+use willow_model::fields::{self, Takes};
 
 use super::harness::{Harness, Reply};
 
@@ -303,6 +304,32 @@ fn the_table_of_resources_has_every_query_endpoint() {
     let expected: BTreeSet<String> =
         queries.map(|path| format!("POST {path}")).chain(["GET /v1/spaces".into()]).collect();
     assert_eq!(table()[1..].iter().map(|row| row[1].to_owned()).collect::<BTreeSet<_>>(), expected);
+}
+
+#[test]
+fn a_field_takes_every_value_that_the_api_shows() {
+    let document: Value = serde_json::from_str(crate::openapi::JSON_31).unwrap();
+    let enums = [
+        (fields::ITEMS, "state", "ItemState"),
+        (fields::DEAD_LETTERS, "death", "Death"),
+        (fields::HISTORY, "result", "WorkResult"),
+        (fields::QUEUES, "state", "QueueState"),
+        (fields::RULES, "mode", "RuleMode"),
+        (fields::BUCKETS, "mode", "RuleMode"),
+        (fields::PAST_HOLDERS, "end", "GrantEnd"),
+    ];
+    let declared = include_str!("../../../model/src/fields.rs").matches("Takes::OneOf(").count();
+    assert_eq!(enums.len(), declared, "add the new field to this test");
+    for (fields, field, schema) in enums {
+        let Some(Takes::OneOf(taken)) = fields.get(field) else { panic!("{} have no {field}", fields.of) };
+        let shown = document["components"]["schemas"][schema]["enum"].as_array().unwrap().iter();
+        // Dead letters are a resource of their own.
+        let shown =
+            shown.map(|value| value.as_str().unwrap()).filter(|value| (schema, *value) != ("ItemState", "dead"));
+        assert_eq!(taken, shown.collect::<Vec<_>>(), "{field} of {}", fields.of);
+        let listed: Vec<String> = taken.iter().map(|value| format!("`{value:?}`")).collect();
+        assert!(PAGE.contains(&format!("`{field}` ({})", listed.join(", "))), "the page lacks values of {field}");
+    }
 }
 
 #[tokio::test]

@@ -362,6 +362,28 @@ async fn queries_metrics_and_explanations_are_the_same_after_isolation() {
 }
 
 #[tokio::test]
+async fn an_override_or_a_share_names_the_isolated_queues_that_it_misses() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "a"})).await.ok(201);
+    let rule = json!({"name": "copied", "key_values": {"team": {"any": true}}, "limit": 4});
+    let part = |name| json!({"name": name, "key_values": {"team": name}, "limit": 1});
+    let overrides = "/v1/limiter/rules/copied/overrides";
+    server.post("/v1/limiter/rules", &rule).await.ok(201);
+    server.post(overrides, &part("old")).await.ok(201);
+    server.post("/v1/queues/a/isolate", &json!({"copy_rules": true})).await.ok(202);
+    arrive(&server, "a").await;
+
+    let share = json!({"name": "s", "key_values": {"user": "ann"}, "limit": "unlimited", "guarantee": 1});
+    for created in [part("new"), share] {
+        assert_eq!(server.post(overrides, &created).await.ok(201)["missed_queues"], json!(["a"]));
+    }
+    assert_eq!(
+        server.put(&format!("{overrides}/old"), &json!({"limit": 0})).await.ok(200)["missed_queues"],
+        json!(["a"])
+    );
+}
+
+#[tokio::test]
 async fn an_unreachable_queue_fails_neither_a_list_nor_a_scrape() {
     let server = Harness::start().await;
     for queue in ["a", "b"] {
@@ -379,6 +401,7 @@ async fn an_unreachable_queue_fails_neither_a_list_nor_a_scrape() {
     };
     assert_eq!(states(json!({})).await, ["a unreachable", "b active"]);
     assert_eq!(states(json!({"where": {"_willow_waiting": {"gt": 0}}})).await, ["a unreachable"]);
+    assert_eq!(server.post("/v1/changes/query", &json!({})).await.ok(200)["missing_queues"], 1);
     server.metric_is("willow_queue_spaces_unreachable", 1).await;
     server.metric_is("willow_queues", 1).await;
 }

@@ -23,6 +23,9 @@ pub(crate) async fn followed(
     mut chain: core::Chain,
     consistency: Consistency,
 ) -> Result<Chain, Failure> {
+    if chain.open_end.is_none() {
+        return seen(app, convert::chain::chain(chain)).await;
+    }
     let spaces = app.with_isolated(consistency).await?;
     // The holdings at which the chain has crossed, each with the number of the next link.
     let mut crossings: Vec<(Holding, usize)> = Vec::new();
@@ -40,8 +43,14 @@ pub(crate) async fn followed(
             break;
         }
         crossings.push((open.holding, next_link));
-        let found = spaces.read_each(|_, _| Some(GetHoldingChain { holding: open.holding })).await?.replies;
-        let Some((_, rest)) = found.into_iter().find(|(_, rest)| !rest.links.is_empty()) else { break };
+        let found = spaces.read_each(|_, _| Some(GetHoldingChain { holding: open.holding })).await?;
+        let Some((_, rest)) = found.replies.into_iter().find(|(_, rest)| !rest.links.is_empty()) else {
+            if found.missing_queues > 0 {
+                // It may continue there.
+                chain.end = End::TooLong;
+            }
+            break;
+        };
         chain.end =
             if let End::Circle(back_to) = rest.end { End::Circle(back_to + next_link as u32) } else { rest.end };
         chain.open_end = rest.open_end;

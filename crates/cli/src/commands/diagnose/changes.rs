@@ -54,10 +54,16 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
         (request.before, request.page_token) = (None, Some(token));
         let mut next = client.changes(&request).await?;
         changes.changes.append(&mut next.changes);
+        changes.missing_queues = changes.missing_queues.max(next.missing_queues);
         (changes.next, changes.next_page_token) = (next.next, next.next_page_token);
     }
     let headings = ["when", "who", "what", "name", "details"].map(str::to_owned);
     output.table(&changes, &headings, changes.changes.iter().map(row).collect())?;
+    if changes.missing_queues.is_some() {
+        eprintln!(
+            "note: the changes of unreachable isolated queues are missing; `willow queue list` shows these queues"
+        );
+    }
     if let Some(token) = changes.next_page_token.filter(|_| has_token) {
         eprintln!("note: there are more; continue with --page-token {token}");
     } else if let Some(next) = changes.next {

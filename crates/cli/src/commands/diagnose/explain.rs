@@ -239,7 +239,11 @@ fn holder(holder: &LimitHolder) -> String {
 fn shortage(blocking: &Blocking) -> String {
     let Blocking { rule_name, override_name, bucket, used, requested, limit, per_ms, each, retry_after_ms, .. } =
         blocking;
-    let line = if blocking.waiting > 0 { format!(", {} waiting ahead of it", blocking.waiting) } else { String::new() };
+    let line = match blocking.waiting {
+        0 => String::new(),
+        waiting if blocking.is_reserved() => format!(", the rest is reserved for {waiting} waiting ahead of it"),
+        waiting => format!(", {waiting} waiting ahead of it"),
+    };
     let name = override_name.as_ref().map_or_else(|| rule_name.clone(), |name| format!("{rule_name}, {name}"));
     let bucket = bucket.as_ref().map(|bucket| format!(" for {bucket}")).unwrap_or_default();
     let hint = blocking.never_fits().map(|hint| format!("; {hint}")).unwrap_or_default();

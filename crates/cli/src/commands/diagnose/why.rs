@@ -181,7 +181,13 @@ fn text(who: &str, chain: &Chain) -> String {
 }
 
 fn usage(link: &ChainLink) -> String {
-    link.limit.as_ref().map(|limit| format!(" ({} of {} in use)", limit.used, limit.limit)).unwrap_or_default()
+    let Some(limit) = &link.limit else { return String::new() };
+    let rest = if limit.reserved {
+        "; the rest is reserved for an earlier or more urgent request that needs more"
+    } else {
+        ""
+    };
+    format!(" ({} of {} in use{rest})", limit.used, limit.limit)
 }
 
 fn party(link: &ChainLink) -> Option<String> {

@@ -13,6 +13,7 @@ use willow_client::{Client, Error, Pages};
 use willow_model::{Origin, fields, reserved::QUEUE_WAITING};
 use willow_query::Query;
 
+use super::isolated::{note_after_deletion, show_changed, show_changed_override};
 use crate::commands::{
     as_many_keys,
     diagnose::{explain, keys::KeysArguments, lookalikes},
@@ -323,7 +324,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             show_changed(&rules.update(&rule, &request, Some(revision)).await?, output)
         }
         Verb::Delete { which, if_match } => {
-            Ok(rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?)
+            rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?;
+            note_after_deletion(client).await;
+            Ok(())
         }
         Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
         Verb::Query(query) => {
@@ -340,7 +343,7 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
             if !made.overlaps.is_empty() {
                 eprintln!("note: it overlaps {}; where both apply, both are enforced", made.overlaps.join(", "));
             }
-            output.one(&made)
+            show_changed_override(&made, output)
         }
         OverrideVerb::Get { rule, which } => {
             output.one(&client.overrides(&rule).get(&which.override_(client, &rule).await?).await?)
@@ -349,11 +352,14 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
             let name = which.override_(client, &rule).await?;
             let request =
                 UpdateOverrideRequest { name: None, key_values: None, limit, guarantee: None, request_id: None };
-            output.one(&client.overrides(&rule).update(&name, &request, if_match.map(Revision)).await?)
+            let changed = client.overrides(&rule).update(&name, &request, if_match.map(Revision)).await?;
+            show_changed_override(&changed, output)
         }
         OverrideVerb::Delete { rule, which, if_match } => {
             let name = which.override_(client, &rule).await?;
-            Ok(client.overrides(&rule).delete(&name, if_match.map(Revision)).await?)
+            client.overrides(&rule).delete(&name, if_match.map(Revision)).await?;
+            note_after_deletion(client).await;
+            Ok(())
         }
         OverrideVerb::Query { rule, query } => {
             let overrides = client.overrides(&rule);
@@ -407,13 +413,4 @@ fn unsaved(text: &str) -> Result<UnsavedRule, Failure> {
     let limit = limit(at).map_err(Failure::usage)?;
     let (per_ms, each) = per.map(window).transpose().map_err(Failure::usage)?.map(Window::parts).unwrap_or_default();
     Ok(UnsavedRule { name: name.to_owned(), key_values: pattern(&pairs)?.into(), limit, per_ms, each, mode: None })
-}
-
-/// Prints a rule that was created or changed, and says which queues it misses.
-fn show_changed(rule: &willow_api::limiter::Rule, output: &Output) -> Result<(), Failure> {
-    if !rule.missed_queues.is_empty() {
-        let queues = rule.missed_queues.join(", ");
-        eprintln!("note: this has no effect on isolated queues: {queues}; change their rules with --space");
-    }
-    output.one(rule)
 }

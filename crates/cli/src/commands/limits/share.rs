@@ -11,6 +11,7 @@ use willow_client::Client;
 use willow_model::ValueRef;
 use willow_query::Query;
 
+use super::isolated::{note_after_deletion, show_changed_override};
 use super::rule::Which;
 use crate::{
     args::pattern,
@@ -69,17 +70,20 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let key_values = pattern(&key_values)?;
             let name = name.unwrap_or_else(|| name_of(&key_values));
             let request = CreateOverrideRequest::share(name, key_values, guarantee);
-            output.one(&client.overrides(&rule).create(&request).await?)
+            show_changed_override(&client.overrides(&rule).create(&request).await?, output)
         }
         Verb::Update { rule, which, guarantee, if_match } => {
             let share = which.share(client, &rule).await?;
             let (limit, guarantee) = (Limit::Unlimited, Some(guarantee));
             let request = UpdateOverrideRequest { name: None, key_values: None, limit, guarantee, request_id: None };
-            output.one(&client.overrides(&rule).update(&share, &request, if_match.map(Revision)).await?)
+            let changed = client.overrides(&rule).update(&share, &request, if_match.map(Revision)).await?;
+            show_changed_override(&changed, output)
         }
         Verb::Delete { rule, which, if_match } => {
             let share = which.share(client, &rule).await?;
-            Ok(client.overrides(&rule).delete(&share, if_match.map(Revision)).await?)
+            client.overrides(&rule).delete(&share, if_match.map(Revision)).await?;
+            note_after_deletion(client).await;
+            Ok(())
         }
         Verb::List { rule } => {
             let mut all = client.overrides(&rule).query_all(Query::default());

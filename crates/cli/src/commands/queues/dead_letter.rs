@@ -2,7 +2,10 @@
 
 use clap::Subcommand;
 use serde_json::json as value;
-use willow_api::{item::CorrectItemRequest, queue::DeadLetterActionRequest};
+use willow_api::{
+    item::{CorrectItemRequest, IfFailed},
+    queue::DeadLetterActionRequest,
+};
 use willow_client::Client;
 use willow_model::fields;
 use willow_query::Query;
@@ -70,7 +73,7 @@ pub(crate) struct Redrive {
     /// Replace the data with this JSON; only for a single dead letter
     #[arg(long, conflicts_with_all = ["query", "max_items", "dry_run"], requires = "item")]
     data: Option<String>,
-    /// With `continue`, also retry dead letters whose dependency has failed or was cancelled
+    /// With `continue`, also retry dead letters whose dependency has failed or was cancelled. A later failure still stops them
     #[arg(long, value_enum, conflicts_with = "data")]
     if_failed: Option<AfterFailure>,
 }
@@ -123,10 +126,24 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let request =
                 DeadLetterActionRequest { if_failed: if_failed.map(Into::into), ..some.request(client).await? };
             let redriven = letters(&some.queue).redrive(&request).await?;
-            report(&redriven, redriven.items, (false, some.dry_run), output)?;
+            let may_stay = some.dry_run && redriven.items > 0 && request.if_failed != Some(IfFailed::Continue);
+            report(&redriven, redriven.items, (false, some.dry_run && !may_stay), output)?;
+            if may_stay {
+                eprintln!(
+                    "note: this many match; nothing has changed. A dead letter would stay if its dependency was cancelled, or \
+                     has failed and is not redriven with it"
+                );
+            }
             some.note_nothing(client, redriven.items).await?;
             if redriven.more && !some.dry_run {
                 eprintln!("note: there are more; run the command again for them");
+            }
+            if let Some(blocked) = redriven.blocked {
+                let stay = if blocked == 1 { "dead letter stays" } else { "dead letters stay" };
+                eprintln!(
+                    "note: {blocked} {stay}, because a dependency has failed or was cancelled; redrive the dependency too, or \
+                     add --if-failed continue"
+                );
             }
             Ok(())
         }

@@ -19,8 +19,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use rustix::process::Signal;
 use serde::Serialize;
 use willow_api::{
-    Id, KeyValues,
+    ErrorCode, Id, KeyValues,
     item::{EnqueueBatchRequest, EnqueueResult, EnqueueStatus, NewItem, RawJson},
+    queue::{RescheduleRequest, RescheduleTo},
 };
 use willow_client::{Client, Error};
 use willow_input::table::Hints;
@@ -241,6 +242,7 @@ async fn add(
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM])?;
     let (mut done, mut repeated) = (Vec::<Done>::with_capacity(items.len()), Vec::new());
     let (mut copies, mut too_heavy) = (Copies::of(&items), Vec::new());
+    let in_front: HashSet<usize> = items.iter().filter(|found| found.is_in_front).map(|found| found.line).collect();
     let mut rest = in_order(items).into_iter().peekable();
     while rest.peek().is_some() {
         let Part { items: part, lines, ids } = next_part(&mut rest, &mut copies, &mut done);
@@ -290,11 +292,27 @@ async fn add(
     }
     progress.finish_and_clear();
     note_too_heavy(&too_heavy);
+    move_to_front(client, queue, done.iter().filter(|done| in_front.contains(&done.line))).await;
     // Permission to enqueue items does not imply permission to read them.
     for index in present::restore(client, queue, &repeated).await.unwrap_or_default() {
         done[index].status = Some(EnqueueStatus::Updated);
     }
     report(&done, advice, output)
+}
+
+/// Moves the copies of items that were at the front of their queue there again.
+async fn move_to_front(client: &Client, queue: &str, copies: impl Iterator<Item = &Done>) {
+    for Done { line, item, .. } in copies.filter(|done| done.item.is_some()) {
+        let request =
+            RescheduleRequest { to: RescheduleTo::Front, item: *item, query: None, dry_run: false, request_id: None };
+        match client.queue(queue).reschedule(&request).await {
+            // A worker may have finished it already.
+            Err(error) if error.code() != Some(ErrorCode::ItemNotFound) => {
+                return eprintln!("note: from line {line} on, items were not moved to the front again: {error}");
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Says what was added before the request for these lines failed.

@@ -375,7 +375,10 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
     let item = new_item(enqueue)?;
     let others = item.after.clone();
     let added = items.enqueue(&item.into_request(None)).await?;
-    if added.waits_for == Some(0) {
+    for unknown in added.unknown_after.iter().filter_map(|at| others.get(at)) {
+        note_unknown_channel(&queue, unknown).await;
+    }
+    if added.waits_for == Some(0) && added.unknown_after.is_empty() {
         note_missing_others(&queue, &others).await;
     }
     if let Some(limit) = added.max_weight {
@@ -385,6 +388,13 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
         Some(wait) => result::wait(client, (&name, &items), &added, wait, output).await,
         None => output.one(&added),
     }
+}
+
+async fn note_unknown_channel(queue: &QueueHandle, other: &Earlier) {
+    let Some(named) = other.key_values.as_ref().and_then(|named| named.check(Origin::User).ok()) else { return };
+    let channels = queue.channels();
+    let hint = lookalikes::hint(&named, |query| channels.query_all(query)).await;
+    eprintln!("note: this item does not wait for {named}, which is neither in the queue nor in its history{hint}");
 }
 
 /// Says that an item waits for nothing, although it should: a key may be misspelt.

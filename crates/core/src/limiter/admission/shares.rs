@@ -21,7 +21,7 @@ use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
 use super::{denial::clamp, fairness::NEWCOMER};
 use crate::{
-    Context, WaiterId,
+    Context, Feature, LogVersion, WaiterId,
     limiter::{
         BucketId, Error, Limiter,
         state::{
@@ -98,6 +98,7 @@ impl Limiter {
         &self,
         rule: Slot<Rule>,
         given: &KeyValues,
+        version: LogVersion,
     ) -> Result<KeyValues, Error> {
         let refuse = |bounds: String| Err(Error::OutOfBounds { field: "key_values".into(), bounds: bounds.into() });
         let pattern = &self.rule_set.rule(rule).key_values;
@@ -107,7 +108,12 @@ impl Limiter {
         if let Some((key, _)) =
             given.encoded_pairs().find(|(key, value)| pattern.get_encoded(key).is_some_and(|of| of != *value))
         {
-            return Err(Error::NotNarrower { key: key.into() });
+            let key = key.into();
+            return Err(if version.has(Feature::ShareRefusals) {
+                Error::ShareOfRuleKey { key }
+            } else {
+                Error::NotNarrower { key }
+            });
         }
         let own = || given.encoded_pairs().filter(|(key, _)| pattern.get_encoded(key).is_none());
         if own().next().is_none() || own().any(|(_, value)| value == ENCODED_ANY) {

@@ -46,7 +46,7 @@ impl Limiter {
         let key_values = if let Some(guarantee) = guarantee {
             check_unlimited(limit)?;
             self.check_guarantee(parent, guarantee, None)?;
-            self.key_values_of_share(parent, &key_values)?
+            self.key_values_of_share(parent, &key_values, cx.version)?
         } else {
             with_subject_of(&rule.key_values, key_values)?
         };

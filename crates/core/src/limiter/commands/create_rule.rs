@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 
 use crate::{
-    Context, LogVersion, Reply,
+    Context, Feature, LogVersion, Reply,
     limiter::{
         Error, Limiter,
         admission::waiting_items::check_rule,
@@ -25,7 +25,7 @@ use crate::{
 pub use willow_model::words::RuleMode;
 
 /// Adds a rule. Names are unique. Two rules can have the same key values if they count in another way: one what is in use, and the
-/// other what starts in an hour, for example. See [`CreateRule::beside`].
+/// other what starts in an hour, for example, or the new one is a shadow rule. See [`CreateRule::beside`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateRule {
     /// The name. It must be unique among rules.
@@ -52,13 +52,24 @@ impl CreateRule {
     }
 }
 
+impl Rule {
+    /// Whether it counts in the same way as a rule with this limit and mode.
+    fn is_of_kind(&self, (limit, mode): (Limit, RuleMode), version: LogVersion) -> bool {
+        self.limit.has_window_of(limit) && (self.mode == mode || !version.has(Feature::ShadowsBesideRules))
+    }
+}
+
 impl Limiter {
     pub(in crate::limiter) fn create_rule(&mut self, command: CreateRule, cx: &mut Context) -> Reply {
         let CreateRule { name, key_values, limit, mode, zone, beside } = command;
         check_name(&name)?;
         check_window(limit, zone.as_deref(), cx.version)?;
         check_rule(&key_values, limit)?;
-        let number = self.free_number(&key_values, limit, beside)?;
+        if cx.has(Feature::ShadowsBesideRules) {
+            // A client that ensures a rule changes the one that the refusal names, and the name says best which one it means.
+            self.check_rule_name(&name, None)?;
+        }
+        let number = self.free_number(&key_values, (limit, mode), beside, cx.version)?;
         let id = id_of(&key_values, number);
         self.check_rule_name(&name, None)?;
         if self.rule_set.rules.len() >= limits::RULES {
@@ -87,27 +98,35 @@ impl Limiter {
     }
 
     /// The number of a new rule among those with its key values. Refuses it if one of them counts in the same way.
-    fn free_number(&self, key_values: &KeyValues, limit: Limit, beside: bool) -> Result<u8, Error> {
-        let mut free = None;
-        for number in 0..WITH_SAME_KEYS {
-            let other = self.rule_set.rules.by_key(&id_of(key_values, number));
-            match other {
-                None => free = free.or(Some(number)),
-                Some(rule) if !beside || rule.limit.has_window_of(limit) => {
-                    return Err(rule.already_exists());
-                }
-                Some(_) => {}
-            }
+    fn free_number(
+        &self,
+        key_values: &KeyValues,
+        terms: (Limit, RuleMode),
+        beside: bool,
+        version: LogVersion,
+    ) -> Result<u8, Error> {
+        let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number));
+        let others = || (0..WITH_SAME_KEYS).filter_map(rule_with);
+        // An enforced rule is not added beside a shadow rule: a client that renames that one must not start to enforce it.
+        let is_its_shadow = |rule: &&Rule| terms.1 == RuleMode::Enforce && rule.limit.has_window_of(terms.0);
+        let same = others().find(|rule| !beside || rule.is_of_kind(terms, version));
+        if let Some(rule) = same.or_else(|| others().find(is_its_shadow)) {
+            return Err(rule.already_exists());
         }
-        free.ok_or(Error::TooMany)
+        (0..WITH_SAME_KEYS).find(|number| rule_with(*number).is_none()).ok_or(Error::TooMany)
     }
 
     /// Refuses an update after which two rules with the same key values would count in the same way.
-    pub(in crate::limiter) fn check_beside(&self, slot: Slot<Rule>, limit: Limit) -> Result<(), Error> {
+    pub(in crate::limiter) fn check_beside(
+        &self,
+        slot: Slot<Rule>,
+        terms: (Limit, RuleMode),
+        version: LogVersion,
+    ) -> Result<(), Error> {
         let rule = self.rule_set.rule(slot);
         let with_same_keys = (0..WITH_SAME_KEYS).map(|number| id_of(&rule.key_values, number));
         let mut others = with_same_keys.filter(|id| *id != rule.id).filter_map(|id| self.rule_set.rules.by_key(&id));
-        let same = others.find(|other| other.limit.has_window_of(limit));
+        let same = others.find(|other| other.is_of_kind(terms, version));
         same.map_or(Ok(()), |other| Err(other.already_exists()))
     }
 

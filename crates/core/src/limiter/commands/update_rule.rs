@@ -49,7 +49,7 @@ impl Limiter {
         }
         let limit = stored.limit.updated_to(limit);
         check_rule(&stored.key_values, limit)?;
-        self.check_beside(slot, limit)?;
+        self.check_beside(slot, (limit, mode), cx.version)?;
         self.check_shares_fit(slot, limit)?;
         self.rule_set.set_rule(slot, limit, mode, cx);
         if zone.is_some() {

@@ -32,6 +32,8 @@ pub(crate) struct LimitNeed {
     /// The key values of the request that needs it.
     key_values: KeyValues,
     used: u64,
+    /// The request would fit, if no other one went first.
+    pub(crate) is_reserved: bool,
 }
 
 impl Limiter {
@@ -57,6 +59,7 @@ impl Limiter {
     fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need<LimitNeed> {
         let (limit, used) = (applied.limit, self.used(applied));
         let terms = self.rule_set.terms(limit);
+        let is_reserved = terms.fits(used, amount);
         // Under a window, time makes capacity available. Under shares, borrowers must give it back, and the wait queue has
         // another order.
         let is_plain = applied.begun.is_none() && !self.rule_set.has_shares(self.rule_set.rule_of(limit));
@@ -71,6 +74,7 @@ impl Limiter {
             limit,
             key_values: key_values.clone(),
             used: u64::try_from(used).unwrap_or(u64::MAX),
+            is_reserved,
         };
         Need {
             resource: need,

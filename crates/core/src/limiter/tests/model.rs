@@ -103,7 +103,11 @@ impl Run {
         let key_values = self.random.pattern();
         let (limit, mode) = (self.random.rule_limit(), self.random.mode());
         let name = format!("r{}", self.random.below(6));
-        let counts_the_same = |rule: &NaiveRule| rule.key_values == key_values && rule.limit.has_window_of(limit);
+        let counts_the_same = |rule: &NaiveRule| {
+            rule.key_values == key_values
+                && rule.limit.has_window_of(limit)
+                && (rule.mode == mode || mode == RuleMode::Enforce)
+        };
         let taken = self.naive.rules.iter().any(|rule| rule.name == name || counts_the_same(rule));
         let command = CreateRule {
             name: name.as_str().into(),
@@ -135,7 +139,10 @@ impl Run {
         let rule = &self.naive.rules[at];
         let (name, key_values, updated) = (rule.name.clone(), rule.key_values.clone(), rule.limit.updated_to(limit));
         let counts_the_same = |other: &NaiveRule| {
-            other.name != name && other.key_values == key_values && other.limit.has_window_of(updated)
+            other.name != name
+                && other.key_values == key_values
+                && other.limit.has_window_of(updated)
+                && other.mode == mode
         };
         let taken = self.naive.rules.iter().any(counts_the_same) || !rule.can_guarantee(updated, "", 0);
         let rule = by_name(&name);

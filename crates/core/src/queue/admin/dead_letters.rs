@@ -1,9 +1,12 @@
 //! Goes through the dead letters, oldest first, to remove or to redrive them.
+//!
+//! A dependent can die before one of its dependencies. So a redrive skips it, and makes another pass if it has returned any dead
+//! letter since. Each pass but the last returns at least one, so `max_items` bounds their number.
 
 use willow_model::Revision;
 use willow_query::{Compiled, Divided, Filter, Query};
 
-use super::purge::{LISTED, Purged, divide};
+use super::purge::{Blocked, LISTED, Purged, divide};
 use crate::{
     Context, Feature,
     limiter::Limiter,
@@ -11,13 +14,26 @@ use crate::{
         Queues, ROW_CHANGED,
         state::{
             pauses::selection,
-            rows::{DeadLetter, PurgePosition, PurgeRow, QueueRow},
+            rows::{DeadLetter, PurgePosition, PurgeRow, QueueRow, RedrivePass},
         },
         validate,
     },
     table::Slot,
     types::queue_error::Error,
 };
+
+/// The dead letters that a purge or a redrive is for.
+struct Selection<'a> {
+    keys: &'a Compiled,
+    rest: &'a Filter,
+    until: Revision,
+}
+
+impl Selection<'_> {
+    fn rows_per_test(&self) -> usize {
+        self.keys.rows_per_test() + self.rest.rows_per_test()
+    }
+}
 
 impl Queues {
     /// Starts to remove or to redrive the dead letters that match.
@@ -58,34 +74,39 @@ impl Queues {
     ) -> Purged {
         let Divided { keys, rest } = divide(&purge.query, cx.version);
         let compiled = self.state(queue).dead_letter_index.compile(&keys);
-        let PurgePosition::DeadLetters { after, left, redrive, ignores_failures } = &mut purge.at else {
+        let PurgePosition::DeadLetters { after, left, redrive, ignores_failures, pass } = &mut purge.at else {
             return Purged::default();
         };
+        let selection = Selection { keys: &compiled, rest: &rest, until: purge.until };
+        let has_passes = cx.has(Feature::OrderedRedrives);
         let (mut items, mut blocked) = (0, None);
         loop {
             let letters = self.dead_letters_after(queue, &compiled, *after, purge.until);
             if letters.is_empty() {
-                return Purged { items, is_done: true, more: false, blocked };
+                if *pass != RedrivePass::ReturnedAfterSkip {
+                    return Purged { items, is_done: true, more: false, blocked };
+                }
+                (*after, *pass, blocked) = (Revision(0), RedrivePass::NoneSkipped, None);
             }
             for (died, letter) in letters {
                 if cx.work.left() <= spare {
                     return Purged { items, is_done: *left == 0, more: true, blocked };
                 }
-                cx.work.spend(compiled.rows_per_test() + rest.rows_per_test());
-                let now_ms = cx.now_ms;
-                let passes = || rest.matches(&|key: &str| self.value_of_dead_letter(letter, key, now_ms));
-                if self.state(queue).dead_letter_index.matches(letter.doc(), &compiled) && passes() {
-                    if *left == 0 || (*redrive && self.is_full(queue)) {
-                        return Purged { items, is_done: true, more: true, blocked };
-                    }
-                    let stays = match (*redrive, *ignores_failures) {
-                        (false, _) => false,
-                        (true, false) => self.check_dependencies_of_dead_letter(letter, cx).is_err(),
-                        (true, true) => self.has_later_dependency(letter, purge.until, (&compiled, &rest), cx),
-                    };
-                    if stays {
-                        (blocked, *after) = (blocked.or(Some(letter)), died);
+                cx.work.spend(selection.rows_per_test());
+                if self.is_selected(letter, &selection, cx.now_ms) {
+                    let is_over = *left == 0 || (*redrive && self.is_full(queue));
+                    // One that stays is no reason to repeat the request, so it is checked even at the end.
+                    let is_checked = *redrive && (has_passes || !is_over);
+                    if is_checked && self.must_stay(letter, *ignores_failures, &selection, cx) {
+                        blocked.get_or_insert(Blocked { first: letter, count: 0 }).count += 1;
+                        if has_passes && *pass == RedrivePass::NoneSkipped {
+                            *pass = RedrivePass::Skipped;
+                        }
+                        *after = died;
                         continue;
+                    }
+                    if is_over {
+                        return Purged { items, is_done: true, more: true, blocked };
                     }
                     cx.work.spend(ROW_CHANGED);
                     let added_by = self.extras.get(self.dead_letter(letter).item.id).added_by;
@@ -93,6 +114,9 @@ impl Queues {
                     if let Some(letter) = letter.filter(|_| *redrive) {
                         cx.work.spend(ROW_CHANGED);
                         self.return_dead_letter(letter, added_by, *ignores_failures, limiter, cx);
+                    }
+                    if *pass == RedrivePass::Skipped {
+                        *pass = RedrivePass::ReturnedAfterSkip;
                     }
                     items += 1;
                     *left -= 1;
@@ -102,25 +126,41 @@ impl Queues {
         }
     }
 
-    /// Whether the same redrive brings a dependency of this dead letter back later. That one must not be waived.
-    fn has_later_dependency(
+    fn is_selected(&self, letter: Slot<DeadLetter>, selection: &Selection<'_>, now_ms: u64) -> bool {
+        self.state(self.dead_letter(letter).queue).dead_letter_index.matches(letter.doc(), selection.keys)
+            && selection.rest.matches(&|key: &str| self.value_of_dead_letter(letter, key, now_ms))
+    }
+
+    /// Whether a redrive must skip a dead letter, for now or for good.
+    fn must_stay(
         &self,
-        slot: Slot<DeadLetter>,
-        until: Revision,
-        (keys, rest): (&Compiled, &Filter),
+        letter: Slot<DeadLetter>,
+        waives_failures: bool,
+        selection: &Selection<'_>,
         cx: &mut Context,
     ) -> bool {
+        let DeadLetter { item, died, .. } = self.dead_letter(letter);
+        let has_passes = cx.has(Feature::OrderedRedrives);
+        if !(waives_failures || has_passes && item.ignores_failures()) {
+            return self.check_dependencies_of_dead_letter(letter, cx).is_err();
+        }
         if !cx.has(Feature::RedriveKeepsWaits) {
             return false;
         }
-        let DeadLetter { queue, item, died, .. } = self.dead_letter(slot);
-        cx.work.spend(item.dependencies().len() * (1 + keys.rows_per_test() + rest.rows_per_test()));
+        // A dependency that the same redrive brings back must not be waived.
+        cx.work.spend(item.dependencies().len() * (1 + selection.rows_per_test()));
         item.dependencies().iter().filter_map(|id| self.dead_letters.slot(id)).any(|other| {
-            let later = self.dead_letter(other).died;
-            later > *died
-                && later <= until
-                && self.state(*queue).dead_letter_index.matches(other.doc(), keys)
-                && rest.matches(&|key: &str| self.value_of_dead_letter(other, key, cx.now_ms))
+            let other_died = self.dead_letter(other).died;
+            if other_died > selection.until {
+                // It has failed since the redrive started, so the operator has not waived this.
+                return has_passes && !item.ignores_failures();
+            }
+            self.is_selected(other, selection, cx.now_ms)
+                && if has_passes {
+                    waives_failures || self.check_dependencies_of_dead_letter(other, cx).is_ok()
+                } else {
+                    other_died > *died
+                }
         })
     }
 

@@ -104,8 +104,15 @@ pub(in crate::queue) struct Purged {
     pub(in crate::queue) is_done: bool,
     /// Whether there are, or may be, more matching items.
     pub(in crate::queue) more: bool,
-    /// The first dead letter that could not be redriven, because of a dependency.
-    pub(in crate::queue) blocked: Option<Slot<DeadLetter>>,
+    /// What a redrive has skipped in its latest pass.
+    pub(in crate::queue) blocked: Option<Blocked>,
+}
+
+/// Dead letters that could not be redriven, because of a dependency.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queue) struct Blocked {
+    pub(in crate::queue) first: Slot<DeadLetter>,
+    pub(in crate::queue) count: u64,
 }
 
 impl Queues {
@@ -261,8 +268,7 @@ impl Queues {
                     return false;
                 }
                 cx.work.spend(1 + task.rest.rows_per_test());
-                let now_ms = cx.now_ms;
-                let passes = || task.rest.matches(&|key: &str| self.value_of_item(entry.item, key, now_ms));
+                let passes = || task.rest.matches(&|key: &str| self.value_for_command(entry.item, key, cx));
                 if self.item_row(entry.item).sequence <= task.until && passes() {
                     cx.work.spend(ROW_CHANGED);
                     *items += u64::from(self.purge_item(entry.item, task.action, *items < task.remembered, cx));
@@ -294,7 +300,7 @@ impl Queues {
             let index = &self.state(*queue).index;
             let compiled = index.compile(&keys);
             cx.work.spend(COMPILED * compiled.rows_per_test() + rest.rows_per_test());
-            let value = |key: &str| self.value_of_item(slot, key, cx.now_ms);
+            let value = |key: &str| self.value_for_command(slot, key, cx);
             index.matches(item.channel.doc(), &compiled) && rest.matches(&value)
         });
         if is_cancelled {

@@ -8,7 +8,10 @@ use crate::{
     Context, Reply,
     ids::Selector,
     limiter::Limiter,
-    queue::{Queues, state::rows::PurgePosition},
+    queue::{
+        Queues,
+        state::rows::{PurgePosition, RedrivePass},
+    },
     types::queue_outcome::{Outcome, Removed},
 };
 
@@ -31,8 +34,8 @@ impl Queues {
         cx: &mut Context,
     ) -> Reply {
         let queue = self.active_queue(&command.queue)?;
-        let left = command.max_items;
-        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: false, ignores_failures: false };
+        let (left, pass) = (command.max_items, RedrivePass::default());
+        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: false, ignores_failures: false, pass };
         let purged = self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
         Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
     }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::Query;
 
+use super::purge::Purged;
 use crate::{
     Context, Feature, Reply,
     access::identity::IdentityNumber,
@@ -16,7 +17,7 @@ use crate::{
         state::{
             dependencies::held_state,
             positions::position_at,
-            rows::{Channel, DeadLetter, Item, PurgePosition, QueueRow, State},
+            rows::{Channel, DeadLetter, Item, PurgePosition, QueueRow, RedrivePass, State},
         },
         validate,
     },
@@ -27,8 +28,8 @@ use crate::{
     },
 };
 
-/// Moves dead letters back to their channels, oldest first. Their attempts are reset. Those with a dependency that has not
-/// succeeded and will not run stay. If no others match, the command is refused.
+/// Moves dead letters back to their channels, oldest first, but after their dependencies. Their attempts are reset. Those with a
+/// dependency that has not succeeded and will not run stay. If no others match, the command is refused.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Redrive {
     /// The queue.
@@ -71,17 +72,24 @@ impl Queues {
         let queue = self.active_queue(&command.queue)?;
         if let Some(corrected) = &command.corrected {
             self.redrive_corrected(queue, corrected, limiter, cx)?;
-            return Ok(Outcome::Redriven(Redriven { items: 1, more: false }).into());
+            return Ok(Outcome::Redriven(Redriven { items: 1, more: false, blocked: 0 }).into());
         }
         let Redrive { max_items: left, ignores_failures, .. } = *command;
-        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: true, ignores_failures };
-        let purged = self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
-        if let Some(letter) = purged.blocked.filter(|_| purged.items == 0 && !purged.more) {
-            self.check_dependencies_of_dead_letter(letter, cx)?;
+        let pass = RedrivePass::default();
+        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: true, ignores_failures, pass };
+        let Purged { items, more, blocked, .. } =
+            self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
+        if let Some(blocked) = blocked.filter(|_| items == 0 && !more) {
+            self.check_dependencies_of_dead_letter(blocked.first, cx)?;
         }
-        // A dependency that has died later than its dependent has come back later, too.
-        let more = purged.more || purged.blocked.is_some();
-        Ok(Outcome::Redriven(Redriven { items: purged.items, more }).into())
+        let redriven = if cx.has(Feature::OrderedRedrives) {
+            // Before the last pass has ended, a skipped dead letter may only be waiting for its turn.
+            Redriven { items, more, blocked: blocked.filter(|_| !more).map_or(0, |blocked| blocked.count) }
+        } else {
+            // A dependency that has died later than its dependent has come back later, too.
+            Redriven { items, more: more || blocked.is_some(), blocked: 0 }
+        };
+        Ok(Outcome::Redriven(redriven).into())
     }
 
     fn redrive_corrected(
@@ -137,7 +145,7 @@ impl Queues {
         }
         let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
         let older = older.map(|older| self.displace(older, cx));
-        let due_ms = item.after.as_ref().and_then(|held| held.due_ms).filter(|due_ms| *due_ms > cx.now_ms);
+        let due_ms = item.due_ms_after_redrive(cx.now_ms);
         let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
         let after = self.hold_again(queue, item.after.take(), ignores_later_failures);
         let sequence = cx.next_revision();

@@ -154,6 +154,7 @@ impl Queues {
             self.check_deadlock_in_order(updated, held.as_deref(), cx)?;
         }
         let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
+        let unknown_after = after.and_then(|after| self.unknown_channels(queue, &after.others, cx));
         let mut enqueued = match updated {
             Some(slot) => self.update(slot, new, options, held, cx),
             None => {
@@ -164,6 +165,7 @@ impl Queues {
         if let Some(slot) = self.items.slot(&enqueued.item) {
             let channel = self.item_row(slot).channel;
             enqueued.waits_for = has_count.then(|| self.item_row(slot).waits_for().len() as u32);
+            enqueued.unknown_after = unknown_after;
             enqueued.max_weight = self.set_aside_if_oversized(slot, limiter, cx);
             self.update_channel(channel, limiter, cx);
             self.want_back_if_wanted(channel, limiter, cx);

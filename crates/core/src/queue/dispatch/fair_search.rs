@@ -206,7 +206,7 @@ fn last_turn(stop: Stop) -> (Turn, u32) {
 
 impl Picker<'_> {
     /// The value that has the next turn, if it has channels.
-    fn first_turn(&self) -> Turn {
+    pub(super) fn first_turn(&self) -> Turn {
         match self.cursor.map(last_turn) {
             Some((turn, 0)) => turn.wrapping_add(1),
             Some((turn, _)) => turn,

@@ -4,6 +4,7 @@
 //!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
 //!                                                 └─ yes ─► its claim joins the wait queue, so free capacity adds up for it
 //! ```
+//! It is ahead by priority if that is the consumer's order. Otherwise, it is ahead if it is older or if its turn comes first.
 //! Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
 //!
 //! An item is *oversized* if it is heavier than a limit allows at all. It stands behind the other items of its channel, and gets its
@@ -13,7 +14,10 @@ use std::collections::BTreeSet;
 
 use willow_model::Id;
 
-use super::channel_order::{ChannelOrder, Rank};
+use super::{
+    channel_order::{ChannelOrder, Rank},
+    pick_channel::Picker,
+};
 use crate::{
     Context, Feature,
     limiter::Limiter,
@@ -62,7 +66,7 @@ impl Queues {
     pub(in crate::queue) fn reserve_for_heavier(
         &mut self,
         slot: Slot<Channel>,
-        order: &Order,
+        picker: &Picker<'_>,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
@@ -70,14 +74,19 @@ impl Queues {
             return;
         }
         let Some(light) = self.entry_without_claim(slot, cx) else { return };
-        // The other orders do not compare priorities, so only age says who is overtaken.
-        let order = if *order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        // The other orders do not compare priorities. Age counts beside turns, because other channels can move the cursor past it.
+        let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        let has_turns = cx.has(Feature::HeavyItemsInTurn);
+        let own_turn = picker.turn_of(slot, self.channel_row(slot)).filter(|_| has_turns);
         for bucket in limiter.watched_if_admitted(&self.counter_of(slot), light.weight.into(), cx) {
             let is_overtaken = |other: &Slot<Channel>| {
                 cx.work.spend(1);
                 let row = self.channel_row(*other);
                 let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
-                    heavy.weight > light.weight && order.rank(&heavy, *other) < order.rank(&light, slot)
+                    let is_older = order.rank(&heavy, *other) < order.rank(&light, slot);
+                    let has_earlier_turn =
+                        picker.turn_of(*other, row).zip(own_turn).is_some_and(|(its, own)| its < own);
+                    heavy.weight > light.weight && (is_older || has_earlier_turn)
                 });
                 // In an open set, it has capacity, and waits for a consumer.
                 let is_blocked = row.blocked_by.is_some_and(|by| self.state(row.queue).pools.is_closed(by));

@@ -19,9 +19,9 @@ use roaring::RoaringBitmap;
 use willow_query::{Compiled, Filter, Missing, OrderBy, Query};
 
 use super::{
-    channel_order::ChannelOrder,
+    channel_order::{ChannelOrder, Rank},
     consumer_groups::{channel_query, rows_to_tolerate},
-    turns::Turn,
+    turns::{Turn, turn_of},
 };
 use crate::{
     Context,
@@ -186,6 +186,17 @@ impl<'a> Picker<'a> {
             (None, _) => (again, place),
         };
         self.found.channels.insert((place, channel));
+    }
+
+    /// How soon a channel has its turn, if the order has turns and the channel is one of this queue.
+    pub(in crate::queue) fn turn_of(&self, channel: Slot<Channel>, row: &Channel) -> Option<(Place, Rank)> {
+        let entry = row.state.pool_entry.filter(|_| row.queue == self.queue)?;
+        let place = match &self.dequeue.order {
+            Order::Fair(fair) => (turn_of(row, &fair.key).wrapping_sub(self.first_turn()), 0),
+            Order::RoundRobin { .. } | Order::LongestIdle => self.place(channel, row)?,
+            Order::Oldest | Order::Priority | Order::Random | Order::By(_) => return None,
+        };
+        Some((place, ChannelOrder::Priority.rank(&entry, channel)))
     }
 
     /// The channel's position in the order. Not for orders by keys.

@@ -124,8 +124,12 @@ impl Queues {
                 }
             };
             tries += 1;
-            let owner = if only.is_none() { self.owner_before(queue, channel, dequeue, limiter, cx) } else { None };
-            let channel = owner.unwrap_or(channel);
+            let mut out_of_turn = None;
+            if only.is_none() {
+                out_of_turn = self.owner_before(queue, channel, dequeue, limiter, cx);
+                out_of_turn = out_of_turn.or_else(|| self.owed_channel(&picker, cx).filter(|owed| *owed != channel));
+            }
+            let channel = out_of_turn.unwrap_or(channel);
             let (counter, windows) = match self.try_channel(channel, dequeue, &mut picker, limiter, cx) {
                 Claim::Granted(counter, windows) => (counter, windows),
                 Claim::PickAgain => continue,
@@ -134,7 +138,7 @@ impl Queues {
             cx.work.spend(DELIVERED);
             self.forget_limits(channel);
             self.channel_mut(channel).state.counter = Some(counter);
-            let stop = owner.is_none().then(|| picker.stop_after(self.channel_row(channel)));
+            let stop = out_of_turn.is_none().then(|| picker.stop_after(self.channel_row(channel)));
             let nonce = mix(u128::from(picker.entropy), tries);
             let Some(item) = self.deliver_next_item(channel, dequeue, (request.clone(), windows), nonce, cx) else {
                 debug_assert!(false, "a channel in a pool has an item to deliver");
@@ -169,7 +173,7 @@ impl Queues {
         if dequeue.is_prefetch && self.is_on_last_attempt(channel) {
             return Claim::NeedsFreeSlot;
         }
-        self.reserve_for_heavier(channel, &dequeue.order, limiter, cx);
+        self.reserve_for_heavier(channel, picker, limiter, cx);
         let blocked_by = match self.claim(channel, limiter, cx) {
             Ok((counter, windows)) => return Claim::Granted(counter, windows),
             Err(blocked_by) => blocked_by,

@@ -7,13 +7,14 @@
 //! ```
 //! Without this, the channel would only be served if both limits happen to have capacity at the same moment. Channels that
 //! need just one of them would take every bit of capacity. If no consumer wants the channel when its claim is ready, the
-//! claim is cancelled: capacity is never kept without a consumer.
+//! claim is cancelled: capacity is never kept without a consumer. The channel is then *owed* the next delivery. Otherwise, an order
+//! with turns would give the capacity that has just added up to whichever channel is next.
 
 use willow_model::Id;
 
-use super::consumer_groups::Taker;
+use super::{consumer_groups::Taker, pick_channel::Picker};
 use crate::{
-    Context, WaiterId,
+    Context, Feature, WaiterId,
     limiter::Limiter,
     limits,
     queue::{
@@ -21,14 +22,17 @@ use crate::{
         state::rows::{BlockedBy, Channel, LimitHistory, QueueRow},
     },
     table::Slot,
+    types::dequeue::Order,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Claims that wait at the same time. Further channels are tried as usual until there are fewer.
 const WAITING_CLAIMS_MAX: usize = 1000;
 /// How often the blocking limit must change before the claim of a channel waits. Most channels get through without
 /// this, and then each consumer gets the best channel in its own order. A waiting claim comes before that order.
 const LIMIT_CHANGES_MIN: u32 = 10;
+/// The channels that are owed a delivery, and that a dequeue looks at.
+const OWED_LOOKED_AT: usize = 16;
 
 /// The channels whose claims wait in the Limiter. Derived.
 #[derive(Debug, Default)]
@@ -36,11 +40,16 @@ pub(in crate::queue) struct WaitingClaims {
     channels: BTreeMap<WaiterId, Slot<Channel>>,
     /// Claims that the Limiter has yet to cancel. Empty between applies.
     cancelled: Vec<WaiterId>,
+    /// See [`LimitHistory::is_owed`].
+    owed: BTreeSet<(Slot<QueueRow>, Slot<Channel>)>,
 }
 
 impl WaitingClaims {
-    pub(in crate::queue) fn insert(&mut self, claim: WaiterId, channel: Slot<Channel>) {
-        self.channels.insert(claim, channel);
+    /// Notes what the row of a channel says.
+    pub(in crate::queue) fn insert(&mut self, slot: Slot<Channel>, channel: &Channel) {
+        let Some(history) = &channel.limit_history else { return };
+        self.channels.extend(history.waiter.map(|claim| (claim, slot)));
+        self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
     }
 
     pub(super) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
@@ -59,12 +68,16 @@ impl WaitingClaims {
 impl Queues {
     /// Remembers which limit has blocked a channel, because the next one may be another.
     pub(in crate::queue) fn remember_limit(&mut self, slot: Slot<Channel>, bucket: Id) {
-        let (changes, waiter) = self
-            .channel_row(slot)
-            .limit_history
-            .as_ref()
-            .map_or((0, None), |history| (history.changes, history.waiter));
-        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter }));
+        self.change_limit_history(slot, bucket, |_| {});
+    }
+
+    fn change_limit_history(&mut self, slot: Slot<Channel>, bucket: Id, change: impl FnOnce(&mut LimitHistory)) {
+        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
+        let first = || Box::new(LimitHistory { bucket, changes: 0, waiter: None, is_owed: false });
+        let history = channel.limit_history.get_or_insert_with(first);
+        history.bucket = bucket;
+        change(history);
+        self.waiting_claims.insert(slot, channel);
     }
 
     /// A consumer wants the channel, but this limit blocks it. If it was another limit before, again and again, the
@@ -87,7 +100,7 @@ impl Queues {
             return;
         }
         let changes = history.map_or(0, |history| history.changes) + 1;
-        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: None }));
+        self.change_limit_history(slot, bucket, |history| history.changes = changes);
         if changes >= LIMIT_CHANGES_MIN && !self.waiting_claims.is_full() {
             self.join_wait_queue(slot, bucket, limiter, cx);
         }
@@ -102,30 +115,33 @@ impl Queues {
         cx: &mut Context,
     ) {
         let waiter = limiter.wait_to_claim(&self.counter_of(slot), self.weight_of(slot), cx);
-        self.waiting_claims.insert(waiter, slot);
-        let changes = self.channel_row(slot).limit_history.as_ref().map_or(0, |history| history.changes);
-        self.channel_mut(slot).limit_history = Some(Box::new(LimitHistory { bucket, changes, waiter: Some(waiter) }));
+        self.change_limit_history(slot, bucket, |history| history.waiter = Some(waiter));
     }
 
-    /// Forgets which limits have blocked a channel, because its claim was made.
-    pub(in crate::queue) fn forget_limits(&mut self, slot: Slot<Channel>) {
-        if self.channel_row(slot).limit_history.is_some()
-            && let Some(history) = self.channel_mut(slot).limit_history.take()
-            && let Some(waiter) = history.waiter
-        {
-            self.waiting_claims.channels.remove(&waiter);
-        }
+    /// Forgets which limits have blocked a channel. Returns its waiting claim, which the caller has made or cancels.
+    pub(in crate::queue) fn forget_limits(&mut self, slot: Slot<Channel>) -> Option<WaiterId> {
+        let queue = self.channel_row(slot).limit_history.as_ref().map(|_| self.channel_row(slot).queue)?;
+        let history = self.channel_mut(slot).limit_history.take()?;
+        self.waiting_claims.owed.remove(&(queue, slot));
+        self.waiting_claims.channels.remove(&history.waiter?);
+        history.waiter
     }
 
     /// Cancels the waiting claim of a channel, if it has one. The Limiter is told when the command is done.
     pub(in crate::queue) fn cancel_waiting_claim(&mut self, slot: Slot<Channel>) {
-        if self.channel_row(slot).limit_history.is_some()
-            && let Some(history) = self.channel_mut(slot).limit_history.take()
-            && let Some(waiter) = history.waiter
-        {
-            self.waiting_claims.channels.remove(&waiter);
-            self.waiting_claims.cancelled.push(waiter);
+        let claim = self.forget_limits(slot);
+        self.waiting_claims.cancelled.extend(claim);
+    }
+
+    /// A channel that is owed a delivery, and that this consumer can take now. The other orders would not pass it anyway, or say
+    /// explicitly what goes first.
+    pub(super) fn owed_channel(&self, picker: &Picker<'_>, cx: &mut Context) -> Option<Slot<Channel>> {
+        if matches!(picker.dequeue.order, Order::Priority | Order::Oldest | Order::By(_)) {
+            return None;
         }
+        let owed = self.waiting_claims.owed.range((picker.queue, Slot::MIN)..=(picker.queue, Slot::MAX));
+        let owed = owed.take(OWED_LOOKED_AT).map(|(_, slot)| *slot);
+        owed.inspect(|_| cx.work.spend(picker.row_cost)).find(|slot| self.may_take(picker, *slot))
     }
 
     /// Cancels the waiting claims of the channels that a new pause stops, so that no capacity is kept for them. Those that the entry
@@ -152,7 +168,11 @@ impl Queues {
             Taker::Nobody | Taker::AskFrom(_) => false,
         };
         if !is_taken {
+            let history = self.channel_row(slot).limit_history.as_deref().copied();
             self.cancel_waiting_claim(slot);
+            if let Some(history) = history.filter(|_| cx.has(Feature::HeavyItemsInTurn)) {
+                self.change_limit_history(slot, history.bucket, |history| history.is_owed = true);
+            }
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use willow_model::{ValueRef, fields};
 
-use super::view::state_of;
+use super::view::{due_ms_of, state_of};
 use crate::{
+    Context, Feature,
     queue::{
         Death, ItemState, PauseKind, Queues,
         state::rows::{Channel, DeadLetter, Item, QueueRow, State},
@@ -40,15 +41,7 @@ fn of_item<'a>(item: &'a Item, field: &str, at_ms: u64) -> Option<ValueRef<'a>> 
         "reason" => item.reason.as_deref().map(ValueRef::String),
         "consumer" => lease?.consumer.as_deref().map(ValueRef::String),
         "age_ms" => number(at_ms.saturating_sub(item.enqueued_ms)),
-        "due_in_ms" => {
-            if let State::Delayed { due_ms } = item.state
-                && item.waits_for().is_empty()
-            {
-                until(due_ms)
-            } else {
-                None
-            }
-        }
+        "due_in_ms" => until(due_ms_of(item, at_ms)?),
         "expires_in_ms" => until(item.expires_ms?),
         "lease_expires_in_ms" => until(lease?.expires_ms),
         "lease_ms" => number(item.options.lease_ms),
@@ -81,6 +74,19 @@ impl Queues {
             Some(field) => of_item(item, field, at_ms),
             None => self.state(self.channel_row(item.channel).queue).index.value(item.channel.doc(), key),
         }
+    }
+
+    /// The same for a command, which must select the same items as an older node.
+    pub(in crate::queue) fn value_for_command(
+        &self,
+        slot: Slot<Item>,
+        key: &str,
+        cx: &Context,
+    ) -> Option<ValueRef<'_>> {
+        let is_hidden = !cx.has(Feature::DueTimesOfDependents)
+            && fields::field(key) == Some("due_in_ms")
+            && !self.item_row(slot).waits_for().is_empty();
+        self.value_of_item(slot, key, cx.now_ms).filter(|_| !is_hidden)
     }
 
     /// The value of a key or a field of a dead letter.

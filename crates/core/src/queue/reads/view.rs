@@ -79,6 +79,9 @@ pub struct ItemView {
     /// priorities.
     #[serde(rename = "+7 turn")]
     pub turn: (u64, u64),
+    /// Whether it waits at the front of its queue.
+    #[serde(rename = "+12 is_in_front")]
+    pub is_in_front: bool,
 }
 
 /// The state of an item.
@@ -160,7 +163,8 @@ impl Queues {
         let is_due = !matches!(item.state, State::Delayed { .. });
         let waited_ms = is_due.then(|| started_ms.unwrap_or(now_ms).saturating_sub(self.due_since_ms(slot)));
         let worked_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
-        ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, ..view }
+        let is_in_front = item.is_in_front() && !matches!(item.state, State::InFlight(_));
+        ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, is_in_front, ..view }
     }
 
     pub(in crate::queue) fn dead_letter(&self, slot: Slot<DeadLetter>) -> &DeadLetter {
@@ -171,8 +175,10 @@ impl Queues {
         let letter = self.dead_letter(slot);
         let view = ItemView { after: letter.item.dependencies().to_vec(), ..show(&letter.item, now_ms) };
         let (channel, key_values) = (letter.channel, letter.key_values.clone());
+        let due_in_ms = letter.item.due_ms_after_redrive(now_ms).map(|due_ms| due_ms - now_ms);
+        let (state, death) = (ItemState::Dead, Some(letter.death));
         // The expiry has passed or no longer matters.
-        ItemView { channel, key_values, state: ItemState::Dead, death: Some(letter.death), expires_in_ms: None, ..view }
+        ItemView { channel, key_values, state, death, due_in_ms, expires_in_ms: None, ..view }
     }
 }
 
@@ -184,15 +190,15 @@ pub(in crate::queue) fn state_of(item: &Item) -> ItemState {
     }
 }
 
+/// When a delayed item is due. `None` if it waits only for its dependencies.
+pub(super) fn due_ms_of(item: &Item, now_ms: u64) -> Option<u64> {
+    let State::Delayed { due_ms } = item.state else { return None };
+    (item.waits_for().is_empty() || due_ms > now_ms).then_some(due_ms)
+}
+
 /// Everything except the data from its channel.
 fn show(item: &Item, now_ms: u64) -> ItemView {
-    let (due_ms, lease) = match &item.state {
-        State::Waiting => (None, None),
-        State::Delayed { due_ms } => {
-            (Some(*due_ms).filter(|due_ms| item.waits_for().is_empty() || *due_ms > now_ms), None)
-        }
-        State::InFlight(lease) => (None, Some(lease)),
-    };
+    let lease = if let State::InFlight(lease) = &item.state { Some(lease) } else { None };
     let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
     let (content_type, trace) = item.content_type_and_trace();
     ItemView {
@@ -207,7 +213,7 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         attempts: item.attempts,
         options: (*item.options).clone(),
         age_ms: now_ms.saturating_sub(item.enqueued_ms),
-        due_in_ms: due_ms.map(left),
+        due_in_ms: due_ms_of(item, now_ms).map(left),
         expires_in_ms: item.expires_ms.map(left),
         lease_expires_in_ms: lease.map(|lease| left(lease.expires_ms)),
         consumer: lease.and_then(|lease| lease.consumer.clone()),
@@ -220,6 +226,7 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         waited_ms: None,
         worked_ms: None,
         turn: item.turn(None),
+        is_in_front: false,
     }
 }
 

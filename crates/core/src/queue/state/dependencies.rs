@@ -61,6 +61,11 @@ impl Item {
         self.after.as_ref().map_or(&[], |held| &held.others)
     }
 
+    /// The due time of a dead letter that never became due, if that is still in the future.
+    pub(in crate::queue) fn due_ms_after_redrive(&self, now_ms: u64) -> Option<u64> {
+        self.after.as_ref()?.due_ms.filter(|due_ms| *due_ms > now_ms)
+    }
+
     /// Whether it is delivered even if one of them fails.
     pub(in crate::queue) fn ignores_failures(&self) -> bool {
         self.after.as_ref().is_some_and(|held| held.ignores_failures)

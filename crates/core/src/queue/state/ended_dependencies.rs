@@ -48,17 +48,44 @@ impl Queues {
         slot: Slot<DeadLetter>,
         cx: &mut Context,
     ) -> Result<(), Error> {
-        let DeadLetter { queue, item, .. } = self.dead_letter(slot);
+        let DeadLetter { queue, item, key_values, .. } = self.dead_letter(slot);
         if item.ignores_failures() || !cx.has(Feature::VerifiedDependencies) {
             return Ok(());
         }
         cx.work.spend(item.dependencies().len());
-        item.dependencies().iter().try_for_each(|id| match self.problem_of_item(*queue, *id) {
-            None => Ok(()),
-            // A dead letter is told of each success.
-            Some(DependencyProblem::Unknown) => Err(unmet(&Other::Item(*id), DependencyProblem::Unsuccessful)),
-            Some(problem) => Err(unmet(&Other::Item(*id), problem)),
-        })
+        let unmet = item.dependencies().iter().find_map(|id| Some((id, self.problem_of_item(*queue, *id)?)));
+        let Some((id, problem)) = unmet else { return Ok(()) };
+        // A dead letter is told of each success.
+        let problem = if problem == DependencyProblem::Unknown { DependencyProblem::Unsuccessful } else { problem };
+        let name = if cx.has(Feature::OrderedRedrives) {
+            format!("item {id} of the dead letter {}", short_name(key_values))
+        } else {
+            format!("item {id}")
+        };
+        Err(Error::UnmetDependency { name: name.into(), problem })
+    }
+
+    /// The positions of the channels that have no trace, and so may be misspelt. `None` if there are none.
+    pub(in crate::queue) fn unknown_channels(
+        &self,
+        queue: Slot<QueueRow>,
+        others: &[Other],
+        cx: &mut Context,
+    ) -> Option<Box<[u8]>> {
+        if !cx.has(Feature::UnknownDependencies) {
+            return None;
+        }
+        cx.work.spend(others.len());
+        let is_unknown = |other: &Other| {
+            let Other::Channel(key_values) = other else { return false };
+            let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
+            self.channels.slot(&id).is_none()
+                && self.state(queue).dead_letters_by_channel.decisive(id).is_none()
+                && self.histories.last_of_channel(queue, key_values).is_none()
+        };
+        let unknown: Box<[u8]> =
+            (0..=u8::MAX).zip(others).filter(|(_, other)| is_unknown(other)).map(|(at, _)| at).collect();
+        (!unknown.is_empty()).then_some(unknown)
     }
 
     fn problem_of_item(&self, queue: Slot<QueueRow>, id: Id) -> Option<DependencyProblem> {
@@ -118,14 +145,16 @@ fn is_part_of(index: &Index, key_values: &KeyValues, counts: impl Fn(u32) -> boo
 fn unmet(other: &Other, problem: DependencyProblem) -> Error {
     let name = match other {
         Other::Item(id) => format!("item {id}"),
-        Other::Channel(key_values) => {
-            let mut name = key_values.to_string();
-            if name.len() > limits::LABEL_BYTES {
-                name.truncate(name.floor_char_boundary(limits::LABEL_BYTES));
-                name.push('…');
-            }
-            name
-        }
+        Other::Channel(key_values) => short_name(key_values),
     };
     Error::UnmetDependency { name: name.into(), problem }
+}
+
+fn short_name(key_values: &KeyValues) -> String {
+    let mut name = key_values.to_string();
+    if name.len() > limits::LABEL_BYTES {
+        name.truncate(name.floor_char_boundary(limits::LABEL_BYTES));
+        name.push('…');
+    }
+    name
 }

@@ -1,6 +1,7 @@
 //! The rows that the Queue stores. Fields marked `skip` are derived, and rebuilt after a restore.
 
 pub(in crate::queue) mod item_list;
+mod purge;
 
 use std::{collections::BTreeMap, num::NonZeroI64, sync::Arc};
 
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 use willow_query::Query;
 
+pub(in crate::queue) use self::purge::{PurgePosition, PurgeRow, PurgedList, RedrivePass};
 use super::{
     positions::{FRONT_OF_QUEUE_END, front_of_priorities, inverse, is_before_priorities, oversized},
     receipts::Receipts,
@@ -15,11 +17,11 @@ use super::{
 };
 use crate::{
     SpaceNumber, WaiterId,
-    queue::{Death, PauseKind, RescheduleTo},
+    queue::{Death, PauseKind},
     table::{Row, Slot, tag::tagged},
     types::{
         dequeue::Dequeue,
-        item::{Data, ItemChange, ItemOptions},
+        item::{Data, ItemOptions},
         queue::{QueueConfig, Taint},
         queue_outcome::{Delivered, Enqueued, LeaseToken},
     },
@@ -104,50 +106,6 @@ pub(in crate::queue) struct PauseRow {
     pub(in crate::queue) query: Option<Query>,
 }
 
-/// An unfinished purge, redrive or reschedule. It affects only items that were there when it started.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::queue) struct PurgeRow {
-    pub(in crate::queue) query: Query,
-    /// Items that were created or became dead letters later are not affected.
-    pub(in crate::queue) until: Revision,
-    pub(in crate::queue) at: PurgePosition,
-}
-
-/// The progress of a purge.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::queue) enum PurgePosition {
-    /// Channels up to `after` are done, and of the next one the items up to `within`.
-    Items { after: Option<Id>, within: (PurgedList, Option<ItemEntry>) },
-    /// Dead letters that died up to `after` are done; `left` more may be purged or redriven.
-    DeadLetters {
-        after: Revision,
-        left: u32,
-        redrive: bool,
-        /// See [`crate::queue::Redrive::ignores_failures`].
-        #[serde(rename = "+9 ignores_failures")]
-        ignores_failures: bool,
-    },
-    /// Like `Items`, but the work on items in flight is cancelled, too.
-    AllItems { after: Option<Id>, within: (PurgedList, Option<ItemEntry>) },
-    /// Like `Items`, but they are brought forward, or changed.
-    Rescheduled {
-        after: Option<Id>,
-        within: (PurgedList, Option<ItemEntry>),
-        to: RescheduleTo,
-        #[serde(rename = "+5 change")]
-        change: Option<ItemChange>,
-    },
-}
-
-/// A list of a channel that a purge goes through, in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::queue) enum PurgedList {
-    /// This comes first: an item that becomes due meanwhile is found among the waiting ones.
-    Delayed,
-    Waiting,
-    InFlight,
-}
-
 impl Row for QueueRow {
     type Key = Id;
     fn key(&self) -> Id {
@@ -197,6 +155,9 @@ pub(in crate::queue) struct LimitHistory {
     pub(in crate::queue) changes: u32,
     /// The channel's claim, if it waits in the wait queues of the Limiter.
     pub(in crate::queue) waiter: Option<WaiterId>,
+    /// Whether its claim was ready when no consumer waited.
+    #[serde(rename = "+12 is_owed")]
+    pub(in crate::queue) is_owed: bool,
 }
 
 /// The metadata and taints of a channel.

@@ -145,8 +145,8 @@ fn retries_back_off_then_end_as_dead_letters_and_can_be_redriven() {
     let query: Query = "job = \"a\"".parse().expect("a query");
     let redrive = |query| Redrive::new(q(), Some(query), 10);
     let none = bench.logged.call(redrive("job = \"b\"".parse().expect("a query")));
-    assert_eq!(none, Redriven { items: 0, more: false });
-    assert_eq!(bench.logged.call(redrive(query)), Redriven { items: 1, more: false });
+    assert_eq!(none, Redriven { items: 0, more: false, blocked: 0 });
+    assert_eq!(bench.logged.call(redrive(query)), Redriven { items: 1, more: false, blocked: 0 });
     let again = bench.take_one("");
     assert_eq!((again.attempt, again.item), (1, last.item));
     bench.ack(&again);

@@ -433,7 +433,9 @@ impl Vocabulary {
             }
             Ok(Outcome::Queue(queue::Outcome::Queue(view))) => vec![queue_text::queue(view)],
             Ok(Outcome::Queue(queue::Outcome::Removed(removed))) => vec![format!("{removed:?}")],
-            Ok(Outcome::Queue(queue::Outcome::Redriven(redriven))) => vec![format!("{redriven:?}")],
+            Ok(Outcome::Queue(queue::Outcome::Redriven(redriven))) => {
+                vec![format!("{redriven:?}").replace(", blocked: 0", "")]
+            }
             Ok(Outcome::Queue(outcome)) => vec![format!("{outcome:?}")],
             Ok(Outcome::Limit(_)) => vec!["set".to_owned()],
             Ok(outcome) => vec![format!("{outcome:?}")],

@@ -239,5 +239,6 @@ pub(super) fn cause(cause: &Cause) -> String {
 pub(super) fn enqueued(enqueued: &willow_core::queue::Enqueued) -> String {
     let waits_for = enqueued.waits_for.map(|items| format!(", waits for {items}"));
     let max_weight = enqueued.max_weight.map(|weight| format!(", heavier than a limit of {weight}"));
-    format!("{:?}{}{}", enqueued.how, waits_for.unwrap_or_default(), max_weight.unwrap_or_default())
+    let unknown = enqueued.unknown_after.as_ref().map(|positions| format!(", unknown {positions:?}"));
+    format!("{:?}{}", enqueued.how, [waits_for, unknown, max_weight].into_iter().flatten().collect::<String>())
 }

@@ -141,12 +141,12 @@ pub(crate) async fn redrive_dead_letters(
     let max_items = max_items(body.value.max_items)?;
     if body.value.dry_run {
         let (all, most) = (count_dead_letters(&app, queue, query).await?, max_items.into());
-        return Ok(reply::json(&RedriveReply { items: all.min(most), more: all > most }));
+        return Ok(reply::json(&RedriveReply { items: all.min(most), more: all > most, blocked: None }));
     }
     let ignores_failures = body.value.if_failed == Some(IfFailed::Continue);
     let redrive = Redrive { ignores_failures, ..Redrive::new(queue, query, max_items) };
-    let Redriven { items, more } = app.propose(redrive, body.caller).await?;
-    Ok(reply::json(&RedriveReply { items, more }))
+    let Redriven { items, more, blocked } = app.propose(redrive, body.caller).await?;
+    Ok(reply::json(&RedriveReply { items, more, blocked: (blocked > 0).then_some(blocked) }))
 }
 
 pub(crate) async fn correct_dead_letter(

@@ -74,8 +74,9 @@ endpoints! { "queue"
 
     /// Redrive dead letters
     ///
-    /// Moves dead letters back to their channels, the oldest first. Their attempts count from 0 again. A dead letter stays
-    /// if one of its dependencies is a dead letter, too, or was cancelled. If only such dead letters match, the request is refused.
+    /// Moves dead letters back to their channels, the oldest first, but after their dependencies. Their attempts count from 0
+    /// again. A dead letter stays if one of its dependencies remains a dead letter, or was cancelled. If only such dead letters
+    /// match, the request is refused.
     post "/v1/queues/{queue}/dead-letters/redrive" bulk::redrive_dead_letters {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<DeadLetterActionRequest>],

@@ -87,7 +87,7 @@ mod tests {
         let found = |line: usize, after: &[usize]| {
             let mut item: NewItem = "a=1".parse().unwrap();
             item.after = super::super::exported::earlier(after.iter().copied().map(id).collect());
-            Found { line, item, bytes: 0, id: Some(id(line)), revision: 0 }
+            Found { line, item, bytes: 0, id: Some(id(line)), revision: 0, is_in_front: false }
         };
         let lines = |items: Vec<Found>| in_order(items).iter().map(|found| found.line).collect::<Vec<_>>();
         assert_eq!(lines(vec![found(1, &[]), found(2, &[1]), found(3, &[1, 9])]), [1, 2, 3]);

@@ -22,6 +22,7 @@ const USUAL: [&str; 5] = ["id", "attempts", "priority", "age_ms", "data_bytes"];
 pub(super) struct Before {
     pub(super) id: Option<Id>,
     pub(super) revision: u64,
+    pub(super) is_in_front: bool,
 }
 
 pub(super) fn is_list(columns: &[String]) -> bool {
@@ -60,6 +61,10 @@ pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), S
         match column {
             "id" => before.id = text.parse().ok(),
             "revision" => before.revision = text.parse().unwrap_or(0),
+            export::FRONT => {
+                before.is_in_front =
+                    cells::boolean(text).ok_or_else(|| wrong(format!("{text:?} is not true or false")))? == "true";
+            }
             "priority" => item.priority = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a priority")))?),
             "due_in_ms" => {
                 item.delay_ms = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a time in ms")))?)
@@ -93,7 +98,8 @@ fn with_options(key_values: &KeyValues, fields: &[(&str, &Cell)]) -> Result<NewI
         *path.split('.').fold(item, |parent, name| &mut parent[name]) = value;
     };
     let read = |item: &Value| serde_json::from_str::<NewItem>(&item.to_string());
-    let options = || fields.iter().filter_map(|(column, cell)| Some((column.strip_prefix(export::OPTIONS)?, *cell)));
+    let of_new_item = || fields.iter().filter(|(column, _)| *column != export::FRONT);
+    let options = || of_new_item().filter_map(|(column, cell)| Some((column.strip_prefix(export::OPTIONS)?, *cell)));
     let value = |cell: &Cell| serde_json::from_str(&cells::read_data(cell)).unwrap_or(Value::String(String::new()));
     let mut item = json!({ "key_values": {} });
     options().for_each(|(path, cell)| set(&mut item, path, value(cell)));

@@ -36,6 +36,8 @@ pub(super) struct Found {
     pub(super) id: Option<Id>,
     /// Its revision when it was exported, by which exported items keep their order. 0 for others.
     pub(super) revision: u64,
+    /// Whether it was at the front of its queue when it was exported.
+    pub(super) is_in_front: bool,
 }
 
 /// Which columns are key values, and which are data. The others are left out.
@@ -92,7 +94,7 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
         let (items, notes) = of_json(&text, Some(choice))?;
         return Ok(Read { items, read_as: format!("JSON in {encoding}"), notes, source: Source::default() });
     }
-    let mut table = table::read(bytes, hints)?;
+    let mut table = choice.table(bytes, hints)?;
     let mut notes: Vec<String> = skipped(&table.skipped).into_iter().collect();
     if choice.is_empty() && exported::is_list(&table.columns) {
         let item = |row: &Row| at_line(row.line, exported::item(&table.columns, row));
@@ -141,13 +143,13 @@ pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<Found>, String> {
 }
 
 fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<Found, String> {
-    let item = item.and_then(|(Before { id, revision }, item)| {
+    let item = item.and_then(|(Before { id, revision, is_in_front }, item)| {
         item.key_values.check(Origin::User).map_err(|error| error.to_string())?;
         let bytes = item.data.as_ref().map_or(0, |data| data.get().len());
         if bytes > ITEM_DATA_BYTES {
             return Err(format!("the data has {bytes} bytes; the maximum is {ITEM_DATA_BYTES}"));
         }
-        Ok(Found { line, item, bytes, id, revision })
+        Ok(Found { line, item, bytes, id, revision, is_in_front })
     });
     item.map_err(|error| format!("line {line}: {error}"))
 }
@@ -230,6 +232,7 @@ fn item_of(
     let before = Before {
         id: fields.get("id").and_then(|id| serde_json::from_str(id.get()).ok()),
         revision: fields.get("revision").and_then(|revision| revision.get().parse().ok()).unwrap_or(0),
+        is_in_front: fields.get("front").is_some_and(|front| front.get() == "true"),
     };
     let after = fields.get("after").map(|ids| serde_json::from_str(ids.get())).transpose();
     let after = exported::earlier(after.map_err(|error| reason(&error))?.unwrap_or_default());
@@ -252,6 +255,22 @@ impl Choice {
             Some(name) => Err(format!("there is no column {name:?}; there are: {}", columns.join(", "))),
             None => Ok(()),
         }
+    }
+
+    /// Reads a table. If its only chosen column is named by what looks like its title, it is a list whose values have delimiters.
+    fn table(&self, bytes: &[u8], hints: &Hints) -> Result<Table, String> {
+        let has_chosen = |table: &Table| {
+            let mut columns = table.columns.clone();
+            self.adopt_spelling(&mut columns);
+            self.check(columns.iter().map(String::as_str)).is_ok()
+        };
+        let table = table::read(bytes, hints);
+        if self.is_empty() || hints.header.is_some() || table.as_ref().is_ok_and(has_chosen) {
+            return table;
+        }
+        let first_line = table.as_ref().ok().and_then(|table| table.skipped.first().copied());
+        let list = table::read(bytes, &Hints { header: first_line.or(Some(1)), ..hints.clone() });
+        list.ok().filter(|list| list.columns.len() == 1 && has_chosen(list)).map_or(table, Ok)
     }
 
     /// Rejects a header that is uncertain, or lacks a chosen column.

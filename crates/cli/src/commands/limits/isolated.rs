@@ -1,0 +1,36 @@
+//! Isolated queues have their own copies of the rules. These notes say that a change has not reached them.
+
+use willow_api::limiter::{Override, Rule};
+use willow_client::Client;
+use willow_query::Query;
+
+use crate::output::{Output, failure::Failure};
+
+/// Prints a rule that was created or changed.
+pub(super) fn show_changed(rule: &Rule, output: &Output) -> Result<(), Failure> {
+    note_missed(&rule.missed_queues);
+    output.one(rule)
+}
+
+/// Prints an override or a share that was created or changed.
+pub(super) fn show_changed_override(changed: &Override, output: &Output) -> Result<(), Failure> {
+    note_missed(&changed.missed_queues);
+    output.one(changed)
+}
+
+/// The response to a deletion does not name the queues, so this lists them.
+pub(super) async fn note_after_deletion(client: &Client) {
+    let (mut queues, mut isolated) = (client.queues().query_all(Query::default()), Vec::new());
+    // Permission to delete a limit does not imply permission to list queues.
+    while let Ok(Some(queue)) = queues.next().await {
+        isolated.extend(queue.space.map(|_| queue.name));
+    }
+    note_missed(&isolated);
+}
+
+fn note_missed(queues: &[String]) {
+    if !queues.is_empty() {
+        let queues = queues.join(", ");
+        eprintln!("note: this has no effect on isolated queues: {queues}; change their rules with --space");
+    }
+}
