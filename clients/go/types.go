@@ -642,6 +642,9 @@ type CreateQueueRequest struct {
 	Defaults *ItemDefaults `json:"defaults,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// Backpressure: the maximum number of bytes of data in its items and dead letters, or "unlimited", which is the
+	// default.
+	MaxBytes Limit `json:"max_bytes,omitzero"`
 }
 
 // CreateRuleRequest adds a rule: a concurrency limit, or a rate limit if it has a window.
@@ -2119,6 +2122,8 @@ type PatchQueueRequest struct {
 	Defaults *ItemDefaults `json:"defaults,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// Backpressure: the maximum number of bytes of data in its items and dead letters, or "unlimited".
+	MaxBytes Limit `json:"max_bytes,omitzero"`
 }
 
 // PauseKind says what a pause stops.
@@ -2369,6 +2374,10 @@ type QueueInfo struct {
 	DeadLetters uint64 `json:"dead_letters"`
 	// How many workers wait for an item.
 	ConsumersWaiting uint64 `json:"consumers_waiting"`
+	// How many bytes of data its items and dead letters have.
+	DataBytes *uint64 `json:"data_bytes,omitzero"`
+	// The maximum number of bytes of data in its items and dead letters. Absent if there is no such limit.
+	MaxBytes *uint64 `json:"max_bytes,omitzero"`
 }
 
 // QueueOfCause items of a queue that wait.
@@ -2993,6 +3002,9 @@ type UpdateQueueRequest struct {
 	Defaults *ItemDefaults `json:"defaults,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// Backpressure: the maximum number of bytes of data in its items and dead letters, or "unlimited". If you leave it
+	// out, it stays as it is, because older clients do not know it.
+	MaxBytes Limit `json:"max_bytes,omitzero"`
 }
 
 // UpdateRuleRequest replaces a rule's limit and mode, and its name if given.

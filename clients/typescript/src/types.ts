@@ -620,6 +620,11 @@ export interface CreateQueueRequest {
   /** Labels by which queries find the queue. They never change. */
   key_values?: KeyValues;
   /**
+   * Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`, which is the
+   * default.
+   */
+  max_bytes?: Limit;
+  /**
    * The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest first.
    * With access control, these are the oldest of the identity that has added the most. The default is 10,000.
    */
@@ -1305,7 +1310,7 @@ export interface Facts {
   leader?: number;
   /** The lock concerned. */
   lock?: Id;
-  /** The maximum number of bytes that a body may have. */
+  /** The maximum number of bytes that a body may have, or that the queue may hold. */
   max_bytes?: number;
   /** The maximum number of items that the queue may hold. */
   max_items?: number;
@@ -2464,6 +2469,8 @@ export interface PatchQueueRequest {
   defaults?: ItemDefaults;
   /** The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity. */
   history_bytes?: number;
+  /** Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. */
+  max_bytes?: Limit;
   /**
    * The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
    * oldest of the identity that has added the most.
@@ -2729,6 +2736,8 @@ export interface QueueInfo {
   consumers_waiting: number;
   /** How many items are in each state. */
   counts: ItemCounts;
+  /** How many bytes of data its items and dead letters have. */
+  data_bytes?: number;
   /** How many dead letters it has. */
   dead_letters: number;
   /** Options for items that do not set them. */
@@ -2739,6 +2748,8 @@ export interface QueueInfo {
   id: Id;
   /** Its labels. */
   key_values?: KeyValues;
+  /** The maximum number of bytes of data in its items and dead letters. Absent if there is no such limit. */
+  max_bytes?: number;
   /** The maximum number of dead letters that it keeps. */
   max_dead_letters: number;
   /** The maximum number of items that it may hold. Absent if there is no such limit. */
@@ -3493,6 +3504,11 @@ export interface UpdateQueueRequest {
    * know it.
    */
   history_bytes?: number;
+  /**
+   * Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. If you leave
+   * it out, it stays as it is, because older clients do not know it.
+   */
+  max_bytes?: Limit;
   /**
    * The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
    * oldest of the identity that has added the most. The default is 10,000.

@@ -22,6 +22,7 @@ const SETTINGS = [
   { option: 'in-order', label: 'Strict FIFO', choices: NO_OR_YES, help: 'For items with the same key values', of: ({ defaults }) => String(defaults.in_order ?? false) },
   { option: 'updatable', label: 'Keep only the newest', choices: NO_OR_YES, help: 'Replaces a waiting item with the same key values', of: ({ defaults }) => String(defaults.updatable ?? false) },
   { option: 'max-items', label: 'Maximum items', example: 'unlimited', help: 'Further items are rejected', of: ({ max_items }) => String(max_items ?? 'unlimited') },
+  { option: 'max-bytes', label: 'Maximum data', example: 'unlimited', help: 'Such as 2GiB, including dead letters', of: ({ max_bytes }) => (max_bytes === undefined ? 'unlimited' : bytesText(max_bytes)) },
   { option: 'max-dead-letters', label: 'Maximum dead letters', example: '10000', help: 'The oldest are deleted', of: ({ max_dead_letters }) => String(max_dead_letters) },
   { option: 'history-bytes', label: 'Memory for the history', example: '256KiB', help: '256KiB holds about 1,000 attempts', of: ({ history_bytes = 0 }) => bytesText(history_bytes) },
 ] as const satisfies Setting[]
@@ -37,6 +38,7 @@ function request(given: Changed) {
   const backoff = { initial_ms: ifGiven(given.backoff, msOf), max_ms: ifGiven(given['max-backoff'], msOf) }
   return {
     max_items: ifGiven(given['max-items'], limitOf),
+    max_bytes: ifGiven(given['max-bytes'], (text) => (text === 'unlimited' ? text : bytesOf(text))),
     max_dead_letters: ifGiven(given['max-dead-letters'], wholeNumber),
     history_bytes: ifGiven(given['history-bytes'], bytesOf),
     defaults: {

@@ -2,12 +2,12 @@
 <script lang="ts">
   import type { Queue } from '../lib/api'
   import { route } from '../lib/route.svelte'
-  import { count, visible } from '../lib/text'
+  import { bytes, count, visible } from '../lib/text'
   import Table from './Table.svelte'
 
   /** `order` is the field by which they are ordered. Without it, they are ordered by name. */
   let { queues, order = '', begin }: { queues: Queue[]; order?: string; begin?: string } = $props()
-  const COLUMNS = { in_flight: 'In flight', waiting: 'Waiting', delayed: 'Delayed', dead_letters: 'Dead letters', consumers_waiting: 'Free workers' }
+  const COLUMNS = { in_flight: 'In flight', waiting: 'Waiting', delayed: 'Delayed', dead_letters: 'Dead letters', consumers_waiting: 'Free workers', data_bytes: 'Data' }
   const STATES = ['in_flight', 'waiting', 'delayed'] as const
 </script>
 
@@ -21,12 +21,13 @@
 <Table label="Queues" isSlim>
   <thead><tr><th>{@render sort('', 'Name')}</th>{#each Object.entries(COLUMNS) as [field, label] (field)}<th class="number">{@render sort(field, label)}</th>{/each}</tr></thead>
   <tbody>
-    {#each queues as { id, name, state, counts, dead_letters, consumers_waiting } (id)}
+    {#each queues as { id, name, state, counts, dead_letters, consumers_waiting, data_bytes = 0, max_bytes } (id)}
       <tr>
         <td class="name"><a href={route.to(['queues', name])}>{visible(name)}</a> {#if state !== 'active'}<span class="pill {state}">{state}</span>{/if}</td>
         {#each STATES as state (state)}{@render number(counts[state], route.to(['queues', name, 'items'], { q: `@state = "${state}"` }))}{/each}
         {@render number(dead_letters, route.to(['queues', name, 'given-up']))}
         {@render number(consumers_waiting)}
+        <td class="number" class:none={!data_bytes}>{bytes(data_bytes)}{max_bytes === undefined ? '' : ` of ${bytes(max_bytes)}`}</td>
       </tr>
     {/each}
   </tbody>

@@ -163,6 +163,7 @@ mod tests {
             max_items: Some(crate::limiter::Limit::At(1)),
             max_dead_letters: None,
             history_bytes: None,
+            max_bytes: None,
             defaults: Some(ItemDefaults { priority: Some(-1), ..Default::default() }),
             request_id: None,
         };

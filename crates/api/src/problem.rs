@@ -117,7 +117,7 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_items: Option<u64>,
-    /// The maximum number of bytes that a body may have.
+    /// The maximum number of bytes that a body may have, or that the queue may hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_bytes: Option<u64>,

@@ -80,6 +80,9 @@ pub struct CreateQueueRequest {
     /// which is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_items: Option<Limit>,
+    /// Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`, which is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<Limit>,
     /// The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest
     /// first. With access control, these are the oldest of the identity that has added the most. The default is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -107,6 +110,7 @@ impl CreateQueueRequest {
             name: name.into(),
             key_values: None,
             max_items: None,
+            max_bytes: None,
             max_dead_letters: None,
             history_bytes: None,
             defaults: None,
@@ -127,6 +131,10 @@ pub struct UpdateQueueRequest {
     /// which is the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_items: Option<Limit>,
+    /// Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. If you leave it out, it
+    /// stays as it is, because older clients do not know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<Limit>,
     /// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are
     /// the oldest of the identity that has added the most. The default is 10,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -158,6 +166,10 @@ pub struct PatchQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_items: Option<Limit>,
+    /// Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub max_bytes: Option<Limit>,
     /// The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are
     /// the oldest of the identity that has added the most.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
@@ -189,7 +201,7 @@ pub struct PatchQueueRequest {
                  "backoff": {"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1},
                  "retry_position": "back", "lease_ms": 60000, "priority": 0, "weight": 1},
     "revision": 5, "state": "active", "pauses": [], "counts": {"waiting": 12, "delayed": 1, "in_flight": 3},
-    "channels": 4, "dead_letters": 0, "consumers_waiting": 0
+    "channels": 4, "dead_letters": 0, "data_bytes": 5120, "consumers_waiting": 0
 })))]
 pub struct Queue {
     /// Its id.
@@ -210,6 +222,10 @@ pub struct Queue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_items: Option<u64>,
+    /// The maximum number of bytes of data in its items and dead letters. Absent if there is no such limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub max_bytes: Option<u64>,
     /// The maximum number of dead letters that it keeps.
     pub max_dead_letters: u64,
     /// The maximum number of bytes of its history. Only in responses about a single queue.
@@ -234,6 +250,9 @@ pub struct Queue {
     pub channels: u64,
     /// How many dead letters it has.
     pub dead_letters: u64,
+    /// How many bytes of data its items and dead letters have.
+    #[serde(default)]
+    pub data_bytes: u64,
     /// How many workers wait for an item.
     pub consumers_waiting: u64,
 }

@@ -109,6 +109,7 @@ pub(crate) const QUEUES: Columns = &[
     "channels",
     "dead_letters",
     "consumers_waiting",
+    "data_bytes",
 ];
 pub(crate) const CHANNELS: Columns = &[
     "id",

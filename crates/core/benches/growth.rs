@@ -111,7 +111,7 @@ fn create_queue() -> Command {
         weight: 1,
         in_order: false,
     };
-    let config = QueueConfig { max_items: None, max_dead_letters: 0, defaults };
+    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults };
     Command::from(CreateQueue { name: "q".into(), key_values: None, config })
 }
 

@@ -65,7 +65,7 @@ impl Bench {
             weight: 1,
             in_order: false,
         };
-        let config = QueueConfig { max_items: None, max_dead_letters: 1000, defaults };
+        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 1000, defaults };
         bench.queue(queue::Command::CreateQueue(CreateQueue { name: "q".into(), key_values: None, config }));
         bench
     }

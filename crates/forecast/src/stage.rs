@@ -80,7 +80,7 @@ impl Stage {
 
     /// Adds an empty queue, with the metadata of its channels.
     pub(crate) fn add_queue(&mut self, queue: &QueueCopy) {
-        let config = QueueConfig { max_items: None, ..queue.view.config.clone() };
+        let config = QueueConfig { max_items: None, max_bytes: None, ..queue.view.config.clone() };
         let create = CreateQueue { name: queue.view.name.clone(), key_values: None, config };
         self.ask(ConfigureQueue { change: QueueChange::Create(create), history_bytes: 0 });
         for channel in &queue.channels {

@@ -111,6 +111,7 @@ pub const QUEUES: Fields = Fields {
         ("in_flight", Takes::Number),
         ("channels", Takes::Number),
         ("dead_letters", Takes::Number),
+        ("data_bytes", Takes::Number),
         ("consumers_waiting", Takes::Number),
         ("revision", Takes::Number),
     ],

@@ -459,6 +459,8 @@ class Queues(Part[R]):
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
             key_values (KeyValues): Labels by which queries find the queue.
+            max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
+                `"unlimited"`, which is the default.
             max_dead_letters (int): The size of its dead-letter queue: the maximum number of dead letters that it
                 keeps.
             max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
@@ -478,6 +480,8 @@ class Queues(Part[R]):
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
             key_values (KeyValues): Labels by which queries find the queue.
+            max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
+                `"unlimited"`, which is the default.
             max_dead_letters (int): The size of its dead-letter queue: the maximum number of dead letters that it
                 keeps.
             max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
@@ -534,6 +538,8 @@ class Queue(Part[R]):
         Arguments:
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
+            max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
+                `"unlimited"`.
             max_dead_letters (int): The maximum number of dead letters that it keeps.
             max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
                 flight), or `"unlimited"`.
@@ -549,6 +555,8 @@ class Queue(Part[R]):
         Arguments:
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
+            max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
+                `"unlimited"`.
             max_dead_letters (int): The maximum number of dead letters that it keeps.
             max_items (Limit): Backpressure: the maximum number of items that it may hold (waiting, delayed and in
                 flight), or `"unlimited"`, which is the default.

@@ -780,6 +780,11 @@ class CreateQueueRequest(TypedDict):
     key_values: NotRequired[KeyValues]
     """Labels by which queries find the queue. They never change."""
 
+    max_bytes: NotRequired[Limit]
+    """Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`, which is the
+    default.
+    """
+
     max_dead_letters: NotRequired[int]
     """The size of its dead-letter queue: the maximum number of dead letters that it keeps. It removes the oldest first.
     With access control, these are the oldest of the identity that has added the most. The default is 10,000.
@@ -1553,7 +1558,7 @@ class Facts(TypedDict):
     """The lock concerned."""
 
     max_bytes: NotRequired[int]
-    """The maximum number of bytes that a body may have."""
+    """The maximum number of bytes that a body may have, or that the queue may hold."""
 
     max_items: NotRequired[int]
     """The maximum number of items that the queue may hold."""
@@ -3019,6 +3024,9 @@ class PatchQueueRequest(TypedDict):
     history_bytes: NotRequired[int]
     """The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity."""
 
+    max_bytes: NotRequired[Limit]
+    """Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`."""
+
     max_dead_letters: NotRequired[int]
     """The maximum number of dead letters that it keeps. It removes the oldest first. With access control, these are the
     oldest of the identity that has added the most.
@@ -3338,6 +3346,9 @@ class QueueInfo(TypedDict):
     counts: ItemCounts
     """How many items are in each state."""
 
+    data_bytes: NotRequired[int]
+    """How many bytes of data its items and dead letters have."""
+
     dead_letters: int
     """How many dead letters it has."""
 
@@ -3352,6 +3363,9 @@ class QueueInfo(TypedDict):
 
     key_values: NotRequired[KeyValues]
     """Its labels."""
+
+    max_bytes: NotRequired[int]
+    """The maximum number of bytes of data in its items and dead letters. Absent if there is no such limit."""
 
     max_dead_letters: int
     """The maximum number of dead letters that it keeps."""
@@ -4271,6 +4285,11 @@ class UpdateQueueRequest(TypedDict):
     history_bytes: NotRequired[int]
     """The maximum number of bytes of its history. If you leave it out, it stays as it is, because older clients do not
     know it.
+    """
+
+    max_bytes: NotRequired[Limit]
+    """Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. If you leave it
+    out, it stays as it is, because older clients do not know it.
     """
 
     max_dead_letters: NotRequired[int]

@@ -57,9 +57,9 @@ pub(crate) fn option(field: &str) -> String {
         "order.fair" => "--fair".to_owned(),
         field if field.starts_with("order.fair.weights") => "--fair-weight".to_owned(),
         field @ ("wait_ms" | "lifetime_ms" | "per_ms" | "delay_ms" | "expires_in_ms" | "amount" | "limit"
-        | "permits" | "max_permits" | "max_items" | "max_attempts" | "max_dead_letters" | "history_bytes"
-        | "priority" | "weight" | "idempotency_key" | "once_per" | "time_zone" | "owner" | "consumer"
-        | "reason" | "by" | "request_id" | "guarantee" | "if_failed") => {
+        | "permits" | "max_permits" | "max_items" | "max_bytes" | "max_attempts" | "max_dead_letters"
+        | "history_bytes" | "priority" | "weight" | "idempotency_key" | "once_per" | "time_zone" | "owner"
+        | "consumer" | "reason" | "by" | "request_id" | "guarantee" | "if_failed") => {
             format!("--{}", field.strip_suffix("_ms").unwrap_or(field).replace('_', "-"))
         }
         "each" => "--per".to_owned(),

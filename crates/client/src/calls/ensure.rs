@@ -46,6 +46,7 @@ impl Queues {
         }
         let change = queue::PatchQueueRequest {
             max_items: request.max_items,
+            max_bytes: request.max_bytes,
             max_dead_letters: request.max_dead_letters,
             history_bytes: request.history_bytes,
             defaults: request.defaults,

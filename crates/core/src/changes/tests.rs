@@ -50,7 +50,7 @@ impl World {
             weight: 1,
             in_order: false,
         };
-        let config = QueueConfig { max_items: None, max_dead_letters: 5, defaults };
+        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 5, defaults };
         self.apply(CreateQueue { name: "q".into(), key_values: None, config }).unwrap();
     }
 

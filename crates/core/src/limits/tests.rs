@@ -99,7 +99,7 @@ impl World {
             weight: 1,
             in_order: false,
         };
-        let config = QueueConfig { max_items: None, max_dead_letters: 0, defaults };
+        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults };
         self.apply(queue::Command::CreateQueue(CreateQueue { name: name.into(), key_values: None, config }).into())
     }
 }

@@ -37,7 +37,7 @@ pub use crate::types::{
         After, Backoff, Data, ItemChange, ItemOptions, ItemSource, NewItem, Other, Period, SomeBackoff,
         SomeItemOptions, Timing,
     },
-    queue::{ChannelView, Counts, LastDue, QueueConfig, QueueView, ScheduleView, Taint, Timetable},
+    queue::{ChannelView, Counts, LastDue, NO_MAX_BYTES, QueueConfig, QueueView, ScheduleView, Taint, Timetable},
     queue_error::{DependencyProblem, Error},
     queue_outcome::{
         Delivered, Delivery, Enqueued, How, ItemCancelled, LeaseToken, Nacked, Outcome, Redriven, Removed, Rescheduled,
@@ -204,6 +204,8 @@ struct QueueState {
     /// Channels with an [`Offer`](state::rows::Offer).
     offers: BTreeSet<Slot<Channel>>,
     counts: Counts,
+    /// The bytes of the data of its items and dead letters.
+    data_bytes: u64,
     /// Dead letters; documents are rows.
     dead_letter_index: Index,
     dead_letters_by_age: BTreeSet<(Revision, Slot<DeadLetter>)>,
@@ -227,6 +229,7 @@ impl QueueState {
             query_taints: vec![],
             offers: BTreeSet::new(),
             counts: Counts::default(),
+            data_bytes: 0,
             dead_letter_index: Index::new(Options::default()),
             dead_letters_by_age: BTreeSet::new(),
             dead_letter_capacity: SharedCapacity::default(),

@@ -1,6 +1,7 @@
 //! The rows that a queue stores, and the state transitions of items and channels.
 
 pub(super) mod activity;
+mod byte_limit;
 pub(super) mod changed_items;
 pub(super) mod channel;
 pub(super) mod dead_letters;

@@ -78,7 +78,7 @@ fn machine() -> Machine {
         owner: Some("me".into()),
         within: Box::default(),
     };
-    let config = QueueConfig { max_items: None, max_dead_letters: 0, defaults: item_options() };
+    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults: item_options() };
     let queue = CreateQueue { name: "q".into(), key_values: None, config };
     let item = NewItem::new(kv("job=a"), b"data"[..].into(), "text/plain");
     let timetable = Timetable { cron: vec!["* * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::Skip };

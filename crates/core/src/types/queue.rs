@@ -22,7 +22,14 @@ pub struct QueueConfig {
     pub max_dead_letters: u64,
     /// Options of items that do not set them.
     pub defaults: ItemOptions,
+    /// Most bytes of data in its items and dead letters. `None` means no limit in a stored queue, and no change in an update,
+    /// because older clients do not know this setting. An update removes the limit with [`NO_MAX_BYTES`].
+    #[serde(rename = "+12 max_bytes")]
+    pub max_bytes: Option<u64>,
 }
+
+/// Removes the limit [`QueueConfig::max_bytes`].
+pub const NO_MAX_BYTES: u64 = u64::MAX;
 
 /// A queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -51,6 +58,9 @@ pub struct QueueView {
     pub dead_letters: u64,
     /// Number of waiting consumers.
     pub consumers_waiting: u64,
+    /// Bytes of data in its items and dead letters.
+    #[serde(rename = "+12 data_bytes")]
+    pub data_bytes: u64,
 }
 
 /// Numbers of items by state.

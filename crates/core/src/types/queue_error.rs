@@ -140,6 +140,17 @@ pub enum Error {
         /// What is wrong with it.
         problem: DependencyProblem,
     },
+    /// The data would take the queue over its `max_bytes`.
+    #[error(
+        "the queue is full ({data_bytes} of {max_bytes} bytes, including dead letters); retry when some items are done, or purge \
+         dead letters"
+    )]
+    QueueBytesFull {
+        /// The limit.
+        max_bytes: u64,
+        /// What the queue has.
+        data_bytes: u64,
+    },
 }
 
 /// Why a dependency cannot be met.

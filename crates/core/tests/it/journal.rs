@@ -176,6 +176,7 @@ fn prepare_channel(owner: &str) -> PrepareChannel {
 fn settings_of_a_queue_are_there_if_they_are_different() {
     let mut bench = bench();
     let patch = |max_items| PatchQueue {
+        max_bytes: None,
         queue: q(),
         max_items: Some(Some(max_items)),
         max_dead_letters: None,

@@ -80,7 +80,7 @@ impl World {
             weight: 1,
             in_order: false,
         };
-        let config = QueueConfig { max_items: None, max_dead_letters: 10, defaults };
+        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 10, defaults };
         let change = QueueChange::Create(CreateQueue { name: name.into(), key_values: None, config });
         self.ask(ConfigureQueue { change, history_bytes });
     }

@@ -27,7 +27,7 @@ pub(crate) fn create() -> CreateQueue {
         weight: 1,
         in_order: false,
     };
-    let config = QueueConfig { max_items: None, max_dead_letters: 10, defaults };
+    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 10, defaults };
     CreateQueue { name: "builds".into(), key_values: None, config }
 }
 

@@ -135,6 +135,7 @@ fn all(settings: &Settings) -> Shown {
         }
         Settings::Queue { config, history_bytes } => {
             show("max_items", json(config.max_items));
+            show("max_bytes", json(config.max_bytes));
             show("max_dead_letters", json(config.max_dead_letters));
             show("history_bytes", json(*history_bytes));
             show("", json(queue::defaults(&config.defaults)));

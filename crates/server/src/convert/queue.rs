@@ -39,7 +39,12 @@ pub(crate) fn create(request: CreateQueueRequest) -> Result<core::CreateQueue, F
     Ok(core::CreateQueue {
         name: super::name(request.name)?,
         key_values: some_key_values(request.key_values.as_ref(), Origin::User, "key_values")?,
-        config: config(request.max_items, request.max_dead_letters, request.defaults)?,
+        config: config(
+            request.max_items,
+            request.max_bytes.and_then(bound),
+            request.max_dead_letters,
+            request.defaults,
+        )?,
     })
 }
 
@@ -49,6 +54,7 @@ pub(crate) fn removed(removed: core::Removed) -> RemovedReply {
 
 pub(crate) fn config(
     max_items: Option<Limit>,
+    max_bytes: Option<u64>,
     max_dead_letters: Option<u64>,
     defaults: Option<ItemDefaults>,
 ) -> Result<core::QueueConfig, Failure> {
@@ -59,6 +65,7 @@ pub(crate) fn config(
     }
     Ok(core::QueueConfig {
         max_items: max_items.and_then(bound),
+        max_bytes,
         max_dead_letters: max_dead_letters.unwrap_or(MAX_DEAD_LETTERS),
         defaults: DEFAULTS.with(&options(defaults).map_err(|failure| failure.inside("defaults."))?),
     })
@@ -70,12 +77,23 @@ pub(crate) fn patch(
     if_match: Option<Revision>,
 ) -> Result<core::PatchQueue, Failure> {
     let defaults = options(request.defaults.unwrap_or_default()).map_err(|failure| failure.inside("defaults."))?;
-    let settings = (request.max_items, request.max_dead_letters, request.history_bytes);
-    if settings == (None, None, None) && defaults == core::SomeItemOptions::default() {
+    let settings = (request.max_items, request.max_bytes, request.max_dead_letters, request.history_bytes);
+    if settings == (None, None, None, None) && defaults == core::SomeItemOptions::default() {
         return Err(Problem::new(ErrorCode::InvalidField, "give at least one setting to change").into());
     }
     let max_items = request.max_items.map(bound);
-    Ok(core::PatchQueue { queue, max_items, max_dead_letters: request.max_dead_letters, defaults, if_match })
+    Ok(core::PatchQueue {
+        queue,
+        max_items,
+        max_bytes: request.max_bytes.map(changed_max_bytes),
+        max_dead_letters: request.max_dead_letters,
+        defaults,
+        if_match,
+    })
+}
+
+pub(crate) fn changed_max_bytes(limit: Limit) -> u64 {
+    bound(limit).unwrap_or(core::NO_MAX_BYTES)
 }
 
 /// `None` means that there is no limit.
@@ -160,6 +178,7 @@ pub(crate) fn queue(view: core::QueueView) -> Queue {
         name: view.name.into(),
         key_values: view.key_values,
         max_items: view.config.max_items,
+        max_bytes: view.config.max_bytes,
         max_dead_letters: view.config.max_dead_letters,
         history_bytes: None,
         defaults: defaults(&view.config.defaults),
@@ -170,6 +189,7 @@ pub(crate) fn queue(view: core::QueueView) -> Queue {
         counts: counts(view.counts),
         channels: view.channels,
         dead_letters: view.dead_letters,
+        data_bytes: view.data_bytes,
         consumers_waiting: view.consumers_waiting,
     }
 }

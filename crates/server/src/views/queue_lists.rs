@@ -125,6 +125,7 @@ fn field(queue: &Queue, name: &str) -> Option<ValueRef<'static>> {
         "delayed" => queue.counts.delayed,
         "in_flight" => queue.counts.in_flight,
         "channels" => queue.channels,
+        "data_bytes" => queue.data_bytes,
         "dead_letters" => queue.dead_letters,
         "consumers_waiting" => queue.consumers_waiting,
         "revision" => queue.revision.0,

@@ -64,6 +64,7 @@ struct QueueTotals {
     counts: Counts,
     dead: u64,
     consumers: u64,
+    data_bytes: u64,
     /// How long the next item of any channel has been due, in ms.
     oldest_waiting_ms: u64,
     /// Spaces that have not responded, and are missing from the other numbers.
@@ -79,6 +80,7 @@ impl QueueTotals {
         self.counts.in_flight += other.counts.in_flight;
         self.dead += other.dead;
         self.consumers += other.consumers;
+        self.data_bytes += other.data_bytes;
         self.oldest_waiting_ms = self.oldest_waiting_ms.max(other.oldest_waiting_ms);
     }
 }
@@ -109,8 +111,17 @@ async fn totals_of_space(app: &App, space: SpaceNumber) -> Result<QueueTotals, F
     for _ in 0..QUEUE_PAGES {
         let page = app.read(space, QueryQueues { query: query.clone() }, Consistency::Stale).await?;
         for queue in page.items.into_iter().filter(|queue| queue.moved_to.is_none()) {
-            let QueueView { channels, counts, dead_letters: dead, consumers_waiting: consumers, .. } = queue;
-            totals.add(&QueueTotals { queues: 1, channels, counts, dead, consumers, ..QueueTotals::default() });
+            let QueueView { channels, counts, dead_letters: dead, consumers_waiting: consumers, data_bytes, .. } =
+                queue;
+            totals.add(&QueueTotals {
+                queues: 1,
+                channels,
+                counts,
+                dead,
+                consumers,
+                data_bytes,
+                ..QueueTotals::default()
+            });
         }
         match page.next_page_token {
             Some(token) => query.page_token = Some(token),
@@ -186,6 +197,7 @@ impl Collector for Moment {
         out.gauge("queues", "Queues", queues.queues)?;
         out.gauge("queue_spaces_unreachable", "Spaces that the metrics of queues lack", queues.unreachable_spaces)?;
         out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
+        out.gauge("queue_data_bytes", "Bytes of data in all items and dead letters", queues.data_bytes)?;
         out.gauge("queue_consumers_waiting", "Workers waiting for an item", queues.consumers)?;
         let oldest = queues.oldest_waiting_ms as f64 / 1e3;
         out.seconds("queue_oldest_waiting", "How long the oldest item has waited; paused ones do not count", oldest)?;

@@ -106,7 +106,7 @@ pub(super) fn name(key_values: &KeyValues) -> String {
 #[must_use]
 pub fn prepare() -> Vec<Command> {
     let queue = |name: &str| {
-        let config = QueueConfig { max_items: None, max_dead_letters: 100_000, defaults: defaults() };
+        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 100_000, defaults: defaults() };
         Command::from(CreateQueue { name: name.into(), key_values: None, config })
     };
     let rule = |key: &str, limit| {

@@ -28,12 +28,19 @@ use crate::{
     quote::word,
 };
 
+fn size_limit(text: &str) -> Result<Limit, String> {
+    if text == "unlimited" { Ok(Limit::Unlimited) } else { bytes(text).map(Limit::At) }
+}
+
 /// Settings of a queue.
 #[derive(clap::Args)]
 pub(crate) struct Settings {
     /// Maximum number of items in the queue (backpressure), or "unlimited"
     #[arg(long, value_parser = limit)]
     max_items: Option<Limit>,
+    /// Maximum size of the data in its items and dead letters (backpressure), such as 2GiB, or "unlimited"
+    #[arg(long, value_parser = size_limit)]
+    max_bytes: Option<Limit>,
     /// Maximum number of dead letters to retain
     #[arg(long)]
     max_dead_letters: Option<u64>,
@@ -220,6 +227,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let request = CreateQueueRequest {
                 key_values: if labels.is_empty() { None } else { Some(key_values(&labels)?.into()) },
                 max_items: settings.max_items,
+                max_bytes: settings.max_bytes,
                 max_dead_letters: settings.max_dead_letters,
                 history_bytes: settings.history_bytes,
                 defaults: Some(settings.items.request()),
@@ -237,6 +245,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Update { queue, settings, if_match } => {
             let request = PatchQueueRequest {
                 max_items: settings.max_items,
+                max_bytes: settings.max_bytes,
                 max_dead_letters: settings.max_dead_letters,
                 history_bytes: settings.history_bytes,
                 defaults: Some(settings.items.request()),

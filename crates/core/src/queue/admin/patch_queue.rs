@@ -24,6 +24,9 @@ pub struct PatchQueue {
     pub defaults: SomeItemOptions,
     /// If given, the queue must have this revision.
     pub if_match: Option<Revision>,
+    /// See [`QueueConfig`].
+    #[serde(rename = "+12 max_bytes")]
+    pub max_bytes: Option<u64>,
 }
 
 impl Queues {
@@ -34,6 +37,7 @@ impl Queues {
             max_items: command.max_items.unwrap_or(config.max_items),
             max_dead_letters: command.max_dead_letters.unwrap_or(config.max_dead_letters),
             defaults: config.defaults.with(&command.defaults),
+            max_bytes: command.max_bytes,
         };
         self.configure(slot, config, command.if_match, cx)
     }

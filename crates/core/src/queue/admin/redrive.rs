@@ -107,6 +107,7 @@ impl Queues {
         }
         self.check_dependencies_of_dead_letter(slot, cx)?;
         let letter = self.dead_letter(slot);
+        self.check_bytes(queue, data.len() as u64, letter.item.data_bytes())?;
         let newer = self.channels.slot(&letter.channel).filter(|channel| self.is_outdated(*channel, &letter.item));
         if letter.item.options.updatable && newer.is_some() {
             return Err(validate::out_of_bounds("item", "one without newer data in its channel"));

@@ -8,7 +8,10 @@ use crate::{
     ids::Selector,
     queue::{Error, Queues, state::rows::QueueRow, validate},
     table::Slot,
-    types::{queue::QueueConfig, queue_outcome::Outcome},
+    types::{
+        queue::{NO_MAX_BYTES, QueueConfig},
+        queue_outcome::Outcome,
+    },
 };
 
 /// Replaces all settings of a queue.
@@ -41,7 +44,8 @@ impl Queues {
         let max_dead_letters = config.max_dead_letters;
         let revision = cx.next_revision();
         let row = self.queue_mut(slot);
-        row.config = config;
+        let max_bytes = config.max_bytes.or(row.config.max_bytes).filter(|max| *max != NO_MAX_BYTES);
+        row.config = QueueConfig { max_bytes, ..config };
         row.revision = revision;
         self.trim_dead_letters(slot, max_dead_letters, cx);
         Ok(Outcome::Queue(self.queue_view(slot)).into())

@@ -153,6 +153,8 @@ impl Queues {
         if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
             self.check_deadlock_in_order(updated, held.as_deref(), cx)?;
         }
+        let replaced = updated.map_or(0, |updated| self.item_row(updated).data_bytes());
+        self.check_bytes(queue, new.data.len() as u64, replaced)?;
         let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
         let unknown_after = after.and_then(|after| self.unknown_channels(queue, &after.others, cx));
         let mut enqueued = match updated {

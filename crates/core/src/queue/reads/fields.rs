@@ -141,6 +141,7 @@ impl Queues {
             "delayed" => state.counts.delayed,
             "in_flight" => state.counts.in_flight,
             "channels" => state.index.len() as u64,
+            "data_bytes" => state.data_bytes,
             "dead_letters" => state.dead_letters_by_age.len() as u64,
             "consumers_waiting" => state.groups.waiting() as u64,
             "revision" => row.revision.0,

@@ -61,6 +61,7 @@ impl Queues {
         let state = self.queue_states[letter.queue.index()].as_mut().expect("a dead letter's queue is stored");
         state.dead_letter_index.insert(slot.doc(), letter.item.id, &letter.key_values, &[]);
         self.data_bytes += letter.item.data_bytes();
+        state.data_bytes += letter.item.data_bytes();
         state.dead_letters_by_age.insert((letter.died, slot));
         state.dead_letters_by_channel.0.insert(DeadLettersByChannel::key(slot, letter));
         self.dependents.insert_dead_letter(slot, letter.item.dependencies());
@@ -88,6 +89,7 @@ impl Queues {
         self.dependents.remove_dead_letter(slot, letter.item.dependencies());
         self.data_bytes -= letter.item.data_bytes();
         let state = self.state_mut(letter.queue);
+        state.data_bytes -= letter.item.data_bytes();
         state.dead_letters_by_channel.0.remove(&DeadLettersByChannel::key(slot, &letter));
         state.dead_letter_index.remove(slot.doc());
         state.dead_letters_by_age.remove(&(letter.died, slot));

@@ -100,6 +100,7 @@ impl Queues {
         let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
         let entry = item.entry(slot);
         self.data_bytes += item.data_bytes();
+        state.data_bytes += item.data_bytes();
         let waits = match &item.state {
             State::Waiting => {
                 channel.state.waiting.insert(entry, item.revision);
@@ -144,6 +145,7 @@ impl Queues {
         let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
         let entry = item.entry(slot);
         self.data_bytes -= item.data_bytes();
+        state.data_bytes -= item.data_bytes();
         let timer = match &item.state {
             State::Waiting => {
                 channel.state.waiting.remove(entry, item.revision);

@@ -27,6 +27,7 @@ fn bench() -> Bench {
 
 fn remember(bench: &mut Bench, history_bytes: u64) {
     let change = QueueChange::Patch(PatchQueue {
+        max_bytes: None,
         queue: q(),
         max_items: None,
         max_dead_letters: None,
@@ -213,6 +214,7 @@ fn a_long_history_is_forgotten_in_steps() {
     let before = count(&mut bench);
     assert!(before > 20_000, "{before}");
     let change = QueueChange::Patch(PatchQueue {
+        max_bytes: None,
         queue: q(),
         max_items: None,
         max_dead_letters: None,

@@ -189,7 +189,8 @@ impl Run {
             weight: 1,
             in_order: false,
         };
-        let config = QueueConfig { max_items: None, max_dead_letters: DEAD_LETTERS as u64, defaults: options };
+        let config =
+            QueueConfig { max_bytes: None, max_items: None, max_dead_letters: DEAD_LETTERS as u64, defaults: options };
         let create = CreateQueue { name: "q".into(), key_values: None, config };
         logged.apply(create).expect("a new queue");
         for (name, key_values) in RULES {

@@ -45,6 +45,7 @@ fn attempts(text: &str) -> Result<Option<u32>, String> {
 pub(super) fn settings(words: &Words) -> Result<UpdateQueue, String> {
     let PatchQueue { max_items, max_dead_letters, defaults, .. } = change(words)?;
     let config = QueueConfig {
+        max_bytes: None,
         max_items: max_items.flatten(),
         max_dead_letters: max_dead_letters.unwrap_or_else(|| config().max_dead_letters),
         defaults: config().defaults.with(&defaults),
@@ -68,6 +69,7 @@ pub(super) fn change(words: &Words) -> Result<PatchQueue, String> {
     let max_attempts = words.option("attempts").map(attempts).transpose()?;
     let lease_ms = words.number("lease")?;
     Ok(PatchQueue {
+        max_bytes: None,
         queue: q(),
         max_items: if words.option("max") == Some("none") { Some(None) } else { words.number("max")?.map(Some) },
         max_dead_letters: words.number("dead")?,

@@ -40,7 +40,7 @@ pub(crate) fn options() -> ItemOptions {
 }
 
 pub(crate) fn config() -> QueueConfig {
-    QueueConfig { max_items: None, max_dead_letters: 100, defaults: options() }
+    QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 100, defaults: options() }
 }
 
 pub(crate) fn item(key_values: &str, data: &str) -> NewItem {

@@ -101,8 +101,8 @@ pub(crate) async fn update_queue(
     IfMatch(if_match): IfMatch,
     body: Body<UpdateQueueRequest>,
 ) -> HandlerResult {
-    let UpdateQueueRequest { max_items, max_dead_letters, history_bytes, defaults, .. } = body.value;
-    let config = to::config(max_items, max_dead_letters, defaults)?;
+    let UpdateQueueRequest { max_items, max_bytes, max_dead_letters, history_bytes, defaults, .. } = body.value;
+    let config = to::config(max_items, max_bytes.map(to::changed_max_bytes), max_dead_letters, defaults)?;
     let update = QueueChange::Update(UpdateQueue { queue, config, if_match });
     configure(&app, update, history_bytes, body.caller).await
 }

@@ -271,3 +271,39 @@ async fn failure_76_a_result_that_the_history_has_no_space_for_is_an_error() {
     assert_eq!((&result["result"], result.get("output")), (&json!("done"), None));
     assert_eq!(result["output_error"], "it is larger than the history of the queue");
 }
+
+#[tokio::test]
+async fn max_bytes_limits_the_data_of_items_and_dead_letters() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q", "max_bytes": 25})).await.ok(201);
+    // With its quotes, the data has `bytes` bytes.
+    let item = |n: u32, bytes: usize| json!({"key_values": {"n": n}, "data": "x".repeat(bytes - 2), "updatable": true, "max_attempts": 1});
+    let enqueue = async |n, bytes| server.post("/v1/queues/q/items", &item(n, bytes)).await;
+    let data_bytes = async || server.get("/v1/queues/q").await.ok(200)["data_bytes"].clone();
+    enqueue(1, 10).await.ok(201);
+    enqueue(2, 15).await.ok(201);
+    assert_eq!(enqueue(3, 3).await.problem(ErrorCode::QueueFull).facts.max_bytes, Some(25));
+    assert!(
+        enqueue(3, 26).await.problem(ErrorCode::OutOfBounds).detail.contains("max_bytes"),
+        "a retry would not help"
+    );
+    enqueue(2, 16).await.problem(ErrorCode::QueueFull);
+    enqueue(2, 12).await.ok(200);
+    assert_eq!(data_bytes().await, 22);
+
+    let delivery = server.post("/v1/queues/q/dequeue", &json!({})).await.ok(200)["items"][0].clone();
+    let nack = format!("/v1/queues/q/items/{}/nack", delivery["item"].as_str().unwrap());
+    server.post(&nack, &json!({"lease_token": delivery["lease_token"]})).await.ok(200);
+    enqueue(3, 4).await.problem(ErrorCode::QueueFull);
+    server.metric_is("willow_queue_data_bytes", 22).await;
+    server.post("/v1/queues/q/dead-letters/purge", &json!({})).await.ok(200);
+    assert_eq!(data_bytes().await, 12);
+    let large = server.post("/v1/queues/query", &json!({"where": {"_willow_data_bytes": {"gt": 11}}})).await.ok(200);
+    assert_eq!(large["items"][0]["name"], "q");
+
+    // An older client replaces all settings that it knows.
+    assert_eq!(server.put("/v1/queues/q", &json!({"max_items": 9})).await.ok(200)["max_bytes"], 25);
+    let removed = server.call(http::Method::PATCH, "/v1/queues/q", &json!({"max_bytes": "unlimited"})).await.ok(200);
+    assert_eq!((&removed["max_bytes"], &removed["max_items"]), (&Value::Null, &json!(9)));
+    enqueue(3, 100).await.ok(201);
+}

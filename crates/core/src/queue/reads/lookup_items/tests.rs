@@ -38,7 +38,7 @@ fn config() -> QueueConfig {
         weight: 1,
         in_order: false,
     };
-    QueueConfig { max_items: None, max_dead_letters: 0, defaults }
+    QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults }
 }
 
 /// Channels `n=0`… with two items each. Every second one also has `even=1`.

@@ -144,7 +144,10 @@ impl Model {
     /// A forgetful queue keeps only about three history entries and two dead letters.
     pub(super) fn configure(&mut self, queue: usize, max_items: Option<u64>, is_forgetful: bool) {
         let (history_bytes, max_dead_letters) = if is_forgetful { (600, 2) } else { (256 * 1024, 100) };
+        // The data of an item has one to three bytes, so either limit may be reached first.
+        let max_bytes = max_items.map(|max_items| 3 * max_items);
         let patch = PatchQueue {
+            max_bytes: Some(max_bytes.unwrap_or(queue::NO_MAX_BYTES)),
             queue: selector(queue),
             max_items: Some(max_items),
             max_dead_letters: Some(max_dead_letters),
@@ -153,6 +156,7 @@ impl Model {
         };
         self.bench.logged.call(ConfigureQueue { change: QueueChange::Patch(patch), history_bytes });
         self.queues[queue].max_items = max_items;
+        self.queues[queue].max_bytes = max_bytes;
         self.queues[queue].is_forgetful |= is_forgetful;
     }
 

@@ -79,6 +79,7 @@ impl Model {
                 continue;
             }
             if at == 0 {
+                self.check_bytes(new.channel, item.data.len() as u64, reply.as_ref().map(|added| added.how))?;
                 self.check_backlog(new.channel, reply.as_ref().map(|added| added.how))?;
             }
             self.check_drain(new.channel, reply.as_ref().err())?;
@@ -134,6 +135,19 @@ impl Model {
     /// A reply about an item that has long ended is no effect on that item.
     fn mark_unless_gone(&mut self, feature: Feature, item: Option<Id>) {
         self.mark(feature, item.filter(|item| !self.known[item].is_gone));
+    }
+
+    fn check_bytes(&self, channel: Channel, bytes: u64, reply: Result<How, &Error>) -> Checked {
+        let of_queue = self.seen.iter().filter(|item| self.channel_of(item).queue == channel.queue);
+        let stored: u64 = of_queue.map(|item| item.data_bytes).sum();
+        let exceeds = self.queues[channel.queue].max_bytes.is_some_and(|max| stored + bytes > max);
+        let is_right = match reply {
+            Ok(How::Created) => !exceeds,
+            Err(Error::QueueBytesFull { data_bytes, .. }) => exceeds && *data_bytes == stored,
+            _ => true,
+        };
+        ensure!(is_right, "backlog: {channel:?} got {reply:?} for {bytes} bytes beside {stored}");
+        Ok(())
     }
 
     fn check_backlog(&mut self, channel: Channel, reply: Result<How, &Error>) -> Checked {

@@ -73,6 +73,7 @@ pub(super) struct QueueModel {
     /// Channels, and whether the taint is by query.
     pub(super) tainted: BTreeSet<(usize, bool)>,
     pub(super) max_items: Option<u64>,
+    pub(super) max_bytes: Option<u64>,
     /// Whether it may have evicted history entries or dead letters.
     pub(super) is_forgetful: bool,
     /// By idempotency key, and by channel if the key is that of a period: the item, its channel and its data.
