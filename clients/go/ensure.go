@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"reflect"
 )
 
@@ -29,7 +30,8 @@ func (q *Queue) Ensure(ctx context.Context, request CreateQueueRequest) (*QueueI
 			return nil, taken
 		}
 		settings := PatchQueueRequest{
-			MaxItems: request.MaxItems, MaxDeadLetters: request.MaxDeadLetters, HistoryBytes: request.HistoryBytes,
+			MaxItems: request.MaxItems, MaxBytes: request.MaxBytes,
+			MaxDeadLetters: request.MaxDeadLetters, HistoryBytes: request.HistoryBytes,
 			Defaults: request.Defaults,
 		}
 		if settings == (PatchQueueRequest{}) {
@@ -39,9 +41,12 @@ func (q *Queue) Ensure(ctx context.Context, request CreateQueueRequest) (*QueueI
 	})
 }
 
-// Ensure creates the rule if it is missing. If one has this name, or these key values and this window, Ensure changes the
-// settings in the request, also the name, and keeps the others. So a program can call it whenever it starts. A
-// concurrency limit and a rate limit for the same key values are two rules.
+// Ensure creates the rule if it is missing. If it exists, this changes the settings in the request, and keeps the others.
+// So a program can call it whenever it starts. A concurrency limit and a rate limit for the same key values are two rules.
+//
+// Ensure finds the rule by its name, otherwise by its key values and window. In the second case it renames the rule, and
+// logs a warning (see [WithLogger]). Without a Mode, a shadow rule stays one and enforces nothing. With [RuleModeShadow]
+// and a new name, a shadow rule is added beside an enforced one.
 //
 // If the name belongs to a rule with other key values, the error is [ErrAlreadyExists].
 func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, error) {
@@ -68,8 +73,23 @@ func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, er
 		if errors.Is(err, ErrKeyValuesImmutable) {
 			return nil, taken
 		}
+		if err == nil && rule.Name != found.Name {
+			r.client.core.log.Warn(renameWarning(found, rule, request))
+		}
 		return rule, err
 	})
+}
+
+// renameWarning says what a rename has changed, because the caller may have meant to add a second rule.
+func renameWarning(old, rule *Rule, request CreateRuleRequest) string {
+	text := fmt.Sprintf("willow: Ensure renamed the rule %q to %q, because it has the same key values and window", old.Name, rule.Name)
+	if old.Limit != rule.Limit {
+		text += fmt.Sprintf("; its limit changed from %v to %v", old.Limit, rule.Limit)
+	}
+	if request.Mode == "" && rule.Mode == RuleModeShadow {
+		text += `; it stays a shadow rule and enforces nothing: set Mode to "enforce" to change this`
+	}
+	return text
 }
 
 // ensure creates something, or changes it if it exists. change gets the error that says so.

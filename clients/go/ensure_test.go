@@ -1,8 +1,11 @@
 package willow_test
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"testing"
 
@@ -121,5 +124,60 @@ func TestRulesOfDifferentKindsCoexist(t *testing.T) {
 	}
 	if rule, err := rules.Get(ctx, "quota"); err != nil || rule.Each != willow.CalendarPeriodMonth || rule.TimeZone != "Europe/Berlin" {
 		t.Error(rule, err)
+	}
+}
+
+func TestARenameIsReported(t *testing.T) {
+	var log bytes.Buffer
+	rules, hosts := connect(t, willow.WithLogger(slog.New(slog.NewJSONHandler(&log, nil)))).Rules(), willow.KV{"host": willow.Any}
+	first := willow.CreateRuleRequest{Name: "a", KeyValues: hosts, Limit: willow.Unlimited, Mode: willow.RuleModeShadow}
+	if _, err := rules.Ensure(t.Context(), first); err != nil {
+		t.Fatal(err)
+	}
+	const renamed = "willow: Ensure renamed the rule %q to %q, because it has the same key values and window%s"
+	const shadow = `; it stays a shadow rule and enforces nothing: set Mode to "enforce" to change this`
+	for _, step := range []struct {
+		from, to string
+		mode     willow.RuleMode
+		more     string
+	}{
+		{"a", "b", "", "; its limit changed from unlimited to 2" + shadow},
+		{"b", "c", willow.RuleModeShadow, ""},
+		{"c", "d", willow.RuleModeEnforce, ""},
+		{"d", "e", "", ""},
+	} {
+		log.Reset()
+		request := willow.CreateRuleRequest{Name: step.to, KeyValues: hosts, Limit: 2, Mode: step.mode}
+		if _, err := rules.Ensure(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		var line struct{ Level, Msg string }
+		err := json.Unmarshal(log.Bytes(), &line)
+		if err != nil || line.Level != "WARN" || line.Msg != fmt.Sprintf(renamed, step.from, step.to, step.more) {
+			t.Error(step.to, err, log.String())
+		}
+	}
+}
+
+func TestThereIsNoWarningWithoutARename(t *testing.T) {
+	var log bytes.Buffer
+	rules, ctx := connect(t, willow.WithLogger(slog.New(slog.NewJSONHandler(&log, nil)))).Rules(), t.Context()
+	for _, request := range []willow.CreateRuleRequest{
+		{Name: "jobs", Limit: 1}, {Name: "jobs", Limit: 1}, {Name: "jobs", Limit: 2},
+		{Name: "trial", Limit: 3, Mode: willow.RuleModeShadow}, {Name: "trial", Limit: 4},
+	} {
+		request.KeyValues = willow.KV{"host": willow.Any}
+		if _, err := rules.Ensure(ctx, request); err != nil {
+			t.Fatal(request.Name, err)
+		}
+	}
+	if rule, err := rules.Get(ctx, "jobs"); err != nil || rule.Limit != 2 || rule.Mode != willow.RuleModeEnforce {
+		t.Error(rule, err)
+	}
+	if rule, err := rules.Get(ctx, "trial"); err != nil || rule.Limit != 4 || rule.Mode != willow.RuleModeShadow {
+		t.Error(rule, err)
+	}
+	if log.Len() != 0 {
+		t.Error(log.String())
 	}
 }

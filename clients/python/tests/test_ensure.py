@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import logging
 from collections.abc import Iterator
 from typing import Any
 
@@ -103,3 +104,29 @@ def test_programs_that_start_together_agree(client: Client, server: testing.Serv
             assert [queue["max_items"] for queue in await asyncio.gather(*queues)] == list(limits)
 
     asyncio.run(main())
+
+
+def test_a_rename_is_reported(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    renamed = 'ensure renamed the rule "{}" to "{}", because it has the same key values and window'.format
+    shadow = '; it stays a shadow rule and enforces nothing: pass mode="enforce" to change this'
+    client.rules.ensure(name="a", key_values={"host": ANY}, limit="unlimited", mode="shadow")
+    steps: list[tuple[Any, str]] = [
+        ({"name": "b"}, renamed("a", "b") + "; its limit changed from unlimited to 2" + shadow),
+        ({"name": "c", "mode": "shadow"}, renamed("b", "c")),
+        ({"name": "d", "mode": "enforce"}, renamed("c", "d")),
+        ({"name": "e"}, renamed("d", "e")),
+    ]
+    for step, warning in steps:
+        caplog.clear()
+        client.rules.ensure(key_values={"host": ANY}, limit=2, **step)
+        assert caplog.record_tuples == [("willow", logging.WARNING, warning)]
+
+
+def test_there_is_no_warning_without_a_rename(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    for limit in (1, 1, 2):
+        client.rules.ensure(name="jobs", key_values={"host": ANY}, limit=limit)
+    client.rules.ensure(name="trial", key_values={"host": ANY}, limit=3, mode="shadow")
+    client.rules.ensure(name="trial", key_values={"host": ANY}, limit=4)
+    found = {rule["name"]: (rule["limit"], rule["mode"]) for rule in client.rules.find()}
+    assert found == {"jobs": (2, "enforce"), "trial": (4, "shadow")}
+    assert caplog.messages == []

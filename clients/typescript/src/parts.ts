@@ -55,9 +55,12 @@ export class Queues extends api.Queues {
 /** The calls for rules. */
 export class Rules extends api.Rules {
   /**
-   * Creates the rule if it is missing. If one has this name, or these key values and this window, this changes the
-   * settings that you give, also the name, and keeps the others. So a program can call it whenever it starts. A
-   * concurrency limit and a rate limit for the same key values are two rules.
+   * Creates the rule if it is missing. If it exists, this changes the settings that you give, and keeps the others. So
+   * a program can call it whenever it starts. A concurrency limit and a rate limit for the same key values are two rules.
+   *
+   * It finds the rule by its name, otherwise by its key values and window. In the second case it renames the rule, and
+   * reports that to the client's `warn`. Without `mode`, a shadow rule stays one and enforces nothing. With
+   * `mode: "shadow"` and a new name, a shadow rule is added beside an enforced one.
    *
    * If the name belongs to a rule with other key values, the error is ALREADY_EXISTS.
    */
@@ -67,17 +70,30 @@ export class Rules extends api.Rules {
     return ensure(
       () => this.create(request, options),
       async (taken) => {
-        const { id, mode, revision } = await rules.get(taken.problem.existing ?? request.name, options);
+        const found = await rules.get(taken.problem.existing ?? request.name, options);
+        const { id, mode, revision } = found;
         try {
           // An update needs a mode. If it is the old one, no other client may have changed it in the meantime.
           const ifRevision = request.mode ? undefined : revision;
-          return await rules.update(id, { ...settings, mode: request.mode ?? mode }, { ...options, ifRevision });
+          const rule = await rules.update(id, { ...settings, mode: request.mode ?? mode }, { ...options, ifRevision });
+          if (rule.name !== found.name) this.core.warn(renameWarning(found, rule, request));
+          return rule;
         } catch (error) {
           throw hasCode(error, "KEY_VALUES_IMMUTABLE") ? taken : error;
         }
       },
     );
   }
+}
+
+/** Says what a rename has changed, because the caller may have meant to add a second rule. */
+function renameWarning(old: t.Rule, rule: t.Rule, request: t.CreateRuleRequest): string {
+  let text = `ensure renamed the rule "${old.name}" to "${rule.name}", because it has the same key values and window`;
+  if (old.limit !== rule.limit) text += `; its limit changed from ${old.limit} to ${rule.limit}`;
+  if (!request.mode && rule.mode === "shadow") {
+    text += '; it stays a shadow rule and enforces nothing: pass mode: "enforce" to change this';
+  }
+  return text;
 }
 
 /** Creates something, or changes it if it exists. `change` gets the error that says so. */

@@ -77,3 +77,35 @@ test("many programs may start at the same time", async () => {
   );
   assert.equal(new Set((await Promise.all(rules)).map(({ id }) => id)).size, 1);
 });
+
+test("a rename is reported", async () => {
+  const warnings: string[] = [];
+  const { rules } = new Willow(server.url, { warn: (message) => warnings.push(message) });
+  const rule = { key_values: { renamed: any }, limit: 2 };
+  await rules.ensure({ ...rule, name: "a", limit: "unlimited", mode: "shadow" });
+  await rules.ensure({ ...rule, name: "b" });
+  await rules.ensure({ ...rule, name: "c", mode: "shadow" });
+  await rules.ensure({ ...rule, name: "d", mode: "enforce" });
+  await rules.ensure({ ...rule, name: "e" });
+  const renamed = (from: string, to: string) =>
+    `ensure renamed the rule "${from}" to "${to}", because it has the same key values and window`;
+  const shadow = 'it stays a shadow rule and enforces nothing: pass mode: "enforce" to change this';
+  assert.deepEqual(warnings, [
+    `${renamed("a", "b")}; its limit changed from unlimited to 2; ${shadow}`,
+    renamed("b", "c"),
+    renamed("c", "d"),
+    renamed("d", "e"),
+  ]);
+});
+
+test("there is no warning without a rename", async () => {
+  const warnings: string[] = [];
+  const { rules } = new Willow(server.url, { warn: (message) => warnings.push(message) });
+  const key_values = { quiet: any };
+  for (const limit of [1, 1, 2]) await rules.ensure({ name: "quiet", key_values, limit });
+  await rules.ensure({ name: "trial", key_values, limit: 3, mode: "shadow" });
+  await rules.ensure({ name: "trial", key_values, limit: 4 });
+  const [quiet, trial] = [await rules.get("quiet"), await rules.get("trial")];
+  assert.deepEqual([quiet.limit, quiet.mode, trial.limit, trial.mode], [2, "enforce", 4, "shadow"]);
+  assert.deepEqual(warnings, []);
+});

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, cast
 
-from ._core import Core
+from ._core import Core, log
 from .errors import RefusedError
 from .types import CreateQueueRequest, CreateRuleRequest, ErrorCode, KeyValues, QueueInfo, Rule
 
@@ -31,6 +31,12 @@ async def ensure_queue(core: Core, request: CreateQueueRequest) -> QueueInfo:
 
 
 async def ensure_rule(core: Core, request: CreateRuleRequest) -> Rule:
+    """Finds the rule by its name, otherwise by its key values and window, and then renames it and logs a warning.
+
+    Without `mode`, a shadow rule stays one. With `mode="shadow"` and a new name, a shadow rule is added beside an
+    enforced one.
+    """
+
     async def change(exists: RefusedError) -> Any:
         rule = exists.problem["existing"]
         present = await core.read("GET /v1/limiter/rules/{rule}", rule)
@@ -42,10 +48,24 @@ async def ensure_rule(core: Core, request: CreateRuleRequest) -> Rule:
         if "time_zone" in settings:
             # The server accepts a time zone only together with its period.
             body["each"] = request.get("each")
-        return await core.change("PUT /v1/limiter/rules/{rule}", rule, body=body, if_revision=present["revision"])
+        changed = await core.change("PUT /v1/limiter/rules/{rule}", rule, body=body, if_revision=present["revision"])
+        warn_of_rename(present, changed, request)
+        return changed
 
     core = core.changed(is_stale=False)
     return cast(Rule, await ensure(lambda: core.change("POST /v1/limiter/rules", body=request), change))
+
+
+def warn_of_rename(old: Rule, new: Rule, request: CreateRuleRequest) -> None:
+    """Warns if the name has changed, because the caller may have meant to add a second rule."""
+    if old["name"] == new["name"]:
+        return
+    text = f'ensure renamed the rule "{old["name"]}" to "{new["name"]}", because it has the same key values and window'
+    if old["limit"] != new["limit"]:
+        text += f"; its limit changed from {old['limit']} to {new['limit']}"
+    if request.get("mode") is None and new["mode"] == "shadow":
+        text += '; it stays a shadow rule and enforces nothing: pass mode="enforce" to change this'
+    log.warning("%s", text)
 
 
 async def ensure(create: Callable[[], Awaitable[Any]], change: Callable[[RefusedError], Awaitable[Any]]) -> Any:
