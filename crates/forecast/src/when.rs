@@ -229,16 +229,21 @@ impl<'a> Future<'a> {
                 is_future: true,
                 budget: WORK_OF_RUN,
             };
+            let mut lacks_duration = false;
             let played = player::play(script, |number, attempt| {
                 let task = &tasks[number];
-                let kind: &Kind = self.durations[task.queue].of(task.attempt.key_values)?;
+                let kind: Option<&Kind> = self.durations[task.queue].of(task.attempt.key_values);
+                lacks_duration |= kind.is_none();
+                let kind = kind?;
                 let started_ms = task.attempt.started_ms.filter(|_| attempt == 1 && task.pool.is_some());
                 let seed = self.items.get(number).map_or(number as u64, |item| item.id.to_u128() as u64);
                 let mut random = Random::new(run, seed.wrapping_add(attempt.into()));
                 Some(kind.draw(started_ms.map_or(0, |at_ms| now_ms.saturating_sub(at_ms)), run, &mut random))
             });
-            for (starts, started_ms) in starts.iter_mut().zip(played.started_ms) {
-                starts.push(started_ms.unwrap_or(u64::MAX));
+            for ((starts, started_ms), item) in starts.iter_mut().zip(played.started_ms).zip(&self.items) {
+                // Work of unknown duration runs for as long as it can. What starts only after that has no estimate.
+                let doubtful_from_ms = now_ms + item.due_in_ms.unwrap_or_default().max(LONGEST_MS / 2) + 1;
+                starts.push(started_ms.filter(|ms| !lacks_duration || *ms < doubtful_from_ms).unwrap_or(u64::MAX));
             }
             (is_cut_short, work) = (is_cut_short || played.is_cut_short, work + played.work);
             largest = played.work.max(largest);

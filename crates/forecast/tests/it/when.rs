@@ -205,6 +205,17 @@ fn without_a_ground_there_is_no_estimate() {
 }
 
 #[test]
+fn work_of_unknown_duration_that_has_used_a_quota_gives_no_estimate() {
+    let mut world = World::new();
+    world.rule("one", "repo=*", Limit::At(1));
+    world.rule("rate", "team=*", Limit::new(Some(4), Some(60 * MINUTE)));
+    world.workers(2, "w", "");
+    world.plan(jobs(2, "repo=a team=a"));
+    world.run_until(SECOND);
+    assert_eq!(start_of(&world, 1).times, Err(Unknown::NoHistory));
+}
+
+#[test]
 fn most_builds_of_a_ci_begin_within_a_narrow_range() {
     let topics = (0..15).map(|commit| format!("topic-{}", commit % 3));
     let branches: Vec<String> = std::iter::repeat_n("main".to_owned(), 15).chain(topics).collect();
