@@ -168,7 +168,8 @@ fn check_quotes(text: &str, separator: u8) -> Result<(), String> {
             Some(begin) if byte == b'"' => {
                 opened = None;
                 is_start = false;
-                if bytes.peek().is_some_and(|next| ![separator, b'\n', b'\r', b' '].contains(next)) {
+                while bytes.next_if_eq(&b' ').is_some() {}
+                if bytes.peek().is_some_and(|next| ![separator, b'\n', b'\r'].contains(next)) {
                     return Err(format!(
                         "line {begin}: a cell starts with a quote and continues after the closing quote; {CURE}"
                     ));

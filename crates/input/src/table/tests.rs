@@ -198,6 +198,12 @@ fn a_list_in_which_most_values_have_a_separator_is_ambiguous() {
 }
 
 #[test]
+fn text_after_a_closing_quote_is_rejected() {
+    assert!(read_text("name\n\"Big\" Joe\nAcme\n").unwrap_err().starts_with("line 2: a cell starts with a quote"));
+    assert_eq!(read_text("a,b\n\"x\" ,y\n").as_deref(), Ok("a b\n2: x y"));
+}
+
+#[test]
 fn a_code_fence_is_skipped() {
     for (text, wanted) in [("app\nshop", "app\n3: shop"), ("app,region\nshop,eu", "app region\n3: shop eu")] {
         let table = read(format!("```csv\n{text}\n```\n").as_bytes(), &Hints::default()).unwrap();
