@@ -178,6 +178,11 @@ def ensure(part: str, create: Call) -> str:
         "are. So a program can call this at each start. If it exists with other key values, the error is still "
         "`ALREADY_EXISTS`, because they never change."
     )
+    if part == "Rules":
+        about += (
+            " It finds the rule by its name, otherwise by its key values and window. In the second case, it renames the rule and "
+            "logs a warning. With `mode=\"shadow\"` and a new name, a shadow rule is added beside an enforced one."
+        )
     return (
         f"    @both\n    async def ensure(self, **request: Unpack[t.{create.request}]) -> t.{create.reply}:\n"
         f"{python_doc(about, create.fields)}        return await ensure_{ENSURED[part]}(self._core, request)\n"

@@ -2426,9 +2426,9 @@ type Quotas struct {
 
 // RedriveReply says how many dead letters were moved back to their channels.
 type RedriveReply struct {
-	// How many were moved.
+	// How many were moved before this response. A large redrive continues in the background, up to max_items.
 	Items uint64 `json:"items"`
-	// True if more dead letters may be moved. If so, send the request again.
+	// True if more dead letters may be moved. To move all of them, send the request again.
 	More bool `json:"more"`
 	// How many matching dead letters stay, because a dependency has failed or was cancelled. Redrive the dependency with
 	// them, or set if_failed. Absent if there are none, while more is true, and in a dry run.
@@ -2559,7 +2559,7 @@ type Rule struct {
 	Revision uint64 `json:"revision"`
 	// How many overrides it has.
 	Overrides uint32 `json:"overrides"`
-	// How many of its buckets are in use.
+	// How many of its buckets count work in progress. A rate limit can have further ones, whose work has ended.
 	Buckets uint32 `json:"buckets"`
 	// How many requests it would have refused while it was in the mode shadow.
 	ShadowDenials uint64 `json:"shadow_denials"`

@@ -2897,9 +2897,9 @@ export interface RedriveReply {
    * with them, or set `if_failed`. Absent if there are none, while `more` is true, and in a dry run.
    */
   blocked?: number;
-  /** How many were moved. */
+  /** How many were moved before this response. A large redrive continues in the background, up to `max_items`. */
   items: number;
-  /** True if more dead letters may be moved. If so, send the request again. */
+  /** True if more dead letters may be moved. To move all of them, send the request again. */
   more: boolean;
 }
 
@@ -3023,7 +3023,7 @@ export interface RoundRobin {
 
 /** A rule: a concurrency limit, or a rate limit if it has a window. */
 export interface Rule {
-  /** How many of its buckets are in use. */
+  /** How many of its buckets count work in progress. A rate limit can have further ones, whose work has ended. */
   buckets: number;
   /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;

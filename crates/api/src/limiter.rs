@@ -277,7 +277,7 @@ pub struct Rule {
     pub revision: Revision,
     /// How many overrides it has.
     pub overrides: u32,
-    /// How many of its buckets are in use.
+    /// How many of its buckets count work in progress. A rate limit can have further ones, whose work has ended.
     pub buckets: u32,
     /// How many requests it would have refused while it was in the mode `shadow`.
     pub shadow_denials: u64,

@@ -457,9 +457,9 @@ pub struct DeadLetterActionRequest {
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[cfg_attr(feature = "schema", schema(example = json!({"items": 3, "more": false})))]
 pub struct RedriveReply {
-    /// How many were moved.
+    /// How many were moved before this response. A large redrive continues in the background, up to `max_items`.
     pub items: u64,
-    /// True if more dead letters may be moved. If so, send the request again.
+    /// True if more dead letters may be moved. To move all of them, send the request again.
     pub more: bool,
     /// How many matching dead letters stay, because a dependency has failed or was cancelled. Redrive the dependency with
     /// them, or set `if_failed`. Absent if there are none, while `more` is true, and in a dry run.

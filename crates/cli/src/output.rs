@@ -23,7 +23,8 @@ use willow_model::KeyValues;
 
 use crate::output::failure::Failure;
 pub(crate) use rows::csv;
-use rows::{on_one_line, with_exact_data};
+pub(crate) use rows::on_one_line;
+use rows::with_exact_data;
 
 /// A value of any type that can be printed. With a trait object, each format is compiled once, and each type has one
 /// serializer for all formats.

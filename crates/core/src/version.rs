@@ -183,12 +183,15 @@ features! {
     UnknownDependencies = 12,
     /// A redrive returns dependencies before their dependents, and counts the dead letters that stay.
     OrderedRedrives = 12,
-    /// Capacity is also reserved for a heavy item that is passed over in its turn. If no consumer waits when it fits, it goes next.
-    HeavyItemsInTurn = 12,
+    /// In a fair order or a round robin, the channels under one limit take turns among themselves, whatever their weights. If no
+    /// consumer waits when reserved capacity is complete, its channel goes next.
+    TurnsUnderLimits = 12,
     /// A shadow rule can be added beside an enforced rule with the same key values and the same window.
     ShadowsBesideRules = 12,
     /// Queries find the due time of an item that also waits for dependencies.
     DueTimesOfDependents = 12,
+    /// If an item in strict order is refused, so are the later ones of its channel in the same request.
+    StrictBatches = 12,
 }
 
 /// This build is too old for the log.

@@ -22,6 +22,7 @@ const SLOW: &[&str] = &[
     "tests::placement::",
     "work::",
     "queue::shares::",
+    "queue::starvation::",
     "backups::tests::",
     "isolate::tests::",
     "membership_tests::",

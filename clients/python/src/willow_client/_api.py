@@ -215,7 +215,9 @@ class Rules(Part[R]):
     async def ensure(self, **request: Unpack[t.CreateRuleRequest]) -> t.Rule:
         """Creates the rule, or changes the settings that you give if it exists already. The others stay as they are. So
         a program can call this at each start. If it exists with other key values, the error is still
-        `ALREADY_EXISTS`, because they never change.
+        `ALREADY_EXISTS`, because they never change. It finds the rule by its name, otherwise by its key values and
+        window. In the second case, it renames the rule and logs a warning. With `mode="shadow"` and a new name, a
+        shadow rule is added beside an enforced one.
 
         Arguments:
             key_values (KeyValues, required): The rule applies to counters that have all these keys with the same

@@ -3541,10 +3541,10 @@ class RedriveReply(TypedDict):
     """
 
     items: int
-    """How many were moved."""
+    """How many were moved before this response. A large redrive continues in the background, up to `max_items`."""
 
     more: bool
-    """True if more dead letters may be moved. If so, send the request again."""
+    """True if more dead letters may be moved. To move all of them, send the request again."""
 
 
 class ReleaseHoldReply(TypedDict):
@@ -3685,7 +3685,7 @@ class Rule(TypedDict):
     """A rule: a concurrency limit, or a rate limit if it has a window."""
 
     buckets: int
-    """How many of its buckets are in use."""
+    """How many of its buckets count work in progress. A rate limit can have further ones, whose work has ended."""
 
     each: NotRequired[CalendarPeriod]
     """The calendar period that is the window, instead of `per_ms`."""

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use willow_harness::Server;
 
-use crate::import::{PROGRAM, ok, write};
+use crate::import::{PROGRAM, call, ok, write};
 
 #[track_caller]
 fn run(server: &Server, line: &str) -> (String, String) {
@@ -64,6 +64,25 @@ fn an_export_keeps_the_dependencies_of_dead_letters() {
         assert_eq!(get(&server, format, "deploy")["after"][0], get(&server, format, "build")["id"], "{format}");
         assert!(get(&server, format, "deploy")["due_in_ms"].as_u64() > Some(4 * 3_600_000), "{format}");
     }
+}
+
+#[test]
+fn an_import_lets_no_item_overtake_a_refused_one() {
+    let server = Server::willow(PROGRAM).expect("the server starts");
+    let folder = tempfile::tempdir().expect("a folder");
+    run(&server, "queue create q --in-order true");
+    // The last one is in another request than the first.
+    let lines = [
+        r#"{"key_values": {"s": "deploy"}, "after": [{"item": "0190163d-8694-739b-aea5-966c26f8ad96"}]}"#,
+        r#"{"key_values": {"s": "deploy"}}"#,
+        r#"{"key_values": {"s": "other"}, "after": [{"key_values": {"s": "biuld"}}]}"#,
+    ];
+    let text =
+        [lines.join("\n"), vec![r#"{"key_values": {"s": "filler"}}"#; 1000].join("\n"), lines[1].to_owned()].join("\n");
+    let (is_ok, _, stderr) = call(&server, &["item", "import", "q", &write(folder.path(), "items", &text)]);
+    assert!(!is_ok && stderr.contains("1001 added, 3 refused"), "{stderr}");
+    assert!(stderr.contains("line 1004 refused: it is in strict order behind the item in line 1,"), "{stderr}");
+    assert!(stderr.contains("nor in its history: 1, the first in line 3"), "{stderr}");
 }
 
 #[test]

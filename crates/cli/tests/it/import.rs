@@ -7,7 +7,7 @@ use willow_harness::Server;
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_willow");
 
 /// Whether a command succeeds, and what it writes to stdout and stderr.
-fn call(server: &Server, words: &[&str]) -> (bool, String, String) {
+pub(crate) fn call(server: &Server, words: &[&str]) -> (bool, String, String) {
     let output = Command::new(PROGRAM).args(["--server", &server.url()]).args(words).output().expect("it runs");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     (output.status.success(), text(output.stdout), text(output.stderr))

@@ -250,8 +250,16 @@ fn deleting_a_limit_names_the_isolated_queues() {
     willow.ok(&["queue", "create", "other"]);
     for command in [&["override", "delete", "conc", "small"][..], &["rule", "delete", "conc"]] {
         let (code, _, stderr) = willow.run(command);
-        assert!(code == 0 && stderr.contains("no effect on isolated queues: q;"), "{stderr}");
+        assert!(code == 0 && stderr.contains("which this does not change: q\n"), "{stderr}");
     }
+}
+
+#[test]
+fn replacing_a_rule_of_another_name_is_noted() {
+    let willow = Willow::start();
+    let ensure = |name| willow.run(&["rule", "create", name, "tenant=*", "--limit", "3", "--if-missing"]).2;
+    assert_eq!([ensure("first"), ensure("first")], ["", ""]);
+    assert!(ensure("second").contains("the rule \"first\" had these key values and this window"));
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl Queues {
 
 impl Rules {
     /// Adds a rule. If there is one with these key values already that has the same name or the same window, it gets this name, limit
-    /// and mode.
+    /// and mode, and a warning is logged if this renames it. A shadow rule is added beside an enforced rule of another name.
     ///
     /// # Errors
     /// See [`Error`]. `ALREADY_EXISTS` if the rule with this name has other key values.
@@ -83,6 +83,10 @@ impl Rules {
         }
         if is_same_window && (&request.name, request.limit, mode) == (&existing.name, existing.limit, existing.mode) {
             return Ok(existing);
+        }
+        if request.name != existing.name {
+            let (from, to) = (&existing.name, &request.name);
+            tracing::warn!(from, to, ?mode, "ensure renames the rule that has these key values and this window");
         }
         let change = limiter::UpdateRuleRequest {
             name: Some(request.name.clone()),

@@ -10,6 +10,7 @@ pub(super) mod fair_keys;
 pub(super) mod fair_search;
 pub(super) mod further_items;
 pub(super) mod heavy_items;
+pub(super) mod limit_turns;
 pub(super) mod match_cache;
 pub(super) mod owners;
 pub(super) mod pick_channel;

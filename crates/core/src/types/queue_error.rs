@@ -108,7 +108,7 @@ pub enum Error {
         /// The last position of the source.
         last: u64,
     },
-    /// An earlier item of the same call was refused. It has a source, so those after it have to wait.
+    /// An earlier item of the same call was refused. It has a source or is in strict order, so those after it have to wait.
     #[error(
         "an earlier item of this request was refused, so this one was not tried; send it again after that one, or \
          without it"

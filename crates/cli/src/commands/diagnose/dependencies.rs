@@ -38,7 +38,7 @@ pub(super) async fn path(items: &Items, item: &Item) -> Result<Vec<Item>, Error>
         }
         found.extend_from_slice(&level);
     }
-    let last = most_blocked(items, &found).await.or(found.last());
+    let last = most_blocked(items, &found).await.or_else(|| found.last());
     let dependent = |of: &&Item| found.iter().find(|other| Some(&other.id) == dependent_of.get(&of.id));
     let mut path: Vec<Item> = std::iter::successors(last, dependent).cloned().collect();
     path.reverse();

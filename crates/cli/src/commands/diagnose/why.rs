@@ -36,7 +36,7 @@ struct Why {
     dependencies: Vec<Item>,
     /// The chain and the explanation of the last of them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    blocked_dependency: Option<Box<Why>>,
+    blocked_dependency: Option<Box<Self>>,
 }
 
 impl Why {

@@ -135,6 +135,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             if let (Ok(before), Ok(after)) = (before, windows(client, &key_values).await) {
                 note_change(&key_values, &before, &after);
             }
+            super::isolated::note_isolated_queues(client).await;
             Ok(())
         }
         Verb::Get { counter } => {

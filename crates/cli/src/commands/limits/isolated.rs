@@ -18,14 +18,16 @@ pub(super) fn show_changed_override(changed: &Override, output: &Output) -> Resu
     output.one(changed)
 }
 
-/// The response to a deletion does not name the queues, so this lists them.
-pub(super) async fn note_after_deletion(client: &Client) {
+/// For a change whose response does not name the queues.
+pub(super) async fn note_isolated_queues(client: &Client) {
     let (mut queues, mut isolated) = (client.queues().query_all(Query::default()), Vec::new());
-    // Permission to delete a limit does not imply permission to list queues.
+    // Permission to change a limit does not imply permission to list queues.
     while let Ok(Some(queue)) = queues.next().await {
         isolated.extend(queue.space.map(|_| queue.name));
     }
-    note_missed(&isolated);
+    if !isolated.is_empty() {
+        eprintln!("note: isolated queues have their own limits, which this does not change: {}", isolated.join(", "));
+    }
 }
 
 fn note_missed(queues: &[String]) {

@@ -13,7 +13,7 @@ use willow_client::{Client, Error, Pages};
 use willow_model::{Origin, fields, reserved::QUEUE_WAITING};
 use willow_query::Query;
 
-use super::isolated::{note_after_deletion, show_changed, show_changed_override};
+use super::isolated::{note_isolated_queues, show_changed, show_changed_override};
 use crate::commands::{
     as_many_keys,
     diagnose::{explain, keys::KeysArguments, lookalikes},
@@ -159,7 +159,8 @@ pub(crate) enum Verb {
         /// Whether the rule rejects requests
         #[arg(long, value_enum, default_value = "enforce")]
         mode: Mode,
-        /// If a rule with this name, or with these key values and this window, already exists, update it
+        /// If a rule with this name, or with these key values and this window, already exists, update and rename it. A
+        /// shadow rule is added beside an enforced one instead
         #[arg(long)]
         if_missing: bool,
         /// Rules with different windows coexist without this flag
@@ -299,7 +300,13 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let beside = beside.then_some(true);
             let request = CreateRuleRequest { per_ms, each, time_zone, beside, mode: Some(mode.into()), ..request };
             if if_missing {
-                return show_changed(&rules.ensure(&request).await?, output);
+                let is_new_name = rules.get(&request.name).await.is_err();
+                let before = if is_new_name { with_key_values(client, &request).await } else { Vec::new() };
+                let rule = rules.ensure(&request).await?;
+                if let Some(old) = before.iter().find(|old| old.id == rule.id && old.name != rule.name) {
+                    eprintln!("note: the rule {:?} had these key values and this window, so it was replaced", old.name);
+                }
+                return show_changed(&rule, output);
             }
             let made = match rules.create(&request).await {
                 // Older servers let rules with different windows coexist only on request.
@@ -325,7 +332,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Delete { which, if_match } => {
             rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?;
-            note_after_deletion(client).await;
+            note_isolated_queues(client).await;
             Ok(())
         }
         Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
@@ -333,6 +340,16 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             print_query(&query, |query| rules.query_all(query), output, ("rule", &fields::RULES), RULES).await
         }
     }
+}
+
+/// The rules that have the key values of this request, as far as the caller may list them.
+async fn with_key_values(client: &Client, request: &CreateRuleRequest) -> Vec<willow_api::limiter::Rule> {
+    let key_values = request.key_values.check(Origin::Pattern).ok();
+    let (mut rules, mut found) = (client.rules().query_all(Query::default()), Vec::new());
+    while let Ok(Some(rule)) = rules.next().await {
+        found.extend(Some(rule).filter(|rule| key_values.as_ref() == Some(&rule.key_values)));
+    }
+    found
 }
 
 pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &Output) -> Result<(), Failure> {
@@ -358,7 +375,7 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
         OverrideVerb::Delete { rule, which, if_match } => {
             let name = which.override_(client, &rule).await?;
             client.overrides(&rule).delete(&name, if_match.map(Revision)).await?;
-            note_after_deletion(client).await;
+            note_isolated_queues(client).await;
             Ok(())
         }
         OverrideVerb::Query { rule, query } => {

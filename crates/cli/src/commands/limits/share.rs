@@ -11,7 +11,7 @@ use willow_client::Client;
 use willow_model::ValueRef;
 use willow_query::Query;
 
-use super::isolated::{note_after_deletion, show_changed_override};
+use super::isolated::{note_isolated_queues, show_changed_override};
 use super::rule::Which;
 use crate::{
     args::pattern,
@@ -82,7 +82,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Delete { rule, which, if_match } => {
             let share = which.share(client, &rule).await?;
             client.overrides(&rule).delete(&share, if_match.map(Revision)).await?;
-            note_after_deletion(client).await;
+            note_isolated_queues(client).await;
             Ok(())
         }
         Verb::List { rule } => {

@@ -136,7 +136,10 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             }
             some.note_nothing(client, redriven.items).await?;
             if redriven.more && !some.dry_run {
-                eprintln!("note: there are more; run the command again for them");
+                eprintln!(
+                    "note: there are more. A large redrive continues in the background, up to --max-items; if dead letters \
+                     are left after that, run the command again"
+                );
             }
             if let Some(blocked) = redriven.blocked {
                 let stay = if blocked == 1 { "dead letter stays" } else { "dead letters stay" };

@@ -1,6 +1,7 @@
 //! `willow item import` and `willow item enqueue-batch`: many items from a file. All of it is read and checked before the first
 //! one is added.
 
+mod broken_orders;
 mod copies;
 mod exported;
 mod json_error;
@@ -35,6 +36,7 @@ use crate::{
         failure::{Failure, code},
     },
 };
+use broken_orders::BrokenOrders;
 use copies::{Copies, in_order};
 use location::Source;
 use read::{Choice, Found, Read};
@@ -205,14 +207,22 @@ struct Part {
     ids: Vec<Option<Id>>,
 }
 
-fn next_part(rest: &mut Peekable<IntoIter<Found>>, copies: &mut Copies, done: &mut Vec<Done>) -> Part {
+fn next_part(
+    rest: &mut Peekable<IntoIter<Found>>,
+    copies: &mut Copies,
+    orders: &mut BrokenOrders,
+    done: &mut Vec<Done>,
+) -> Part {
     let (mut part, mut bytes) = (Part::default(), 0);
     while let Some(Found { line, mut item, bytes: of_item, id, .. }) = rest.next_if(|next| {
         let has_capacity = part.items.len() < CALL_ITEMS && bytes + next.bytes <= CALL_BYTES;
         part.items.is_empty() || has_capacity && !copies.must_wait(&next.item)
     }) {
-        if let Err(refused) = copies.rename(&mut item) {
-            let error = format!("it depends on the item in line {refused}, which was refused");
+        let renamed = copies.rename(&mut item);
+        let error = renamed.err().map(|refused| format!("it depends on the item in line {refused}, which was refused"));
+        let behind = |refused| format!("it is in strict order behind the item in line {refused}, which was refused");
+        if let Some(error) = error.or_else(|| orders.refused_before(&item).map(behind)) {
+            orders.refuse(&item, line);
             copies.note(id, line, None);
             done.push(Done { line, item: None, status: None, error: Some(error) });
             continue;
@@ -242,10 +252,13 @@ async fn add(
     let mut signals = Signals::listen(&[Signal::INT, Signal::TERM])?;
     let (mut done, mut repeated) = (Vec::<Done>::with_capacity(items.len()), Vec::new());
     let (mut copies, mut too_heavy) = (Copies::of(&items), Vec::new());
+    // Permission to enqueue items does not imply permission to read the queue.
+    let defaults = client.queue(queue).get().await.ok().and_then(|queue| queue.defaults.in_order);
+    let (mut orders, mut unknown) = (BrokenOrders::new(defaults == Some(true)), Vec::new());
     let in_front: HashSet<usize> = items.iter().filter(|found| found.is_in_front).map(|found| found.line).collect();
     let mut rest = in_order(items).into_iter().peekable();
     while rest.peek().is_some() {
-        let Part { items: part, lines, ids } = next_part(&mut rest, &mut copies, &mut done);
+        let Part { items: part, lines, ids } = next_part(&mut rest, &mut copies, &mut orders, &mut done);
         if part.is_empty() {
             continue;
         }
@@ -274,6 +287,7 @@ async fn add(
             let result = match result {
                 EnqueueResult::Added(reply) => {
                     too_heavy.extend(reply.max_weight.map(|_| line));
+                    unknown.extend((!reply.unknown_after.is_empty()).then_some(line));
                     let says_content = item.idempotency_key.as_ref().is_some_and(|key| named.contains(key));
                     if reply.status == EnqueueStatus::Duplicate && says_content {
                         repeated.push((done.len(), reply.item, item));
@@ -281,6 +295,7 @@ async fn add(
                     Done { line, item: Some(reply.item), status: Some(reply.status), error: None }
                 }
                 EnqueueResult::Refused(refused) => {
+                    orders.refuse(&item, line);
                     // This has another index if one item is the reason why others were refused.
                     let problem = source.locate(*refused.error, &lines);
                     Done { line, item: None, status: None, error: Some(source.reason(&problem)) }
@@ -291,7 +306,8 @@ async fn add(
         }
     }
     progress.finish_and_clear();
-    note_too_heavy(&too_heavy);
+    note_lines("items that exceed a limit cannot start until it is raised", &too_heavy);
+    note_lines("items do not wait for a channel in `after` that is neither in the queue nor in its history", &unknown);
     move_to_front(client, queue, done.iter().filter(|done| in_front.contains(&done.line))).await;
     // Permission to enqueue items does not imply permission to read them.
     for index in present::restore(client, queue, &repeated).await.unwrap_or_default() {
@@ -326,13 +342,10 @@ fn how_far(done: &[Done], lines: &[usize], failure: &Failure) -> String {
     }
 }
 
-/// Names the lines of items whose weight exceeds a limit.
-fn note_too_heavy(lines: &[usize]) {
+/// Says of how many lines this is true, if of any.
+fn note_lines(what: &str, lines: &[usize]) {
     if let Some(first) = lines.first() {
-        let items = lines.len();
-        eprintln!(
-            "note: items that exceed a limit cannot start until it is raised: {items}, the first in line {first}"
-        );
+        eprintln!("note: {what}: {}, the first in line {first}", lines.len());
     }
 }
 

@@ -131,8 +131,9 @@ impl Queues {
     ) {
         self.blocked_sets.unwatch(queue, blocked_by, limiter);
         let Some(len) = self.state(queue).pools.blocked_set(blocked_by).map(ChannelSet::len) else { return };
-        self.add_open_set(queue, blocked_by, len <= SMALL_SET);
-        if len > SMALL_SET {
+        let is_emptied = len <= SMALL_SET && !self.takes_turns(queue, blocked_by);
+        self.add_open_set(queue, blocked_by, is_emptied);
+        if !is_emptied {
             self.blocked_sets.newly_open.push_back((queue, blocked_by));
         }
         if let Some(smallest) = self.state(queue).pools.smallest_open_beyond(OPEN_SETS_MAX) {

@@ -43,7 +43,7 @@ use crate::{
 /// before something changes, so the value gets further in the next round.
 const BLOCKED_IN_TURN: u32 = 8;
 /// Before every rank.
-const START: Rank = (0, 0, Slot::MIN);
+pub(super) const START: Rank = (0, 0, Slot::MIN);
 
 /// The channels of one pool, from the value whose turn it is, all the way round.
 struct PoolTurns<'a> {
@@ -115,7 +115,7 @@ impl Queues {
         let (row, order) = state.fair_orders.iter_mut().find(|(_, order)| order.key == *key)?;
         let tolerations = &*picker.dequeue.tolerations;
         let wanted = WantedInTurn { query: &picker.query, compiled: &picker.compiled, tolerations };
-        let start = (picker.first_turn(), START);
+        let start = (first_turn(picker.cursor), START);
         let turns = |(pool, _)| {
             let cache = order.caches.get(&pool).and_then(|cache| self.fair_keys.cache(*cache));
             let gaps = cache.and_then(|cache| cache.gaps(&wanted));
@@ -149,7 +149,7 @@ impl Queues {
         channels: Vec<Slot<Channel>>,
         most: usize,
     ) -> Vec<(Place, Slot<Channel>)> {
-        let first = picker.first_turn();
+        let first = first_turn(picker.cursor);
         let mut best: BTreeMap<Turn, Rank> = BTreeMap::new();
         for slot in channels {
             let channel = self.channel_row(slot);
@@ -204,25 +204,25 @@ fn last_turn(stop: Stop) -> (Turn, u32) {
     (stop.id.to_u128() as Turn, stop.place.map_or(0, |(left, _)| left.cast_unsigned()))
 }
 
-impl Picker<'_> {
-    /// The value that has the next turn, if it has channels.
-    pub(super) fn first_turn(&self) -> Turn {
-        match self.cursor.map(last_turn) {
-            Some((turn, 0)) => turn.wrapping_add(1),
-            Some((turn, _)) => turn,
-            None => 0,
-        }
+/// The value that has the next turn after this position of a cursor, if it has channels.
+pub(super) fn first_turn(cursor: Option<Stop>) -> Turn {
+    match cursor.map(last_turn) {
+        Some((turn, 0)) => turn.wrapping_add(1),
+        Some((turn, _)) => turn,
+        None => 0,
     }
+}
 
-    /// Where the cursor is after a delivery from this channel. A value with a weight has several turns in a row.
-    pub(in crate::queue) fn stop_after(&self, channel: &Channel) -> Stop {
+impl Picker<'_> {
+    /// Where a cursor is after a delivery from this channel. A value with a weight has several turns in a row.
+    pub(super) fn stop_from(&self, cursor: Option<Stop>, channel: &Channel) -> Stop {
         let Order::Fair(fair) = &self.dequeue.order else { return Stop::at(channel.id) };
         let Fair { key, weights } = &**fair;
         let turn = turn_of(channel, key);
         let value = value_of(&channel.key_values, Some(channel), key);
         let is_it = |weighted: &Value| value.is_some_and(|value| is_equal(value, weighted.as_ref()));
         let weight = || weights.iter().find(|(value, _)| is_it(value)).map_or(1, |(_, weight)| *weight);
-        match self.cursor.map(last_turn) {
+        match cursor.map(last_turn) {
             Some((last, left)) if last == turn && left > 0 => stop_at(turn, left - 1),
             _ => stop_at(turn, weight().saturating_sub(1)),
         }

@@ -4,7 +4,8 @@
 //!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
 //!                                                 └─ yes ─► its claim joins the wait queue, so free capacity adds up for it
 //! ```
-//! It is ahead by priority if that is the consumer's order. Otherwise, it is ahead if it is older or if its turn comes first.
+//! It is ahead by priority if that is the consumer's order. In an order with turns, it is ahead if its turn comes
+//! first (see [`super::limit_turns`]), and otherwise if it is older.
 //! Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
 //!
 //! An item is *oversized* if it is heavier than a limit allows at all. It stands behind the other items of its channel, and gets its
@@ -55,6 +56,10 @@ impl HeavyChannels {
         }
     }
 
+    pub(super) fn has_any(&self, bucket: Id) -> bool {
+        self.blocked_by(bucket).next().is_some()
+    }
+
     fn blocked_by(&self, bucket: Id) -> impl Iterator<Item = Slot<Channel>> {
         let from = self.0.range((bucket, (0, 0, Slot::MIN))..);
         from.take_while(move |(of, _)| *of == bucket).map(|(_, (.., slot))| *slot)
@@ -63,40 +68,59 @@ impl HeavyChannels {
 
 impl Queues {
     /// The next item of this channel is about to be claimed. Reserves capacity for the heavier items that it would overtake.
+    /// Returns the buckets in which it competes with heavy items.
     pub(in crate::queue) fn reserve_for_heavier(
         &mut self,
         slot: Slot<Channel>,
         picker: &Picker<'_>,
         limiter: &mut Limiter,
         cx: &mut Context,
-    ) {
+    ) -> Vec<Id> {
         if self.heavy_channels.0.is_empty() || !cx.has(Feature::HeavyItems) {
-            return;
+            return Vec::new();
         }
-        let Some(light) = self.entry_without_claim(slot, cx) else { return };
-        // The other orders do not compare priorities. Age counts beside turns, because other channels can move the cursor past it.
-        let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
-        let has_turns = cx.has(Feature::HeavyItemsInTurn);
-        let own_turn = picker.turn_of(slot, self.channel_row(slot)).filter(|_| has_turns);
-        for bucket in limiter.watched_if_admitted(&self.counter_of(slot), light.weight.into(), cx) {
-            let is_overtaken = |other: &Slot<Channel>| {
-                cx.work.spend(1);
-                let row = self.channel_row(*other);
-                let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
-                    let is_older = order.rank(&heavy, *other) < order.rank(&light, slot);
-                    let has_earlier_turn =
-                        picker.turn_of(*other, row).zip(own_turn).is_some_and(|(its, own)| its < own);
-                    heavy.weight > light.weight && (is_older || has_earlier_turn)
-                });
-                // In an open set, it has capacity, and waits for a consumer.
-                let is_blocked = row.blocked_by.is_some_and(|by| self.state(row.queue).pools.is_closed(by));
-                is_ahead && is_blocked && self.entry_without_claim(*other, cx).is_some()
-            };
-            let overtaken = self.heavy_channels.blocked_by(bucket).take(COMPARED).find(is_overtaken);
+        let Some(light) = self.entry_without_claim(slot, cx) else { return Vec::new() };
+        let mut buckets = limiter.watched_if_admitted(&self.counter_of(slot), light.weight.into(), cx);
+        buckets.retain(|bucket| self.heavy_channels.has_any(*bucket));
+        for bucket in &buckets {
+            let overtaken = self.overtaken_by((slot, light), *bucket, picker, cx);
             if let Some(heavy) = overtaken.filter(|_| !self.waiting_claims.is_full()) {
-                self.join_wait_queue(heavy, bucket, limiter, cx);
+                self.join_wait_queue(heavy, *bucket, limiter, cx);
             }
         }
+        buckets
+    }
+
+    /// The first of the heavier channels that the bucket blocks, and that are ahead of this one.
+    fn overtaken_by(
+        &self,
+        (slot, light): (Slot<Channel>, PoolEntry),
+        bucket: Id,
+        picker: &Picker<'_>,
+        cx: &mut Context,
+    ) -> Option<Slot<Channel>> {
+        let mut compared: Vec<_> = self.heavy_channels.blocked_by(bucket).take(COMPARED).collect();
+        let stop = self.stop_under_limit(picker, bucket);
+        let own_turn = self.turn_after(picker, stop, slot).filter(|_| cx.has(Feature::TurnsUnderLimits));
+        if own_turn.is_some() {
+            compared.extend(self.next_of_each_weight(picker, bucket, stop));
+            cx.work.spend(compared.len());
+            compared.sort_by_cached_key(|other| self.turn_after(picker, stop, *other));
+        }
+        // Without turns, and between queues, only age or priority says who is overtaken.
+        let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        compared.into_iter().find(|other| {
+            cx.work.spend(1);
+            let row = self.channel_row(*other);
+            let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
+                let by_turn = own_turn.and_then(|own| Some(self.turn_after(picker, stop, *other)? < own));
+                heavy.weight > light.weight
+                    && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
+            });
+            // In an open set, it has capacity, and waits for a consumer.
+            let is_blocked = row.blocked_by.is_some_and(|by| self.state(row.queue).pools.is_closed(by));
+            is_ahead && is_blocked && self.entry_without_claim(*other, cx).is_some()
+        })
     }
 
     /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.

@@ -19,14 +19,14 @@ use roaring::RoaringBitmap;
 use willow_query::{Compiled, Filter, Missing, OrderBy, Query};
 
 use super::{
-    channel_order::{ChannelOrder, Rank},
+    channel_order::ChannelOrder,
     consumer_groups::{channel_query, rows_to_tolerate},
-    turns::{Turn, turn_of},
+    turns::Turn,
 };
 use crate::{
     Context,
     context::work::Work,
-    cursor::Stop,
+    cursor::{CursorName, Stop},
     paging::draw::mix,
     queue::{
         QueueState, Queues,
@@ -79,6 +79,8 @@ pub(in crate::queue) struct Picker<'a> {
     pub(in crate::queue) seed: u64,
     /// Where the cursor is, if the order has one.
     pub(in crate::queue) cursor: Option<Stop>,
+    /// Its name, if channels also take turns under limits: see [`super::limit_turns`].
+    pub(in crate::queue) own_cursor: Option<CursorName>,
     /// A channel that matches. It is taken if nothing better is found soon.
     pub(in crate::queue) offered: Option<Slot<Channel>>,
     pub(in crate::queue) scan: Option<ChannelScan>,
@@ -127,6 +129,7 @@ impl<'a> Picker<'a> {
             entropy: 0,
             seed: 0,
             cursor: None,
+            own_cursor: None,
             offered: None,
             scan: None,
             blocked_in_turn: None,
@@ -186,17 +189,6 @@ impl<'a> Picker<'a> {
             (None, _) => (again, place),
         };
         self.found.channels.insert((place, channel));
-    }
-
-    /// How soon a channel has its turn, if the order has turns and the channel is one of this queue.
-    pub(in crate::queue) fn turn_of(&self, channel: Slot<Channel>, row: &Channel) -> Option<(Place, Rank)> {
-        let entry = row.state.pool_entry.filter(|_| row.queue == self.queue)?;
-        let place = match &self.dequeue.order {
-            Order::Fair(fair) => (turn_of(row, &fair.key).wrapping_sub(self.first_turn()), 0),
-            Order::RoundRobin { .. } | Order::LongestIdle => self.place(channel, row)?,
-            Order::Oldest | Order::Priority | Order::Random | Order::By(_) => return None,
-        };
-        Some((place, ChannelOrder::Priority.rank(&entry, channel)))
     }
 
     /// The channel's position in the order. Not for orders by keys.

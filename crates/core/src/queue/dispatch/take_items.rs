@@ -104,6 +104,7 @@ impl Queues {
         (picker.seed, picker.entropy) = (seed, mix(cx.entropy, seed));
         let cursors = self.cursor_names(queue, dequeue, cx);
         picker.cursor = cursors.iter().find_map(|name| self.cursors.last(name));
+        picker.own_cursor = cursors.first().filter(|_| cx.has(crate::Feature::TurnsUnderLimits)).cloned();
         picker.offered = offered;
         picker.scan = scan.map(|scan| *scan);
         let (mut bytes, mut tries) = (0, 0);
@@ -124,12 +125,9 @@ impl Queues {
                 }
             };
             tries += 1;
-            let mut out_of_turn = None;
-            if only.is_none() {
-                out_of_turn = self.owner_before(queue, channel, dequeue, limiter, cx);
-                out_of_turn = out_of_turn.or_else(|| self.owed_channel(&picker, cx).filter(|owed| *owed != channel));
-            }
-            let channel = out_of_turn.unwrap_or(channel);
+            let picked = channel;
+            let (channel, takes_turn) =
+                if only.is_some() { (picked, true) } else { self.instead_of(picked, &picker, limiter, cx) };
             let (counter, windows) = match self.try_channel(channel, dequeue, &mut picker, limiter, cx) {
                 Claim::Granted(counter, windows) => (counter, windows),
                 Claim::PickAgain => continue,
@@ -138,7 +136,7 @@ impl Queues {
             cx.work.spend(DELIVERED);
             self.forget_limits(channel);
             self.channel_mut(channel).state.counter = Some(counter);
-            let stop = out_of_turn.is_none().then(|| picker.stop_after(self.channel_row(channel)));
+            let stop = takes_turn.then(|| picker.stop_from(picker.cursor, self.channel_row(picked)));
             let nonce = mix(u128::from(picker.entropy), tries);
             let Some(item) = self.deliver_next_item(channel, dequeue, (request.clone(), windows), nonce, cx) else {
                 debug_assert!(false, "a channel in a pool has an item to deliver");
@@ -147,6 +145,9 @@ impl Queues {
             self.update_channel(channel, limiter, cx);
             self.want_back_if_wanted(channel, limiter, cx);
             picker.took(channel, self.channels.get(channel), stop);
+            if channel != picked {
+                picker.forget_found();
+            }
             taken.items.extend(self.delivery_view(item, cx));
             bytes += taken.items.last().map_or(0, |delivery| delivery.data.len());
         }
@@ -155,6 +156,21 @@ impl Queues {
         }
         taken.scan = picker.scan.map(Box::new);
         taken
+    }
+
+    /// The channel to take from, and whether this uses up the turn of the picked one.
+    fn instead_of(
+        &mut self,
+        picked: Slot<Channel>,
+        picker: &Picker<'_>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> (Slot<Channel>, bool) {
+        let owner = self.owner_before(picker.queue, picked, picker.dequeue, limiter, cx);
+        match owner.or_else(|| self.owed_channel(picker, cx).filter(|owed| *owed != picked)) {
+            Some(out_of_turn) => (out_of_turn, false),
+            None => (self.rival_before(picked, picker, cx).unwrap_or(picked), true),
+        }
     }
 
     /// Claims capacity for the next item of a picked channel.
@@ -173,9 +189,12 @@ impl Queues {
         if dequeue.is_prefetch && self.is_on_last_attempt(channel) {
             return Claim::NeedsFreeSlot;
         }
-        self.reserve_for_heavier(channel, picker, limiter, cx);
+        let contested = self.reserve_for_heavier(channel, picker, limiter, cx);
         let blocked_by = match self.claim(channel, limiter, cx) {
-            Ok((counter, windows)) => return Claim::Granted(counter, windows),
+            Ok((counter, windows)) => {
+                self.note_turn(channel, contested, picker, cx);
+                return Claim::Granted(counter, windows);
+            }
             Err(blocked_by) => blocked_by,
         };
         cx.work.spend(DENIED);
@@ -184,6 +203,7 @@ impl Queues {
                 picker.forget_found();
                 return Claim::PickAgain;
             }
+            self.note_blocked(channel, bucket, picker, cx);
             self.wait_if_limits_alternate(channel, bucket, limiter, cx);
             self.want_back(channel, limiter, cx);
         }

@@ -170,7 +170,7 @@ impl Queues {
         if !is_taken {
             let history = self.channel_row(slot).limit_history.as_deref().copied();
             self.cancel_waiting_claim(slot);
-            if let Some(history) = history.filter(|_| cx.has(Feature::HeavyItemsInTurn)) {
+            if let Some(history) = history.filter(|_| cx.has(Feature::TurnsUnderLimits)) {
                 self.change_limit_history(slot, history.bucket, |history| history.is_owed = true);
             }
         }

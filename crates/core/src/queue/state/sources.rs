@@ -70,7 +70,8 @@ impl Stopped {
 
 impl Queues {
     /// Adds the items of one call. If one that has a source is refused, those after it are not tried, because the last position
-    /// would pass it. If it has an id, its producer can deal with that, so only its channel is held back.
+    /// would pass it. If it has an id, its producer can deal with that, so only its channel is held back. Nor may
+    /// an item in strict order get ahead of one that was refused.
     pub(in crate::queue) fn enqueue_in_order(
         &mut self,
         queue: Slot<QueueRow>,
@@ -80,14 +81,19 @@ impl Queues {
     ) -> Vec<Result<Enqueued, Error>> {
         let has_source = items.iter().any(|item| item.source.is_some());
         let mut stopped = Stopped::default();
+        let is_strict_by_default = self.queue_row(queue).config.defaults.in_order;
+        // The channels in which an item in strict order was refused.
+        let mut broken = BTreeSet::<Box<[u8]>>::new();
         let add = |item: NewItem| {
             let Some(source) = item.source.as_deref().cloned() else {
-                let is_held = stopped.holds_back(&item);
-                return if is_held {
-                    Err(Error::EarlierItemRefused)
-                } else {
-                    self.enqueue_one(queue, item, limiter, cx)
-                };
+                let is_strict = item.options.in_order.unwrap_or(is_strict_by_default) && cx.has(Feature::StrictBatches);
+                let channel = is_strict.then(|| item.key_values.clone());
+                if stopped.holds_back(&item) || channel.as_ref().is_some_and(|of| broken.contains(of.as_bytes())) {
+                    return Err(Error::EarlierItemRefused);
+                }
+                let answer = self.enqueue_one(queue, item, limiter, cx);
+                broken.extend(channel.filter(|_| answer.is_err()).map(|of| of.as_bytes().into()));
+                return answer;
             };
             let channel = source.id.map(|_| item.key_values.as_bytes().into());
             let answer = if stopped.holds_back(&item) {

@@ -462,6 +462,17 @@ fn failure_74_moving_an_item_to_the_front_keeps_the_strict_order() {
 
 /// Two light items always run, and they never finish at the same moment.
 #[test]
+fn failure_74_no_item_of_a_batch_gets_ahead_of_a_refused_one() {
+    let mut bench = newest();
+    let strict = |key_values, data| with(item(key_values, data), |options| options.in_order = Some(true));
+    let invalid = with(strict("job=a", "2"), |options| options.weight = Some(0));
+    let batch = vec![strict("job=a", "1"), invalid, strict("job=a", "3"), item("job=a", "loose"), strict("job=b", "4")];
+    let replies = bench.try_enqueue(batch);
+    assert_eq!(replies.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false, false, true, true]);
+    assert_eq!(replies[2], Err(queue::Error::EarlierItemRefused));
+}
+
+#[test]
 fn failure_75_light_items_do_not_starve_a_heavy_one() {
     let overtaken = |mut bench: Bench| {
         bench.rule("db", "pool=db", 2);

@@ -1,4 +1,4 @@
-//! A heavy item starts while light ones keep its limit busy, in every order and with every kind of worker.
+//! Under a busy limit, heavy items start and all tenants get their turns, in every order and with every kind of worker.
 
 use willow_core::{
     LogVersion, Outcome, machine,
@@ -31,9 +31,7 @@ struct Scenario {
 impl Scenario {
     /// The number of items that finish before the heavy one starts, or [`STARVED`].
     fn finished_before_heavy(&self, version: LogVersion) -> u64 {
-        let mut bench = Bench::new(config());
-        bench.apply(machine::Command::RaiseVersion { to: version }).expect("there are no older nodes");
-        bench.rule("db", "pool=db", 2);
+        let mut bench = with_limit(version, 2);
         (0..BACKLOG).for_each(|number| self.add_light(&mut bench, number));
         let (mut running, mut waiting) = (Vec::new(), 0);
         self.use_idle_workers(&mut bench, &mut running, &mut waiting);
@@ -45,14 +43,39 @@ impl Scenario {
                 check_replay_and_restore(&mut bench.logged, self.seed);
                 return finished;
             }
-            // The oldest is the likeliest to finish, and the seed 0 gives a steady rhythm.
-            random = random.wrapping_mul(6_364_136_223_846_793_005);
-            let done = running.remove((random >> 33) as usize % running.len().min(2));
-            bench.ack(&done);
+            let done = finish_one(&mut bench, &mut running, &mut random);
             self.add_light(&mut bench, data(&done).parse().expect("a light item"));
             self.use_idle_workers(&mut bench, &mut running, &mut waiting);
         }
         STARVED
+    }
+
+    /// The tenants of the first 120 items that start under the limit. Each tenant has a long backlog of one weight.
+    fn starts(&self, limit: u64, tenants: &[(char, u32)], has_many_channels: bool) -> String {
+        let mut bench = with_limit(LogVersion::NEWEST, limit);
+        let add_unlimited = |bench: &mut Bench, count| {
+            bench.try_enqueue(vec![item("pool=other tenant=u", ""); count]);
+        };
+        if self.has_unlimited {
+            add_unlimited(&mut bench, 2 * WORKERS);
+        }
+        for (tenant, weight) in tenants {
+            let new = |number| {
+                let key_values = format!("pool=db tenant={tenant} n={}", if has_many_channels { number } else { 0 });
+                with(item(&key_values, &tenant.to_string()), |options| options.weight = Some(*weight))
+            };
+            bench.try_enqueue((0..120).map(new).collect());
+        }
+        let (mut running, mut waiting, mut random, mut starts) = (Vec::new(), 0, self.seed, String::new());
+        while starts.len() < 120 {
+            let before = running.len();
+            self.use_idle_workers(&mut bench, &mut running, &mut waiting);
+            starts.extend(running[before..].iter().map(data));
+            if data(&finish_one(&mut bench, &mut running, &mut random)).is_empty() {
+                add_unlimited(&mut bench, 1);
+            }
+        }
+        starts
     }
 
     fn add_light(&self, bench: &mut Bench, number: u64) {
@@ -74,6 +97,21 @@ impl Scenario {
             }
         }
     }
+}
+
+fn with_limit(version: LogVersion, limit: u64) -> Bench {
+    let mut bench = Bench::new(config());
+    bench.apply(machine::Command::RaiseVersion { to: version }).expect("there are no older nodes");
+    bench.rule("db", "pool=db", limit);
+    bench
+}
+
+/// Acknowledges one of the two oldest deliveries. The seed 0 gives a steady rhythm.
+fn finish_one(bench: &mut Bench, running: &mut Vec<Delivery>, random: &mut u64) -> Delivery {
+    *random = random.wrapping_mul(6_364_136_223_846_793_005);
+    let done = running.remove((*random >> 33) as usize % running.len().min(2));
+    bench.ack(&done);
+    done
 }
 
 fn scenarios() -> impl Iterator<Item = Scenario> {
@@ -109,4 +147,29 @@ fn a_heavy_item_does_not_wait_for_the_backlog_of_other_tenants() {
         let finished = scenario.finished_before_heavy(LogVersion::NEWEST);
         assert!(finished <= TENANTS + 2, "it waits for one round and for what runs then, not {finished}: {scenario:?}");
     }
+}
+
+#[test]
+fn tenants_of_all_weights_get_their_turns() {
+    let mut unfair = Vec::new();
+    let has_turns = |scenario: &Scenario| !matches!(scenario.order, Order::Priority | Order::Oldest);
+    for scenario in scenarios().filter(|scenario| has_turns(scenario) && scenario.seed < 2) {
+        let is_fair = matches!(scenario.order, Order::Fair(_));
+        for (limit, tenants) in [
+            (4, &[('a', 1), ('H', 3), ('b', 1), ('K', 3)][..]),
+            (4, &[('a', 1), ('M', 2), ('H', 4)]),
+            (1, &[('a', 1), ('b', 1), ('c', 1)]),
+            (2, &[('a', 1), ('H', 2)]),
+        ] {
+            for has_many_channels in [false, true].into_iter().filter(|has_many| is_fair || !has_many) {
+                let starts = scenario.starts(limit, tenants, has_many_channels);
+                let percent = if scenario.order == Order::Random { 40 } else { 70 };
+                let least = starts.len() / tenants.len() * percent / 100;
+                if tenants.iter().any(|(tenant, _)| starts.matches(*tenant).count() < least) {
+                    unfair.push(format!("{scenario:?}: {starts}"));
+                }
+            }
+        }
+    }
+    assert!(unfair.is_empty(), "{unfair:#?}");
 }

@@ -4,12 +4,13 @@ use std::collections::{HashMap, HashSet};
 
 use willow_api::{
     Id,
-    item::{EnqueueBatchRequest, Item, NewItem},
+    item::{EnqueueBatchRequest, Item, NewItem, RawJson},
 };
 use willow_client::{Client, Error};
 use willow_query::Query;
 
 use super::read::Found;
+use crate::output::on_one_line;
 
 /// Ids in one query.
 const IDS: usize = 1000;
@@ -36,7 +37,7 @@ pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<Found>) -
     Ok(others)
 }
 
-/// Names the exported items that lose a dependency, because it is neither in the file nor in the queue.
+/// Names the exported items with a dependency that is neither in the file nor in the queue.
 pub(super) async fn note_lost_dependencies(client: &Client, queue: &str, items: &[Found]) {
     let in_file: HashSet<Id> = items.iter().filter_map(|found| found.id).collect();
     let outside = |found: &Found| -> Vec<Id> {
@@ -49,7 +50,8 @@ pub(super) async fn note_lost_dependencies(client: &Client, queue: &str, items: 
     if let Some(Found { line, .. }) = lost.next() {
         let items = 1 + lost.count();
         eprintln!(
-            "note: items cannot wait for a dependency that is neither in the file nor in the queue: {items}, the first in line {line}"
+            "note: items with a dependency that is neither in the file nor in the queue: {items}, the first in line {line}; they are \
+             refused unless the history of the queue shows that it has succeeded"
         );
     }
 }
@@ -63,9 +65,8 @@ pub(super) async fn restore(
 ) -> Result<HashSet<usize>, Error> {
     let ids: Vec<Id> = repeated.iter().map(|(_, id, _)| *id).collect();
     let present = find(client, queue, &ids).await?;
-    let is_outdated = |(_, id, item): &&(usize, Id, NewItem)| {
-        present.get(id).is_some_and(|present| text(item) != present.data.as_ref().map(|data| data.0.get()))
-    };
+    let is_outdated =
+        |(_, id, item): &&(usize, Id, NewItem)| present.get(id).is_some_and(|present| has_other_data(item, present));
     let outdated: Vec<_> = repeated.iter().filter(is_outdated).collect();
     for part in outdated.chunks(IDS) {
         let items = part.iter().map(|(_, _, item)| NewItem { idempotency_key: None, ..item.clone() }).collect();
@@ -90,9 +91,11 @@ async fn find(client: &Client, queue: &str, ids: &[Id]) -> Result<HashMap<Id, It
 fn is_changed(row: &NewItem, item: &Item) -> bool {
     let has_other_keys = row.key_values.check(willow_model::Origin::User).ok().as_ref() != Some(&item.key_values);
     let has_other_priority = row.priority.is_some_and(|priority| priority != item.priority);
-    has_other_keys || has_other_priority || text(row) != item.data.as_ref().map(|data| data.0.get())
+    has_other_keys || has_other_priority || has_other_data(row, item)
 }
 
-fn text(item: &NewItem) -> Option<&str> {
-    item.data.as_ref().map(|data| data.0.get())
+/// An export leaves out the white space between the parts of JSON.
+fn has_other_data(row: &NewItem, item: &Item) -> bool {
+    let text = |data: &Option<RawJson>| data.as_ref().map(|data| on_one_line(data.0.get()));
+    text(&row.data) != text(&item.data)
 }

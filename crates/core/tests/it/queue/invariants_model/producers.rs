@@ -68,9 +68,11 @@ impl Model {
     fn send(&mut self, batch: &[(New, NewItem)]) -> Checked {
         let items = batch.iter().map(|(_, item)| item.clone()).collect();
         let replies = self.bench.logged.call(Enqueue { queue: selector(batch[0].0.channel.queue), items });
-        let mut blocked = BTreeSet::new();
+        let (mut blocked, mut broken) = (BTreeSet::new(), BTreeSet::new());
         for (at, ((new, item), reply)) in batch.iter().zip(replies).enumerate() {
-            let is_blocked = blocked.contains(&new.channel);
+            let is_strict = item.source.is_none() && item.options.in_order == Some(true);
+            let is_blocked = blocked.contains(&new.channel) || (is_strict && broken.contains(&new.channel));
+            broken.extend((is_strict && reply.is_err()).then_some(new.channel));
             ensure!(is_blocked == (reply == Err(Error::EarlierItemRefused)), "sources: item {at} got {reply:?}");
             if item.source.is_some() && !matches!(reply, Ok(_) | Err(Error::AlreadyAdded { .. })) {
                 blocked.insert(new.channel);

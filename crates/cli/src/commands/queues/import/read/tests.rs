@@ -179,7 +179,8 @@ fn listed() -> impl Strategy<Value = Item> {
 fn with_options() -> impl Strategy<Value = Item> {
     let key = prop::option::of(prop::sample::select(vec!["death", "state", "weight", "after", "options.weight"]));
     (listed(), key, any::<[bool; 5]>(), 1..1000_u32).prop_map(|(item, key, [a, b, c, d, e], number)| Item {
-        key_values: key.map_or(item.key_values.clone(), |key| serde_json::from_value(json!({ key: "x" })).unwrap()),
+        key_values: key
+            .map_or_else(|| item.key_values.clone(), |key| serde_json::from_value(json!({ key: "x" })).unwrap()),
         updatable: a,
         in_order: b,
         weight: number,
