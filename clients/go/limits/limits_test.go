@@ -372,7 +372,7 @@ func TestAllThatARuleCanDo(t *testing.T) {
 	w.expect("twice", "False", "b: a has the same keys")
 	// A share needs a key that the rule does not have.
 	w.apply("wrong", specs[0])
-	w.expect("wrong", "False", "a: the override needs all keys")
+	w.expect("wrong", "False", "a: a share divides the limit of each bucket")
 	// Several rules can have the same keys.
 	w.apply("waiting", "{keys: 'host=* size:u8=4', waiting: 5, overrides: [{name: b, keys: 'host=b size:u8=4', limit: 7}]}")
 	w.expect("waiting", "True", "in force")
