@@ -8,7 +8,30 @@ pub(crate) const OPTIONS: &str = "options.";
 /// A new item has no such option, so an import moves it to the front afterwards.
 pub(crate) const FRONT: &str = "options.front";
 
-pub(crate) const ITEMS: Columns = &[
+/// The columns before the semicolon, those of all options, and the columns after it.
+macro_rules! with_options {
+    ($($before:expr),+; $($after:expr),*) => {
+        &[
+            $($before,)+
+            "options.content_type",
+            "options.traceparent",
+            "options.updatable",
+            "options.max_attempts",
+            "options.backoff.initial_ms",
+            "options.backoff.factor",
+            "options.backoff.max_ms",
+            "options.backoff.jitter",
+            "options.retry_position",
+            "options.lease_ms",
+            "options.weight",
+            "options.in_order",
+            "options.expires_in_ms",
+            $($after,)*
+        ]
+    };
+}
+
+pub(crate) const ITEMS: Columns = with_options![
     "id",
     "key_values",
     "state",
@@ -24,24 +47,11 @@ pub(crate) const ITEMS: Columns = &[
     "data_base64",
     "after",
     "if_failed",
-    "revision",
-    "options.content_type",
-    "options.traceparent",
-    "options.updatable",
-    "options.max_attempts",
-    "options.backoff.initial_ms",
-    "options.backoff.factor",
-    "options.backoff.max_ms",
-    "options.backoff.jitter",
-    "options.retry_position",
-    "options.lease_ms",
-    "options.weight",
-    "options.in_order",
-    "options.expires_in_ms",
-    FRONT,
+    "revision";
+    FRONT
 ];
 
-pub(crate) const DEAD_LETTERS: Columns = &[
+pub(crate) const DEAD_LETTERS: Columns = with_options![
     "id",
     "key_values",
     "death",
@@ -55,20 +65,7 @@ pub(crate) const DEAD_LETTERS: Columns = &[
     "due_in_ms",
     "after",
     "if_failed",
-    "revision",
-    "options.content_type",
-    "options.traceparent",
-    "options.updatable",
-    "options.max_attempts",
-    "options.backoff.initial_ms",
-    "options.backoff.factor",
-    "options.backoff.max_ms",
-    "options.backoff.jitter",
-    "options.retry_position",
-    "options.lease_ms",
-    "options.weight",
-    "options.in_order",
-    "options.expires_in_ms",
+    "revision";
 ];
 
 /// The columns that an import does not read as keys. It does not know which of the two lists it has.
