@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(12);
+    pub const NEWEST: Self = Self(13);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -192,6 +192,9 @@ features! {
     DueTimesOfDependents = 12,
     /// If an item in strict order is refused, so are the later ones of its channel in the same request.
     StrictBatches = 12,
+    /// A refused item also holds back the later items of its request that wait for its channel, and those with a source that are
+    /// in strict order behind it.
+    RefusedItemsHoldBack = 13,
 }
 
 /// This build is too old for the log.

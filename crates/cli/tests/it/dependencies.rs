@@ -71,16 +71,17 @@ fn an_import_lets_no_item_overtake_a_refused_one() {
     let server = Server::willow(PROGRAM).expect("the server starts");
     let folder = tempfile::tempdir().expect("a folder");
     run(&server, "queue create q --in-order true");
-    // The last one is in another request than the first.
+    // The last two are in another request than the first.
     let lines = [
         r#"{"key_values": {"s": "deploy"}, "after": [{"item": "0190163d-8694-739b-aea5-966c26f8ad96"}]}"#,
         r#"{"key_values": {"s": "deploy"}}"#,
         r#"{"key_values": {"s": "other"}, "after": [{"key_values": {"s": "biuld"}}]}"#,
     ];
-    let text =
-        [lines.join("\n"), vec![r#"{"key_values": {"s": "filler"}}"#; 1000].join("\n"), lines[1].to_owned()].join("\n");
+    let last = [lines[1], r#"{"key_values": {"s": "verify"}, "after": [{"key_values": {"s": "deploy"}}]}"#];
+    let text = [&lines[..], &vec![r#"{"key_values": {"s": "filler"}}"#; 1000], &last].concat().join("\n");
     let (is_ok, _, stderr) = call(&server, &["item", "import", "q", &write(folder.path(), "items", &text)]);
-    assert!(!is_ok && stderr.contains("1001 added, 3 refused"), "{stderr}");
+    assert!(!is_ok && stderr.contains("1001 added, 4 refused"), "{stderr}");
+    assert!(stderr.contains("line 1005 refused: it depends on the channel of the item in line 1,"), "{stderr}");
     assert!(stderr.contains("line 1004 refused: it is in strict order behind the item in line 1,"), "{stderr}");
     assert!(stderr.contains("nor in its history: 1, the first in line 3"), "{stderr}");
 }

@@ -220,8 +220,7 @@ fn next_part(
     }) {
         let renamed = copies.rename(&mut item);
         let error = renamed.err().map(|refused| format!("it depends on the item in line {refused}, which was refused"));
-        let behind = |refused| format!("it is in strict order behind the item in line {refused}, which was refused");
-        if let Some(error) = error.or_else(|| orders.refused_before(&item).map(behind)) {
+        if let Some(error) = error.or_else(|| orders.objection(&item)) {
             orders.refuse(&item, line);
             copies.note(id, line, None);
             done.push(Done { line, item: None, status: None, error: Some(error) });

@@ -10,9 +10,12 @@
 //! A producer that never skips an item needs no more than that. One that does, because a channel is full or an item is bad, gives
 //! its items ids. It is then told that an item was added only if there is a [receipt](super::receipts) for it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use willow_model::limits::{SOURCE_NAME_BYTES, SOURCE_POSITION_MAX};
+use willow_model::{
+    KeyValues,
+    limits::{SOURCE_NAME_BYTES, SOURCE_POSITION_MAX},
+};
 
 use super::{
     receipts::{self, Receipts},
@@ -51,27 +54,46 @@ impl ItemSource {
     }
 }
 
+/// Which later items of its channel a refused item holds back. A greater value includes the smaller ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum HeldBack {
+    None,
+    InStrictOrder,
+    All,
+}
+
 /// What the refused items of a call hold back.
 #[derive(Default)]
 struct Stopped {
     is_all: bool,
-    /// The encoded key values of channels.
-    channels: BTreeSet<Box<[u8]>>,
+    /// The channels with a refused item, by their encoded key values.
+    channels: BTreeMap<Box<[u8]>, HeldBack>,
 }
 
 impl Stopped {
     /// Whether the item would overtake a refused one, or miss one that it must wait for.
-    fn holds_back(&self, item: &NewItem) -> bool {
-        let after = item.timing.iter().filter_map(|timing| timing.after.as_ref()).flat_map(|after| &after.others);
-        let awaited = after.filter_map(|other| if let Other::Channel(channel) = other { Some(channel) } else { None });
-        self.is_all || awaited.chain([&item.key_values]).any(|channel| self.channels.contains(channel.as_bytes()))
+    fn holds_back(&self, item: &NewItem, is_strict: bool, cx: &Context) -> bool {
+        let is_complete = cx.has(Feature::RefusedItemsHoldBack);
+        let reaches = |channel: &KeyValues, least| self.channels.get(channel.as_bytes()) >= Some(&least);
+        let keeps_order = is_strict && (is_complete || item.source.is_none());
+        let own = if keeps_order { HeldBack::InStrictOrder } else { HeldBack::All };
+        let awaited = if is_complete { HeldBack::None } else { HeldBack::All };
+        let mut after = item.timing.iter().filter_map(|timing| timing.after.as_ref()).flat_map(|after| &after.others);
+        self.is_all
+            || reaches(&item.key_values, own)
+            || after.any(|other| matches!(other, Other::Channel(channel) if reaches(channel, awaited)))
+    }
+
+    fn add(&mut self, channel: &KeyValues, held_back: HeldBack) {
+        let known = self.channels.entry(channel.as_bytes().into()).or_insert(held_back);
+        *known = held_back.max(*known);
     }
 }
 
 impl Queues {
     /// Adds the items of one call. If one that has a source is refused, those after it are not tried, because the last position
-    /// would pass it. If it has an id, its producer can deal with that, so only its channel is held back. Nor may
-    /// an item in strict order get ahead of one that was refused.
+    /// would pass it. If it has an id, its producer can deal with that, so only its channel is held back. Nor may an item get
+    /// ahead of a refused one if both are in strict order, or if it waits for the channel of that one.
     pub(in crate::queue) fn enqueue_in_order(
         &mut self,
         queue: Slot<QueueRow>,
@@ -82,33 +104,29 @@ impl Queues {
         let has_source = items.iter().any(|item| item.source.is_some());
         let mut stopped = Stopped::default();
         let is_strict_by_default = self.queue_row(queue).config.defaults.in_order;
-        // The channels in which an item in strict order was refused.
-        let mut broken = BTreeSet::<Box<[u8]>>::new();
-        let add = |item: NewItem| {
-            let Some(source) = item.source.as_deref().cloned() else {
-                let is_strict = item.options.in_order.unwrap_or(is_strict_by_default) && cx.has(Feature::StrictBatches);
-                let channel = is_strict.then(|| item.key_values.clone());
-                if stopped.holds_back(&item) || channel.as_ref().is_some_and(|of| broken.contains(of.as_bytes())) {
-                    return Err(Error::EarlierItemRefused);
+        let last = items.len().saturating_sub(1);
+        let add = |(at, item): (usize, NewItem)| {
+            let is_strict = item.options.in_order.unwrap_or(is_strict_by_default) && cx.has(Feature::StrictBatches);
+            let (source, channel) = (item.source.as_deref().cloned(), (at < last).then(|| item.key_values.clone()));
+            let has_id = source.as_ref().map(|source| source.id.is_some());
+            let is_held_back = stopped.holds_back(&item, is_strict, cx);
+            let answer = match source {
+                _ if is_held_back => Err(Error::EarlierItemRefused),
+                Some(source) => self.enqueue_from(queue, source, item, limiter, cx),
+                None => self.enqueue_one(queue, item, limiter, cx),
+            };
+            let is_refused = !matches!(answer, Ok(_) | Err(Error::AlreadyAdded { .. }));
+            if let Some(channel) = channel.filter(|_| is_refused) {
+                let breaks_order = is_strict && (!is_held_back || cx.has(Feature::RefusedItemsHoldBack));
+                match has_id {
+                    Some(false) => stopped.is_all = true,
+                    Some(true) => stopped.add(&channel, HeldBack::All),
+                    None => stopped.add(&channel, if breaks_order { HeldBack::InStrictOrder } else { HeldBack::None }),
                 }
-                let answer = self.enqueue_one(queue, item, limiter, cx);
-                broken.extend(channel.filter(|_| answer.is_err()).map(|of| of.as_bytes().into()));
-                return answer;
-            };
-            let channel = source.id.map(|_| item.key_values.as_bytes().into());
-            let answer = if stopped.holds_back(&item) {
-                Err(Error::EarlierItemRefused)
-            } else {
-                self.enqueue_from(queue, source, item, limiter, cx)
-            };
-            match (&answer, channel) {
-                (Ok(_) | Err(Error::AlreadyAdded { .. }), _) => {}
-                (Err(_), Some(channel)) => drop(stopped.channels.insert(channel)),
-                (Err(_), None) => stopped.is_all = true,
             }
             answer
         };
-        let answers = items.into_iter().map(add).collect();
+        let answers = items.into_iter().enumerate().map(add).collect();
         if has_source && cx.has(Feature::SourceReceipts) {
             receipts::evict(&mut self.queue_mut(queue).receipts);
         }

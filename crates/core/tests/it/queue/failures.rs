@@ -470,6 +470,22 @@ fn failure_74_no_item_of_a_batch_gets_ahead_of_a_refused_one() {
     let replies = bench.try_enqueue(batch);
     assert_eq!(replies.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, false, false, true, true]);
     assert_eq!(replies[2], Err(queue::Error::EarlierItemRefused));
+
+    let invalid = |item| with(item, |options| options.weight = Some(0));
+    let from_source = NewItem { source: Some(queue::ItemSource::new("s", 1).into()), ..strict("job=c", "2") };
+    let replies = bench.try_enqueue(vec![invalid(strict("job=c", "1")), from_source]);
+    assert_eq!(replies[1], Err(queue::Error::EarlierItemRefused));
+
+    let behind = |key_values, other| {
+        let after =
+            queue::After { others: vec![queue::Other::Channel(item(other, "").key_values)], ignores_failures: false };
+        let timing = Some(queue::Timing { after: Some(after), ..queue::Timing::default() }.into());
+        NewItem { timing, ..item(key_values, "") }
+    };
+    let steps = [behind("step=test", "step=build"), behind("step=ship", "step=test"), behind("step=other", "job=b")];
+    let replies = bench.try_enqueue([invalid(item("step=build", ""))].into_iter().chain(steps).collect());
+    assert_eq!(replies[1..3], [Err(queue::Error::EarlierItemRefused), Err(queue::Error::EarlierItemRefused)]);
+    assert!(replies[3].is_ok());
 }
 
 #[test]

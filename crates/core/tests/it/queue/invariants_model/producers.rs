@@ -68,14 +68,17 @@ impl Model {
     fn send(&mut self, batch: &[(New, NewItem)]) -> Checked {
         let items = batch.iter().map(|(_, item)| item.clone()).collect();
         let replies = self.bench.logged.call(Enqueue { queue: selector(batch[0].0.channel.queue), items });
-        let (mut blocked, mut broken) = (BTreeSet::new(), BTreeSet::new());
+        // The channels with a refused item that has a source, that is in strict order, and of any kind.
+        let (mut blocked, mut broken, mut refused) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (at, ((new, item), reply)) in batch.iter().zip(replies).enumerate() {
-            let is_strict = item.source.is_none() && item.options.in_order == Some(true);
-            let is_blocked = blocked.contains(&new.channel) || (is_strict && broken.contains(&new.channel));
-            broken.extend((is_strict && reply.is_err()).then_some(new.channel));
+            let is_blocked = blocked.contains(&new.channel)
+                || (new.in_order && broken.contains(&new.channel))
+                || new.behind.is_some_and(|number| refused.contains(&Channel { number, ..new.channel }));
             ensure!(is_blocked == (reply == Err(Error::EarlierItemRefused)), "sources: item {at} got {reply:?}");
-            if item.source.is_some() && !matches!(reply, Ok(_) | Err(Error::AlreadyAdded { .. })) {
-                blocked.insert(new.channel);
+            if !matches!(reply, Ok(_) | Err(Error::AlreadyAdded { .. })) {
+                blocked.extend(item.source.is_some().then_some(new.channel));
+                broken.extend(new.in_order.then_some(new.channel));
+                refused.insert(new.channel);
             }
             if is_blocked || self.is_resent(new, item, &reply)? || self.is_duplicate(new, item, &reply)? {
                 continue;
