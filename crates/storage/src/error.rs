@@ -44,6 +44,25 @@ impl<T> IoContext<T> for io::Result<T> {
     }
 }
 
+/// Why a payload could not be read.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum PayloadError {
+    /// The store does not have it.
+    #[error("it is in no payload file")]
+    Absent,
+    /// Its bytes are gone, or have the wrong checksum.
+    #[error("{} is damaged at byte {offset}", path.display())]
+    Damaged {
+        /// The damaged file.
+        path: PathBuf,
+        /// Where in it.
+        offset: u64,
+    },
+    /// The file may be intact. A retry can help.
+    #[error(transparent)]
+    Io(IoError),
+}
+
 /// Why a log or a snapshot directory could not be opened.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum OpenError {

@@ -1,4 +1,4 @@
-//! Willow's storage: a segmented log that the Raft groups of a node share, and snapshot files.
+//! Willow's storage: a segmented log that the Raft groups of a node share, snapshot files, and a store for large payloads.
 //!
 //! It stores bytes. It knows neither Raft nor the machine nor the network protocol.
 //!
@@ -61,8 +61,9 @@ mod error;
 mod ids;
 pub mod log;
 mod os;
+pub mod payloads;
 pub mod snapshot;
 pub mod vfs;
 mod zeros;
 
-pub use error::{IoError, OpenError, ReadError, SnapshotError, WriteError};
+pub use error::{IoError, OpenError, PayloadError, ReadError, SnapshotError, WriteError};

@@ -64,6 +64,13 @@ impl SnapshotStore {
         })
     }
 
+    /// Opens all snapshots in `dir` without its lock, while a store may add and remove some.
+    pub fn peek(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<SnapshotReader>, SnapshotError> {
+        let names = vfs.list(dir).context("list", dir)?;
+        let ids = names.iter().filter_map(|name| Some((format::parse_name(name, SUFFIX)?, dir.join(name))));
+        ids.map(|(id, path)| SnapshotReader::open(vfs, &path, id)).collect()
+    }
+
     /// Lets another store open the directory, although a caller may still have a handle of this one. It must not write
     /// anything any more.
     pub fn release(&self) {

@@ -395,9 +395,11 @@ impl Vfs for FaultVfs {
         if state.crashed {
             return Err(crashed());
         }
-        let files = state.names.keys().filter(|path| path.parent() == Some(dir));
-        let names = files.filter_map(|path| path.file_name());
-        Ok(names.map(|name| name.to_string_lossy().into_owned()).collect())
+        // A directory exists as long as it has a file.
+        let names = state.names.keys().filter_map(|path| path.strip_prefix(dir).ok()?.iter().next());
+        let mut names: Vec<String> = names.map(|name| name.to_string_lossy().into_owned()).collect();
+        names.dedup();
+        Ok(names)
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn VfsFile>> {

@@ -31,7 +31,7 @@ pub trait LockGuard: Debug + Send + Sync {}
 pub trait Vfs: Debug + Send + Sync {
     /// Creates a directory and its missing parents.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Names (not paths) of the files directly in `dir`, in no particular order.
+    /// Names (not paths) of the files and directories directly in `dir`, in no particular order.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn VfsFile>>;

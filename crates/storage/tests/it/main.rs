@@ -1,4 +1,4 @@
-//! Tests of the log and of the snapshot store. They are one binary, which links once.
+//! Tests of the log, the payload store and the snapshot store. They are one binary, which links once.
 
 mod common;
 mod log_behaviour;
@@ -6,5 +6,6 @@ mod log_crash;
 mod log_disk;
 mod log_faults;
 mod log_fuzz;
+mod payloads;
 mod snapshot;
 mod snapshot_faults;

@@ -1,0 +1,71 @@
+//! Guards that keep payloads from being freed. They exist only in memory: after a start, the caller holds again what it needs.
+
+use super::{PayloadId, PayloadStore};
+
+/// So many payloads are changed with one lock of the index, so that a large hold delays no other caller.
+pub(super) const AT_ONCE: usize = 512;
+
+/// Keeps its payloads in the store until it is dropped.
+pub struct Hold {
+    store: PayloadStore,
+    ids: Vec<PayloadId>,
+}
+
+/// No payload is freed until this is dropped. For the short time in which the caller does not know yet what to hold.
+#[derive(Debug)]
+pub struct Pause(PayloadStore);
+
+impl PayloadStore {
+    /// A hold without payloads.
+    #[must_use]
+    pub fn hold(&self) -> Hold {
+        Hold { store: self.clone(), ids: Vec::new() }
+    }
+
+    /// See [`Pause`].
+    #[must_use]
+    pub fn pause(&self) -> Pause {
+        self.index().pauses += 1;
+        Pause(self.clone())
+    }
+}
+
+impl Hold {
+    /// Holds these payloads, too. Those that the store does not have count as missing.
+    pub fn add(&mut self, ids: &[PayloadId]) {
+        for some in ids.chunks(AT_ONCE) {
+            let mut index = self.store.index();
+            some.iter().for_each(|id| index.hold(*id));
+        }
+        self.ids.extend_from_slice(ids);
+    }
+
+    /// The index has counted this hold already.
+    pub(super) fn note(&mut self, id: PayloadId) {
+        self.ids.push(id);
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        for some in self.ids.chunks(AT_ONCE) {
+            let mut index = self.store.index();
+            some.iter().for_each(|id| index.release(*id));
+            drop(index);
+            std::thread::yield_now();
+        }
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        self.0.index().pauses -= 1;
+    }
+}
+
+/// Without the ids.
+impl std::fmt::Debug for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hold").field("payloads", &self.ids.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,81 @@
+//! Frees the payloads that nobody holds, and returns their disk space.
+
+use super::hold::AT_ONCE;
+use super::index::{File, FileState, Place};
+use super::{PayloadId, PayloadStore, is_damage};
+use crate::error::{IoError, PayloadError};
+
+/// A sweep that has begun. Before it ends, the caller holds the payloads that its own files name. A payload whose hold is dropped
+/// meanwhile survives, because a file that the caller has not seen may name it.
+#[derive(Debug)]
+pub struct Sweep {
+    store: PayloadStore,
+    number: u64,
+}
+
+impl Sweep {
+    /// Frees the payloads that had no hold since the sweep began. Stops early at a [`super::Pause`].
+    pub fn free_unheld(self) {
+        let mut next = PayloadId::default();
+        loop {
+            let mut index = self.store.index();
+            if index.pauses > 0 {
+                return;
+            }
+            let some: Vec<_> = index.unheld.range(next..).take(AT_ONCE).map(|(id, after)| (*id, *after)).collect();
+            some.iter().filter(|(_, after)| *after < self.number).for_each(|(id, _)| index.free(*id));
+            drop(index);
+            let Some((last, _)) = some.get(AT_ONCE - 1) else { return };
+            next = *last;
+            std::thread::yield_now();
+        }
+    }
+}
+
+impl PayloadStore {
+    /// See [`Sweep`].
+    #[must_use]
+    pub fn begin_sweep(&self) -> Sweep {
+        let mut index = self.index();
+        index.sweeps += 1;
+        Sweep { store: self.clone(), number: index.sweeps }
+    }
+
+    /// Removes one file without payloads in use, or else compacts one that is less than half in use. Returns false if there is
+    /// none. Blocks the thread.
+    pub fn reclaim(&self) -> Result<bool, IoError> {
+        let mut writer = self.writer();
+        if writer.is_closed {
+            return Ok(false);
+        }
+        let find = |is_due: fn(&File) -> bool| self.index().files.iter().find(|(_, file)| is_due(file)).map(|it| *it.0);
+        if let Some(file) = find(|file| file.live_bytes == 0 && file.state != FileState::Unreadable) {
+            writer.abandon(file);
+            return self.remove_file(file).map(|()| true);
+        }
+        let is_sparse: fn(&File) -> bool = |file| file.state == FileState::Sealed && 2 * file.live_bytes < file.bytes;
+        let Some(file) = find(|file| file.state == FileState::Unsealed).or_else(|| find(is_sparse)) else {
+            return Ok(false);
+        };
+        let payloads = match self.list(file) {
+            Err(error) if is_damage(&error) => Vec::new(),
+            listing => listing?.payloads,
+        };
+        for (id, place) in payloads.into_iter().map(|listed| (listed.id, Place::of(file, listed))) {
+            if self.index().place(id) != Some(place) {
+                continue;
+            }
+            match self.read_at(id, place) {
+                Ok(bytes) => self.index().copy(id, place, bytes),
+                Err(PayloadError::Io(error)) => return Err(error),
+                Err(PayloadError::Absent | PayloadError::Damaged { .. }) => drop(self.index().note_damage(id, place)),
+            }
+            if self.unwritten_batches() > 0 {
+                self.flush_with(&mut writer)?;
+            }
+        }
+        self.flush_with(&mut writer)?;
+        self.index().set_state(file, FileState::Compacted);
+        Ok(true)
+    }
+}

@@ -1,0 +1,134 @@
+//! Writes payloads to the end of the open file, and seals that file when it is full.
+
+use std::io;
+use std::sync::Arc;
+
+use super::format::{self, DATA_SUFFIX, INDEX_SUFFIX, Listed};
+use super::index::{File, FileState, Place};
+use super::{PayloadId, PayloadStore};
+use crate::error::{IoContext, IoError};
+use crate::vfs::{OpenMode, VfsFile};
+
+#[derive(Debug)]
+pub(super) struct Writer {
+    last_file: u32,
+    open: Option<OpenFile>,
+    pub(super) is_closed: bool,
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    number: u32,
+    file: Box<dyn VfsFile>,
+    bytes: u64,
+    /// Those that are durable.
+    payloads: Vec<Listed>,
+}
+
+impl Writer {
+    pub(super) const fn after(last_file: u32) -> Self {
+        Self { last_file, open: None, is_closed: false }
+    }
+
+    /// Stops appending to this file, because it is removed.
+    pub(super) fn abandon(&mut self, file: u32) {
+        self.open.take_if(|open| open.number == file);
+    }
+}
+
+impl PayloadStore {
+    /// How many batches wait to be written.
+    #[must_use]
+    pub fn unwritten_batches(&self) -> u64 {
+        self.index().unwritten_bytes() / self.0.options.batch_bytes.max(1)
+    }
+
+    /// Makes all payloads durable that were put before this call. After an error, they stay in memory, and the call can be
+    /// retried. Blocks the thread.
+    pub fn flush(&self) -> Result<(), IoError> {
+        self.flush_with(&mut self.writer())
+    }
+
+    pub(super) fn flush_with(&self, writer: &mut Writer) -> Result<(), IoError> {
+        let mut left = self.index().unwritten.positions();
+        while left > 0 {
+            let (batch, positions) = self.index().unwritten.oldest(self.0.options.batch_bytes);
+            if !batch.is_empty() {
+                self.write(writer, &batch)?;
+            }
+            self.index().unwritten.forget_positions(positions);
+            left = left.saturating_sub(positions);
+        }
+        Ok(())
+    }
+
+    /// Waits for writes that are in progress. Afterwards, this store does not change the directory. Blocks the thread.
+    pub fn close(&self) {
+        let mut writer = self.writer();
+        writer.is_closed = true;
+        writer.open.take().into_iter().for_each(|open| self.seal(&open));
+    }
+
+    fn write(&self, writer: &mut Writer, batch: &[(PayloadId, Arc<[u8]>)]) -> Result<(), IoError> {
+        let mut open = writer.open.take().map_or_else(|| self.create(writer), Ok)?;
+        let written = self.append(&mut open, batch);
+        match written.is_ok() && open.bytes < self.0.options.file_bytes {
+            true => writer.open = Some(open),
+            false if open.payloads.is_empty() => self.remove_file(open.number).unwrap_or(()),
+            false => self.seal(&open),
+        }
+        written
+    }
+
+    fn create(&self, writer: &mut Writer) -> Result<OpenFile, IoError> {
+        let (vfs, dir) = (&self.0.vfs, &self.0.dir);
+        if writer.is_closed {
+            return Err(IoError::new("write to", dir, io::Error::other("the payload store is closed")));
+        }
+        vfs.create_dir_all(dir).context("create", dir)?;
+        writer.last_file += 1;
+        let (number, path) = (writer.last_file, self.path(writer.last_file, DATA_SUFFIX));
+        let file = vfs.open(&path, OpenMode::CreateNew).context("create", &path)?;
+        self.index().files.insert(number, File { state: FileState::Open, bytes: 0, live_bytes: 0 });
+        vfs.sync_dir(dir).context("sync", dir)?;
+        Ok(OpenFile { number, file, bytes: 0, payloads: Vec::new() })
+    }
+
+    fn append(&self, open: &mut OpenFile, batch: &[(PayloadId, Arc<[u8]>)]) -> Result<(), IoError> {
+        let mut bytes = Vec::with_capacity(batch.iter().map(|(_, payload)| format::HEADER + payload.len()).sum());
+        let encode =
+            |(id, payload): &(PayloadId, Arc<[u8]>)| format::encode_record(&mut bytes, open.bytes, *id, payload);
+        let listed: Vec<Listed> = batch.iter().map(encode).collect();
+        let path = self.path(open.number, DATA_SUFFIX);
+        open.file.write_all_at(&bytes, open.bytes).context("write", &path)?;
+        open.file.sync_data().context("sync", &path)?;
+        open.bytes += bytes.len() as u64;
+        self.index().files.entry(open.number).and_modify(|file| file.bytes = open.bytes);
+        for some in listed.chunks(super::hold::AT_ONCE) {
+            let mut index = self.index();
+            for listed in some {
+                index.written(listed.id, Place::of(open.number, *listed), self.0.options.cache_bytes);
+            }
+        }
+        open.payloads.extend(listed);
+        Ok(())
+    }
+
+    fn seal(&self, open: &OpenFile) {
+        let index = self.0.vfs.open(&self.path(open.number, INDEX_SUFFIX), OpenMode::CreateNew);
+        let written = index.and_then(|index| index.write_all_at(&format::encode_index(&open.payloads), 0));
+        self.index().set_state(open.number, if written.is_ok() { FileState::Sealed } else { FileState::Unsealed });
+    }
+
+    /// The caller has the writer, and the file has no payloads in use.
+    pub(super) fn remove_file(&self, file: u32) -> Result<(), IoError> {
+        for path in [INDEX_SUFFIX, DATA_SUFFIX].map(|suffix| self.path(file, suffix)) {
+            match self.0.vfs.remove(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.context("remove", &path)?,
+            }
+        }
+        self.index().files.remove(&file);
+        Ok(())
+    }
+}
