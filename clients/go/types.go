@@ -1424,6 +1424,8 @@ type ItemInfo struct {
 	Data json.RawMessage `json:"data,omitzero"`
 	// Its data in base64, if it is not JSON.
 	DataBase64 string `json:"data_base64,omitzero"`
+	// Why its data is absent although it was requested, for example because it is damaged on all nodes.
+	DataError string `json:"data_error,omitzero"`
 	// The content type of the data.
 	ContentType string `json:"content_type"`
 	// The trace to which the work on it belongs, like the header traceparent of W3C Trace Context.

@@ -71,6 +71,7 @@ tests:
   - {series: 'willow_node_durable_seconds_bucket{job="willow", le="0.1"}', values: 0+500x122}
   - {series: 'willow_node_durable_seconds_bucket{job="willow", le="0.5"}', values: 0+600x122}
   - {series: 'willow_node_durable_seconds_bucket{job="willow", le="+Inf"}', values: 0+600x122}
+  - {series: 'willow_node_payloads_missing{job="willow"}', values: 3x122}
   - series: 'willow_http_request_duration_seconds_bucket{job="willow", route="/v1/locks/{lock}/heartbeat", le="1"}'
     values: 0+500x122
   - series: 'willow_http_request_duration_seconds_bucket{job="willow", route="/v1/locks/{lock}/heartbeat", le="5"}'
@@ -85,6 +86,7 @@ tests:
     - {labels: '{alertname="WillowNodeReadOnly"}', value: 1}
     - {labels: '{alertname="WillowNodeInRepair"}', value: 1}
     - {labels: '{alertname="WillowReplicaDiverged"}', value: 2}
+    - {labels: '{alertname="WillowPayloadsMissing"}', value: 1}
     - {labels: '{alertname="WillowMemberGone"}', value: 1}
     - {labels: '{alertname="WillowFollowerBehind"}', value: 1}
     - {labels: '{alertname="WillowLeaderChanges"}', value: 1}

@@ -49,6 +49,14 @@ groups:
       summary: >-
         The node {{ $labels.instance }} has found that the replicas of a Raft group differ.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowReplicaDiverged.md
+  - alert: WillowPayloadsMissing
+    expr: willow_node_payloads_missing > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The node {{ $labels.instance }} lacks the data of {{ $value }} items or results.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowPayloadsMissing.md
   - alert: WillowMemberGone
     expr: max by (job, namespace) (willow_group_voters) > count by (job, namespace) (up{job="willow"})
     for: 30m

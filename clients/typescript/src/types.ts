@@ -1693,6 +1693,8 @@ export interface ItemInfo {
   data_base64?: string;
   /** Size of the data. */
   data_bytes: number;
+  /** Why its data is absent although it was requested, for example because it is damaged on all nodes. */
+  data_error?: string;
   /** Why it was dead-lettered. */
   death?: Death;
   /**

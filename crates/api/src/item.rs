@@ -369,6 +369,10 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub data_base64: Option<String>,
+    /// Why its data is absent although it was requested, for example because it is damaged on all nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub data_error: Option<String>,
     /// The content type of the data.
     pub content_type: String,
     /// The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context.

@@ -211,6 +211,7 @@ fn serve(arguments: Arguments) -> anyhow::Result<()> {
         willow_server::run(config, shutdown, |server| {
             if let Some(restored) = server.restored() {
                 eprintln!("restored:\n{}\n", table_of(&restored.spaces, BACKUP));
+                restored.loss_warning().iter().for_each(|warning| eprintln!("{warning}\n"));
                 if let Some(offline) = &restored.offline {
                     eprintln!("{offline}\n");
                 }

@@ -118,7 +118,7 @@ impl Bench {
             longest = longest.max(begin.elapsed());
             let resolved = effects.into_iter().filter_map(|effect| match effect {
                 Effect::Resolve { reply, .. } => Some(reply),
-                Effect::Audit(_) => None,
+                Effect::Audit(_) | Effect::StorePayload(..) => None,
             });
             let answers = replies.into_iter().chain(resolved);
             let dequeued = answers.filter_map(|answer| match answer.unwrap() {

@@ -13,6 +13,10 @@ use crate::{
     Effect, Feature, LogVersion, Reply, WaiterId,
     access::identity::IdentityNumber,
     context::{callers::Callers, jobs::Jobs, timer::Timers, work::Work},
+    types::{
+        item::Data,
+        payload::{INLINE_BYTES, PayloadRef},
+    },
 };
 use links::Links;
 
@@ -119,6 +123,16 @@ impl Context {
     /// Adds an effect, which the server then carries out.
     pub(crate) fn effect(&mut self, effect: Effect) {
         self.effects.push(effect);
+    }
+
+    /// What a row keeps of this data: the data itself, or else a reference.
+    pub(crate) fn store(&mut self, data: Data) -> (Data, Option<Box<PayloadRef>>) {
+        if data.len() <= INLINE_BYTES || !self.has(Feature::StoredPayloads) {
+            return (data, None);
+        }
+        let payload = PayloadRef::of(&data);
+        self.effect(Effect::StorePayload(payload, data));
+        (Data::default(), Some(Box::new(payload)))
     }
 
     /// The deadline in `ms` from now. If it is beyond the largest time, it never comes.

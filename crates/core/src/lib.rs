@@ -67,4 +67,5 @@ pub use read::{Read, ReadOperation, ReadReply, Reading, all_spaces, facets, isol
 pub use space::Space;
 pub use types::effect::{self, Effect};
 pub use types::outcome::{self, Outcome, Refusal, Reply};
+pub use types::payload;
 pub use version::{Feature, LogVersion};

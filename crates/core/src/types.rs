@@ -13,6 +13,7 @@ pub(crate) mod limit_error;
 pub(crate) mod lock;
 pub(crate) mod lock_error;
 pub mod outcome;
+pub mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_error;
 pub(crate) mod queue_outcome;

@@ -195,6 +195,8 @@ features! {
     /// A refused item also holds back the later items of its request that wait for its channel, and those with a source that are
     /// in strict order behind it.
     RefusedItemsHoldBack = 13,
+    /// Rows keep only a reference to large data and outputs: see [`crate::payload`].
+    StoredPayloads = 13,
 }
 
 /// This build is too old for the log.

@@ -56,6 +56,12 @@ pub enum Bug {
     SnapshotSeesChanges,
     /// Snapshots: a node that gets a snapshot installs the newest one on its disk. This may be one that it has just written.
     NewestSnapshotInstalled,
+    /// Payloads: those that only a snapshot names are freed.
+    PayloadFreedTooEarly,
+    /// Payloads: those of a snapshot stay when the snapshot is removed.
+    PayloadNeverFreed,
+    /// Payloads: a snapshot replaces the log before its payloads are durable.
+    SnapshotBeforePayloads,
     /// Disk: the rest of a write that a crash cut short is accepted as a complete write.
     TornTailAccepted,
     /// Disk: a write is acknowledged before it is synced.
@@ -155,6 +161,9 @@ impl Bug {
         Self::WaiterNotRestored,
         Self::SnapshotSeesChanges,
         Self::NewestSnapshotInstalled,
+        Self::PayloadFreedTooEarly,
+        Self::PayloadNeverFreed,
+        Self::SnapshotBeforePayloads,
         Self::AckBeforeSync,
         Self::VoteNotSaved,
         Self::FullDiskRefusesAll,

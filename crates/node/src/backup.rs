@@ -1,7 +1,7 @@
 //! Backup and restore. A backup is one file with all spaces, or with chosen ones. A restore creates a new cluster from it.
 //!
 //! ```text
-//!  WLWBKP02 │ chunks: each space begins, and its rows follow │ no length │ contents, as JSON │ checksum
+//!  WLWBKP02 │ chunks: each space, then its rows and payloads │ no length │ contents, as JSON │ checksum
 //!                  ▲ `default` is the first one
 //!                  ├── snapshot of group 1, on this node
 //!                  └── snapshot of group 5, from one of its members
@@ -29,6 +29,7 @@ use willow_core::space_list::{QueueOfSpace, SpaceList, SpaceRecord, SpaceState};
 use willow_core::{LogVersion, SpaceNumber};
 
 use crate::net::wire::{PartChunks, PartHead};
+use crate::payloads::stream::is_lost_payload;
 use crate::{BackupError, SnapshotError};
 
 pub use offline::{OfflineBackupError, offline_backup};
@@ -62,6 +63,19 @@ pub struct BackupContents {
     /// Set if the backup was made out of the data directory of one node, without its cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offline: Option<MadeOffline>,
+    /// The number of items and results whose data is not in the backup, because it was damaged on all nodes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lost_payloads: u64,
+}
+
+impl BackupContents {
+    /// What a user must know if [`BackupContents::lost_payloads`] is not zero.
+    #[must_use]
+    pub fn loss_warning(&self) -> Option<String> {
+        let lost = self.lost_payloads;
+        (lost > 0)
+            .then(|| format!("the backup lacks the data of items or results ({lost}), because it was damaged on disk"))
+    }
 }
 
 /// Marks a backup that was made without a majority of the nodes. It is unknown what the cluster had acknowledged.
@@ -163,6 +177,7 @@ impl Backup {
             spaces: Vec::new(),
             access,
             offline: None,
+            lost_payloads: 0,
         };
         let made_for =
             spaces.iter().filter_map(|space| Some((space.space, space.made_for.as_deref()?.clone()))).collect();
@@ -206,12 +221,16 @@ impl Backup {
                 return Ok(Some(bytes));
             }
         }
+        if let Some(warning) = self.contents.loss_warning() {
+            tracing::error!("{warning}");
+        }
         self.contents.spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(Some(writer.finish(&serde_json::to_vec(&self.contents).map_err(failed)?)))
     }
 
-    /// Adds the space that begins with this chunk, if any, to the contents.
+    /// Adds what this chunk means for the contents.
     fn note(&mut self, chunk: &[u8], time_ms: u64) -> Result<(), SnapshotError> {
+        self.contents.lost_payloads += u64::from(is_lost_payload(chunk));
         if let Some(start) = space_start(chunk).map_err(failed)? {
             let (name, number, revision) = (start.name.into(), start.space.0, start.revision.0);
             let made_for = self.made_for.remove(&start.space);
@@ -219,6 +238,11 @@ impl Backup {
         }
         Ok(())
     }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 fn failed(error: impl Display) -> SnapshotError {

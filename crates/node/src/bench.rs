@@ -48,11 +48,13 @@ impl Groups {
         let opened = blocking(tasks.as_ref(), opening).await;
         let failed = |reason: &str| StartError::Storage(reason.to_owned());
         let (log, _recovered) = opened.ok_or_else(|| failed("no log"))?.map_err(|error| failed(&error.to_string()))?;
+        let payloads = crate::payloads::Payloads::open(&config, None)?;
         let mut groups = Vec::new();
         for id in 0..count {
             // The catalogue has its own id.
             let id = GroupId(id.saturating_add(GroupId::DATA.0));
-            groups.push(Group::open(id, &config, me, log.clone(), Arc::clone(&peers), Arc::default()).await?);
+            let (peers, payloads) = (Arc::clone(&peers), Arc::clone(&payloads));
+            groups.push(Group::open(id, &config, log.clone(), peers, Arc::default(), payloads).await?);
         }
         let groups: Arc<[Arc<Group>]> = groups.into();
         service.open(Arc::new(GroupsService(Arc::clone(&groups))));

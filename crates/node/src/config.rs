@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use willow_core::LogVersion;
+use willow_storage::payloads::PayloadOptions;
 use willow_storage::snapshot::SnapshotOptions;
 use willow_storage::vfs::{StdVfs, Vfs};
 
@@ -23,7 +24,7 @@ const SNAPSHOT_MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 /// How a node runs. [`Config::new`] has defaults that suit a server.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The directory of the log and the snapshots. It is created if it is missing.
+    /// The directory of the log, the snapshots and the payloads. It is created if it is missing.
     pub data_dir: PathBuf,
     /// How this node takes part in a cluster with several nodes. `None` means that it runs alone.
     pub peering: Option<Peering>,
@@ -66,6 +67,8 @@ pub struct Config {
     pub log: willow_storage::log::Options,
     /// How snapshots are kept.
     pub snapshots: SnapshotOptions,
+    /// How payloads are written and cached.
+    pub payloads: PayloadOptions,
     /// The file system.
     pub vfs: Arc<dyn Vfs>,
 }
@@ -93,6 +96,7 @@ impl Config {
             entropy: Arc::new(SystemEntropy),
             log: willow_storage::log::Options::default(),
             snapshots: SnapshotOptions { min_free_bytes: SNAPSHOT_MIN_FREE_BYTES, ..SnapshotOptions::default() },
+            payloads: PayloadOptions::default(),
             vfs: Arc::new(StdVfs),
         }
     }
@@ -100,6 +104,11 @@ impl Config {
     /// The directory of the log.
     pub(crate) fn log_dir(&self) -> PathBuf {
         self.data_dir.join("log")
+    }
+
+    /// The directory of the payload store.
+    pub(crate) fn payload_dir(&self) -> PathBuf {
+        self.data_dir.join("payloads")
     }
 
     /// Refuses settings with which the node could not work.

@@ -249,3 +249,14 @@ pub enum BackupError {
     #[error("a space is being moved to another group; retry later")]
     Moving,
 }
+
+/// Why the data of an item or a result could not be loaded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PayloadError {
+    /// No node has an intact copy.
+    #[error("its data is lost: it is damaged or missing on the disk of every node that had it")]
+    Lost,
+    /// A retry may help.
+    #[error("its data cannot be read now: {0}")]
+    Unavailable(String),
+}

@@ -28,6 +28,7 @@ use crate::group::leader::{Leader, LeaderCell, LeaderEvents};
 use crate::group::read_index::ReadIndexRequests;
 use crate::group::remote_backup::OpenParts;
 use crate::net::peers::Peers;
+use crate::payloads::Payloads;
 use crate::raft::{self, Consensus, MemberChange, MemberParts};
 use crate::replica::Replica;
 use crate::replica::snapshot_policy::SnapshotPolicy;
@@ -40,7 +41,7 @@ use crate::write::caller::Caller;
 use crate::write::pending_outcome::Proposed;
 use crate::write::proposer::Proposer;
 use crate::write::waiting_callers::WaitingCallers;
-use crate::{Config, GroupId, NodeId, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
+use crate::{Config, GroupId, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
 
 pub(crate) use self::repair::check_no_gap;
 
@@ -159,25 +160,25 @@ impl Group {
     pub(crate) async fn open(
         id: GroupId,
         config: &Config,
-        node: NodeId,
         log: Log,
         peers: Arc<Peers>,
         finder: GroupFinder,
+        payloads: Arc<Payloads>,
     ) -> Result<Arc<Self>, StartError> {
-        Self::open_with(id, config, node, log, peers, finder, None).await
+        Self::open_with(id, config, log, peers, finder, payloads, None).await
     }
 
     /// Like [`Group::open`]. If `machine` is given, it has the state of the first snapshot, which need not be read then.
     pub(crate) async fn open_with(
         id: GroupId,
         config: &Config,
-        node: NodeId,
         log: Log,
         peers: Arc<Peers>,
         finder: GroupFinder,
+        payloads: Arc<Payloads>,
         machine: Option<Box<Machine>>,
     ) -> Result<Arc<Self>, StartError> {
-        let (stats, tasks) = (Arc::new(Counters::new()), config.runtime.tasks());
+        let (node, stats, tasks) = (peers.me(), Arc::new(Counters::new()), config.runtime.tasks());
         let clock = Arc::new(LogClock::new(Arc::clone(&config.clock)));
         let proposer = Arc::new(Proposer::new(config, Arc::clone(&clock)));
         let waiting_callers = Arc::new(WaitingCallers::default());
@@ -189,8 +190,15 @@ impl Group {
             stalled: Notify::new(),
         });
         let policy = SnapshotPolicy { log_bytes: config.snapshot_log_bytes, commands: config.snapshot_commands };
-        let replica =
-            Replica::new(id, waiting_callers, Arc::clone(&clock), Arc::clone(&stats), policy, config.log_version);
+        let replica = Replica::new(
+            id,
+            waiting_callers,
+            Arc::clone(&clock),
+            Arc::clone(&stats),
+            policy,
+            config.log_version,
+            payloads,
+        );
         let replica = Arc::new(replica);
         let opening = open_snapshots(id, config.clone(), Arc::clone(&replica), machine);
         let opened = blocking(tasks.as_ref(), opening).await;
@@ -510,7 +518,7 @@ fn open_snapshots(
     machine: Option<Box<Machine>>,
 ) -> impl FnOnce() -> Result<Arc<Snapshots>, StartError> {
     move || {
-        let snapshots = Snapshots::open(&config, id, Arc::clone(&replica.stats), machine.is_some())?;
+        let snapshots = Snapshots::open(&config, id, &replica, machine.is_some())?;
         match machine {
             Some(machine) => snapshots.begin_with(*machine, &replica)?,
             None => snapshots.restore_newest(&replica)?,

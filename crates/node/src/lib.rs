@@ -43,6 +43,7 @@ mod membership;
 mod net;
 mod node;
 mod os;
+mod payloads;
 mod raft;
 mod record;
 mod repair;
@@ -64,7 +65,7 @@ pub use backup::{
 pub use cluster::{ClusterError, ClusterStatus, GroupReport, NodeReport, NodeStatus, Role};
 pub use config::{COMMAND_BYTES, Config, Peering, Start};
 pub use disk::identity::is_member;
-pub use error::{BackupError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
+pub use error::{BackupError, PayloadError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
 pub use membership::join::finds_cluster;
 pub use net::transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 pub use net::wire::SpaceRead;

@@ -15,6 +15,7 @@ mod log_version;
 #[cfg(all(test, feature = "sim"))]
 mod membership_tests;
 mod memory;
+mod payload_upkeep;
 mod peer_calls;
 mod problems;
 mod repair;
@@ -49,6 +50,8 @@ use crate::group::destination::Destination;
 use crate::net::peers::Peers;
 use crate::net::transport::Lane;
 use crate::net::wire::{Answer, Call, SpaceRead};
+use crate::node::payload_upkeep::PayloadUpkeep;
+use crate::payloads::Payloads;
 use crate::runtime::clock::offsets::Offsets;
 use crate::runtime::tasks::{OwnedTasks, Tasks, blocking};
 use crate::status::health::Health;
@@ -94,6 +97,8 @@ struct Inner {
     peers: Arc<Peers>,
     tasks: Arc<dyn Tasks>,
     log: Log,
+    payloads: Arc<Payloads>,
+    payload_upkeep: PayloadUpkeep,
     /// The group of each space that is in none of the first groups. From the catalogue.
     space_groups: RwLock<BTreeMap<SpaceNumber, GroupId>>,
     /// Who may do what. From the catalogue.
@@ -364,7 +369,8 @@ impl Node {
     pub fn stats(&self) -> Stats {
         let (digest_checks, digest_mismatches) = self.inner.digest_checks.counts();
         let (groups_in_repair, repairs) = (self.inner.repair_watch.groups(), self.inner.repair_watch.repairs());
-        Stats { digest_checks, digest_mismatches, groups_in_repair, repairs, ..self.inner.data.stats() }
+        let payloads = self.inner.payloads.store.stats();
+        Stats { digest_checks, digest_mismatches, groups_in_repair, repairs, payloads, ..self.inner.data.stats() }
     }
 
     /// The report of this node.
@@ -435,8 +441,8 @@ impl Node {
             inner.data.shutdown().await;
             inner.catalogue.shutdown().await;
             // This waits for the writer's thread, which may be in a last sync.
-            let log = inner.log.clone();
-            let _closed = blocking(inner.tasks.as_ref(), move || log.close()).await;
+            let (log, store) = (inner.log.clone(), inner.payloads.store.clone());
+            let _closed = blocking(inner.tasks.as_ref(), move || (store.close(), log.close())).await;
         })
     }
 }
@@ -550,15 +556,6 @@ impl Inner {
         });
         *self.space_groups.write() = groups;
         *self.moved_queues.write() = moved_queues;
-    }
-
-    fn update_addresses(&self) {
-        for record in self.records() {
-            self.peers.set_address(NodeId(record.node), &record.facts.peer_addr);
-            if record.state == NodeState::Removed {
-                self.peers.forget_address(NodeId(record.node));
-            }
-        }
     }
 
     async fn change_catalogue(&self, command: catalogue::Command) -> Result<NodeRecord, ProposeError> {

@@ -3,6 +3,7 @@
 //! An apply waits only for the lock of the machine. Reads and snapshots hold it for a short time. Callers get their
 //! answers directly from here.
 
+mod recent_payloads;
 pub(crate) mod snapshot_policy;
 pub(crate) mod watched_items;
 
@@ -19,7 +20,9 @@ use willow_core::machine::OtherSpace;
 use willow_core::{Applied, Batch, Command, Effect, Envelope, LogVersion, Machine, Outcome, Refusal, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 
+use crate::payloads::Payloads;
 use crate::record::{EntryId, Members, RecordError};
+use crate::replica::recent_payloads::RecentPayloads;
 use crate::replica::snapshot_policy::SnapshotPolicy;
 use crate::replica::watched_items::WatchedItems;
 use crate::runtime::clock::LogClock;
@@ -81,6 +84,8 @@ pub(crate) struct Replica {
     pub(crate) stats: Arc<Counters>,
     pub(crate) clock: Arc<LogClock>,
     pub(crate) policy: SnapshotPolicy,
+    pub(crate) payloads: Arc<Payloads>,
+    pub(crate) recent_payloads: RecentPayloads,
     /// The newest version of the log that this node can follow.
     log_version: LogVersion,
     /// The version of the log, so that callers need not wait for the machine.
@@ -117,6 +122,7 @@ impl Replica {
         stats: Arc<Counters>,
         policy: SnapshotPolicy,
         log_version: LogVersion,
+        payloads: Arc<Payloads>,
     ) -> Self {
         Self {
             group,
@@ -126,6 +132,8 @@ impl Replica {
             stats,
             clock,
             policy,
+            recent_payloads: RecentPayloads::new(payloads.store.clone()),
+            payloads,
             log_version,
             version: AtomicU32::new(LogVersion::FIRST.0),
             waiting_for_index: Mutex::default(),
@@ -184,7 +192,13 @@ impl Replica {
         state.machine.restored_at(self.group.0, index);
         self.version.store(state.machine.version().0, Ordering::Relaxed);
         // The old state is dropped after the lock is released.
-        let _old = std::mem::replace(&mut *self.state.blocking_write(), state);
+        let _old = {
+            let mut current = self.state.blocking_write();
+            self.recent_payloads.begin_snapshot();
+            std::mem::replace(&mut *current, state)
+        };
+        self.recent_payloads.snapshot_written();
+        self.payloads.note_new_references();
         if time_ms > 0 {
             self.clock.observe(time_ms);
         }
@@ -204,6 +218,7 @@ impl Replica {
             state.applied = Some(id);
             state.machine.begin_entry(self.group.0, id.index);
             let applied = state.machine.apply(Batch { time_ms: 0, envelopes: vec![envelope] });
+            self.recent_payloads.put(&applied.effects);
             (applied, state.machine.next_deadline_ms(), !state.machine.is_changing_leader())
         };
         self.followed.notify_waiters();
@@ -262,6 +277,7 @@ impl Replica {
 
     /// Applies a batch and answers its callers. Returns whether a leader waits for a digest of the state after it.
     pub(crate) async fn apply_batch(&self, id: EntryId, proposal: &Proposal) -> Result<bool, RecordError> {
+        self.payloads.wait_for_room().await;
         let started = Instant::now();
         let is_own = proposal.is_own();
         let (batch, callers) = proposal.take()?;
@@ -270,11 +286,12 @@ impl Replica {
             self.clock.observe(batch.time_ms);
         }
         let commands = stats::count(batch.envelopes.len());
-        let mut is_digest_due = false;
+        let (mut is_digest_due, mut has_payloads) = (false, false);
         let apply = |state: &mut State| {
             state.applied = Some(id);
             state.machine.begin_entry(self.group.0, id.index);
             let applied = state.machine.apply(batch);
+            has_payloads = self.recent_payloads.put(&applied.effects);
             self.version.store(state.machine.version().0, Ordering::Relaxed);
             if state.machine.take_has_changes() {
                 self.followed.notify_waiters();
@@ -290,6 +307,9 @@ impl Replica {
             self.has_removed_spaces.store(true, Ordering::Relaxed);
         }
         self.answer_callers(callers, applied);
+        if has_payloads {
+            self.payloads.flush_soon();
+        }
         if !new_groups.is_empty() {
             self.new_groups.lock().extend(new_groups);
             self.has_new_groups.notify_one();
@@ -322,6 +342,7 @@ impl Replica {
             match effect {
                 Effect::Resolve { waiter, reply } => self.waiting_callers.resolve(waiter, reply),
                 Effect::Audit(audit) => self.audit(&audit),
+                Effect::StorePayload(..) => {}
             }
         }
     }

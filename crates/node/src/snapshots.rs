@@ -4,12 +4,14 @@
 //! apply waits for at most one chunk.
 
 mod digest;
+mod directories;
 pub(crate) mod first_snapshot;
 mod incoming;
+mod outgoing;
+pub(crate) mod payload_holds;
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -21,30 +23,20 @@ use willow_core::{LogVersion, Machine};
 use willow_model::bugs::{self, Bug};
 use willow_storage::snapshot::{SnapshotReader, SnapshotStore, SnapshotWriter};
 
-use bytes::Bytes;
-
 use self::digest::LastDigest;
 use self::incoming::Incoming;
+use crate::payloads::Payloads;
 use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::snapshot_policy::Kept;
 use crate::replica::{Replica, State};
-use crate::runtime::tasks::{Tasks, blocking, stepping};
+use crate::runtime::tasks::{Tasks, stepping};
 use crate::snapshots::first_snapshot::FIRST_ENTRY;
 use crate::status::stats::{Counters, load, micros};
 use crate::{Config, GroupId, SnapshotError, StartError};
 
+pub(crate) use self::directories::{dir, groups};
 pub(crate) use self::incoming::ReceivedSnapshot;
-
-/// The directory of a group's snapshots.
-pub(crate) fn dir(config: &Config, group: GroupId) -> PathBuf {
-    config.data_dir.join("snapshots").join(group.to_string())
-}
-
-/// The groups that have a directory of snapshots. Blocks the thread.
-pub(crate) fn groups(config: &Config) -> Vec<GroupId> {
-    let names = config.vfs.list(&config.data_dir.join("snapshots")).unwrap_or_default();
-    names.iter().filter_map(|name| name.parse().ok()).map(GroupId).collect()
-}
+pub(crate) use self::outgoing::OutgoingSnapshot;
 
 /// The newest intact snapshot of a group that is not open. Blocks the thread.
 pub(crate) fn newest_snapshot(config: &Config, group: GroupId) -> Result<Option<SnapshotReader>, StartError> {
@@ -68,6 +60,7 @@ fn newest_intact(store: &SnapshotStore) -> Result<Option<SnapshotReader>, StartE
 pub(crate) struct Snapshots {
     group: GroupId,
     store: SnapshotStore,
+    payloads: Arc<Payloads>,
     chunk_bytes: usize,
     /// The newest version of the log that this node can follow.
     log_version: LogVersion,
@@ -98,45 +91,6 @@ pub(crate) struct SnapshotInfo {
     pub(crate) head: SnapshotHead,
 }
 
-/// A snapshot that is sent to another node, or written to a backup.
-#[derive(Debug)]
-pub(crate) struct OutgoingSnapshot {
-    reader: SnapshotReader,
-    tasks: Arc<dyn Tasks>,
-    /// See [`Snapshots::is_damaged`].
-    is_damaged: Arc<AtomicBool>,
-}
-
-impl OutgoingSnapshot {
-    /// The encoded head.
-    pub(crate) fn head(&self) -> &[u8] {
-        self.reader.meta()
-    }
-
-    /// Reads the next chunks, about `bytes` in total. At the end, there are none.
-    pub(crate) async fn next(self, bytes: usize) -> Result<(Self, Vec<Bytes>), String> {
-        let Self { mut reader, tasks, is_damaged } = self;
-        let reading = move || {
-            let (mut chunks, mut size) = (Vec::new(), 0);
-            while size < bytes {
-                match reader.next_chunk() {
-                    Ok(Some(chunk)) => {
-                        size += chunk.len();
-                        chunks.push(Bytes::from(chunk));
-                    }
-                    Ok(None) => break,
-                    Err(error) => return Err(error.to_string()),
-                }
-            }
-            Ok((reader, chunks))
-        };
-        let read = blocking(tasks.as_ref(), reading).await;
-        let read = read.unwrap_or_else(|| Err("the reader failed".to_owned()));
-        let (reader, chunks) = read.inspect_err(|_| is_damaged.store(true, Ordering::Relaxed))?;
-        Ok((Self { reader, tasks, is_damaged }, chunks))
-    }
-}
-
 /// What became of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
@@ -158,12 +112,8 @@ struct StartedSnapshot {
 impl Snapshots {
     /// Opens the directory and finds the newest intact snapshot. If `is_first`, this node has just written the only one, and
     /// does not read it again.
-    pub(crate) fn open(
-        config: &Config,
-        group: GroupId,
-        stats: Arc<Counters>,
-        is_first: bool,
-    ) -> Result<Self, StartError> {
+    pub(crate) fn open(config: &Config, group: GroupId, replica: &Replica, is_first: bool) -> Result<Self, StartError> {
+        let stats = Arc::clone(&replica.stats);
         let store = open_store(config, group)?;
         let first = if is_first { store.ids().map_err(failed)?.pop() } else { None };
         let newest = match first {
@@ -185,6 +135,7 @@ impl Snapshots {
         Ok(Self {
             group,
             store,
+            payloads: Arc::clone(&replica.payloads),
             fallback: Mutex::new(fallback),
             is_damaged: Arc::default(),
             is_older_large: AtomicBool::new(false),
@@ -272,13 +223,6 @@ impl Snapshots {
         self.latest().map(|kept| kept.head)
     }
 
-    /// Opens snapshot `id` to send it. Blocks the thread.
-    pub(crate) fn open_outgoing(&self, id: u64, tasks: Arc<dyn Tasks>) -> Result<OutgoingSnapshot, SnapshotError> {
-        let is_damaged = Arc::clone(&self.is_damaged);
-        let reader = self.store.read(id).inspect_err(|_| is_damaged.store(true, Ordering::Relaxed)).map_err(failed)?;
-        Ok(OutgoingSnapshot { reader, tasks, is_damaged })
-    }
-
     /// Replaces the state of `replica` by the newest snapshot, if there is one. Only for a node that is starting. Blocks the
     /// thread until all is read.
     pub(crate) fn restore_newest(&self, replica: &Replica) -> Result<(), SnapshotError> {
@@ -340,6 +284,7 @@ impl Snapshots {
             if !state.founding.is_empty() && !bugs::is_on(Bug::SpaceLeftOutTooEarly) {
                 return ControlFlow::Break(Written::NotNow);
             }
+            replica.recent_payloads.begin_snapshot();
             ControlFlow::Continue(StartedSnapshot {
                 reader: state.machine.snapshot_begin(),
                 head: SnapshotHead {
@@ -433,7 +378,11 @@ impl SnapshotJob {
     fn finish(&mut self) -> Result<(), SnapshotError> {
         let Some((started_snapshot, writer)) = self.started_snapshot.take() else { return Ok(()) };
         let StartedSnapshot { head, log_bytes, log_commands, size_estimate, .. } = started_snapshot;
+        if !bugs::is_on(Bug::SnapshotBeforePayloads) {
+            self.snapshots.payloads.flush()?;
+        }
         let info = writer.finish()?;
+        self.replica.recent_payloads.snapshot_written();
         let (snapshots, stats) = (&*self.snapshots, &*self.snapshots.stats);
         snapshots.set_latest(SnapshotInfo { id: info.id, head }, info.bytes);
         snapshots.kept.lock().newest_estimate = size_estimate;

@@ -32,6 +32,7 @@ use crate::{
     reply::{Failure, HandlerResult, shutting_down},
     resources::{
         capacity::{Capacity, Reservation, Tenant},
+        disk,
         memory::{self, Memory},
         open_files::OpenFiles,
         threads::{SHORT_JSON_BYTES, Threads, ended_early},
@@ -189,6 +190,7 @@ impl App {
     ) -> Result<BoxFuture<'_, Result<Proposed, ProposeError>>, Failure> {
         caller.principal.check_reserved_keys(&command, name)?;
         memory::check(&self.backend, space, &command)?;
+        disk::check(&self.backend, space, &command)?;
         // The log refuses the command if the identity has lost rights that this node still believes in.
         let command = if let Principal::Identity(one) = &caller.principal { command.sent_by(one) } else { command };
         let (overlap, request_id, from) = (caller.overlap, caller.request_id, caller.from);

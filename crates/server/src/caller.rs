@@ -94,6 +94,11 @@ impl Turn {
 }
 
 impl Caller {
+    /// The same client, for a command that the server adds to its request.
+    pub(crate) fn on_the_side(&self) -> Self {
+        Self { request_id: None, preferred_wait: None, overlap: Overlap::Alone, ..self.clone() }
+    }
+
     /// The caller of one part of a request that is processed in several parts.
     pub(crate) fn part(&self, number: usize, parts: usize) -> Self {
         let overlap = if parts == 1 { self.overlap } else { self.overlap.at_most_in_turn() };

@@ -70,6 +70,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::WaitsLeftBehind | Bug::MovedNodeSilent => &["liveness"],
         Bug::QueueReadTooLate | Bug::QueueInTwoSpaces => HISTORY,
         Bug::LostTailIgnored | Bug::DamagedNodeVotes => HISTORY,
+        Bug::PayloadFreedTooEarly | Bug::PayloadNeverFreed | Bug::SnapshotBeforePayloads => &["liveness"],
         Bug::VersionRaisedEarly => &["liveness"],
         // These are not in `Bug::ALL`.
         Bug::TornTailAccepted

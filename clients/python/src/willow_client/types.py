@@ -2037,6 +2037,9 @@ class ItemInfo(TypedDict):
     data_bytes: int
     """Size of the data."""
 
+    data_error: NotRequired[str]
+    """Why its data is absent although it was requested, for example because it is damaged on all nodes."""
+
     death: NotRequired[Death]
     """Why it was dead-lettered."""
 

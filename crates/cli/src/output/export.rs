@@ -45,6 +45,7 @@ pub(crate) const ITEMS: Columns = with_options![
     "data_bytes",
     "data",
     "data_base64",
+    "data_error",
     "after",
     "if_failed",
     "revision";
@@ -62,6 +63,7 @@ pub(crate) const DEAD_LETTERS: Columns = with_options![
     "data",
     "data_bytes",
     "data_base64",
+    "data_error",
     "due_in_ms",
     "after",
     "if_failed",

@@ -83,7 +83,7 @@ pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Resu
 }
 
 /// Fields whose column is only there if something has them.
-const IF_PRESENT: [&str; 5] = ["space", "data", "data_base64", "after", "if_failed"];
+const IF_PRESENT: [&str; 6] = ["space", "data", "data_base64", "data_error", "after", "if_failed"];
 
 fn last(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)

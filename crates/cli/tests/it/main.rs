@@ -14,6 +14,7 @@ mod input;
 mod neighbours;
 mod operate;
 mod paging;
+mod payloads;
 mod process;
 mod producers;
 mod relay;

@@ -10,6 +10,7 @@
 
 pub mod backup;
 pub mod digest;
+pub mod payloads;
 
 use std::{
     collections::BTreeMap,
@@ -37,6 +38,11 @@ const VERSION_FIXED: u8 = 7;
 /// Version of the chunks in the growing layout. Structs in it can get more fields, so it can stay.
 const VERSION_GROWING: u8 = 8;
 
+/// The second byte of a chunk with rows. The first one is the version.
+const ROWS: u8 = 2;
+/// The second byte of a chunk with a payload.
+const PAYLOAD: u8 = 3;
+
 /// The tags of tables that are also copied one by one: see [`crate::machine::detach::queue`].
 pub(crate) mod tables {
     pub(crate) const REQUESTS: u8 = 0;
@@ -53,6 +59,8 @@ pub(crate) enum Chunk {
     Space(SpaceNumber, Box<str>, SpaceHeader),
     /// Rows of a table. Its number is always the third byte of the chunk.
     Rows(u8, Vec<(u32, ByteBuf)>),
+    /// The bytes of a payload. Only in transfers and backups: see [`payloads`].
+    Payload(ByteBuf),
 }
 
 /// The state of the machine besides its spaces.

@@ -15,6 +15,7 @@ pub(super) mod item_extras;
 pub(super) mod items;
 pub(super) mod once_per_period;
 pub(crate) mod pauses;
+pub(crate) mod payloads;
 pub(super) mod positions;
 pub(super) mod query_taints;
 pub(super) mod receipts;

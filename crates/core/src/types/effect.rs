@@ -4,7 +4,9 @@ use willow_model::Id;
 
 use crate::{Reply, WaiterId};
 
-/// A task for the server. Effects are not replicated. If the caller is on another node, they are ignored.
+use super::{item::Data, payload::PayloadRef};
+
+/// A task for the server. Effects are not replicated. Those for a caller on another node are ignored.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// A wait is over: send `reply` to the caller that waits as `waiter`.
@@ -16,6 +18,8 @@ pub enum Effect {
     },
     /// An operation for the audit log.
     Audit(Audit),
+    /// A row refers to this data. Every node must store it before anything reads the machine again.
+    StorePayload(PayloadRef, Data),
 }
 
 /// An entry for the audit log.

@@ -63,6 +63,14 @@ impl<T: Into<Arc<[u8]>>> From<T> for Data {
     }
 }
 
+impl Data {
+    /// The bytes, without a copy.
+    #[must_use]
+    pub fn into_shared(self) -> Arc<[u8]> {
+        self.0
+    }
+}
+
 /// Writes all bytes at once. By default, serde writes and reads them one by one.
 impl Serialize for Data {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -7,6 +7,7 @@ use willow_model::{Id, KeyValues, Revision};
 
 use super::{
     item::Data,
+    payload::{HasPayload, PayloadRef},
     queue::{ChannelView, QueueView},
     queue_error::Error,
 };
@@ -129,6 +130,19 @@ pub struct Delivery {
     /// The trace to which it belongs.
     #[serde(rename = "+4 trace")]
     pub trace: Option<Arc<str>>,
+    /// Its data, if that is in the payload store. Then `data` is empty.
+    #[serde(rename = "+13 payload")]
+    pub payload: Option<PayloadRef>,
+}
+
+impl HasPayload for Delivery {
+    fn payload(&self) -> Option<PayloadRef> {
+        self.payload
+    }
+
+    fn set_loaded(&mut self, data: Data) {
+        (self.data, self.payload) = (data, None);
+    }
 }
 
 /// What happened to a failed item.

@@ -16,7 +16,7 @@ use willow_core::catalogue::NodeRecord;
 use willow_core::detach::Detached;
 use willow_core::snapshot::Restore;
 use willow_core::space_list::{SpaceRecord, SpaceState};
-use willow_core::{Batch, Command, Envelope, Machine, SpaceNumber};
+use willow_core::{Applied, Batch, Command, Effect, Envelope, Machine, SpaceNumber};
 use willow_model::Revision;
 use willow_storage::OpenError;
 use willow_storage::log::Log;
@@ -27,6 +27,7 @@ use crate::cluster::all_spaces;
 use crate::disk::identity::Identity;
 use crate::group::backup_part::SnapshotPart;
 use crate::group::check_no_gap;
+use crate::payloads::{Payloads, id_of};
 use crate::record::{self, EntryBody, SnapshotHead};
 use crate::runtime::tasks::blocking;
 use crate::snapshots::newest_snapshot;
@@ -69,6 +70,7 @@ struct StoredData {
     identity: Identity,
     catalogue: Box<Machine>,
     groups: BTreeMap<GroupId, Box<Machine>>,
+    payloads: Arc<Payloads>,
 }
 
 /// Makes a backup of these spaces, or of all if there are none, out of the data directory of a stopped node. It is marked
@@ -110,7 +112,7 @@ async fn read(mut config: Config) -> Result<StoredData, OfflineBackupError> {
 }
 
 async fn back_up(found: StoredData, spaces: Vec<SpaceRecord>, only: &[String]) -> Result<Backup, OfflineBackupError> {
-    let StoredData { identity, catalogue, groups } = found;
+    let StoredData { identity, catalogue, groups, payloads } = found;
     let access = catalogue.access();
     let access = if only.is_empty() && access.is_on() { access.save() } else { Vec::new() };
     let mut backup = Backup::new(identity.cluster, catalogue.space_list(), &spaces, access);
@@ -120,7 +122,7 @@ async fn back_up(found: StoredData, spaces: Vec<SpaceRecord>, only: &[String]) -
     }
     for (group, machine) in groups {
         let Some(chosen) = chosen.get(&group) else { continue };
-        let (head, part) = SnapshotPart::of_machine(machine, chosen.clone()).await?;
+        let (head, part) = SnapshotPart::of_machine(machine, Arc::clone(&payloads), chosen.clone()).await?;
         backup.add(&head, Part::Here(part));
     }
     backup.contents.offline = Some(MadeOffline { node: identity.node, missing });
@@ -168,16 +170,16 @@ fn read_all(config: &Config) -> Result<StoredData, OfflineBackupError> {
         Err(error @ OpenError::Corrupt { .. }) => return Err(OfflineBackupError::Damaged(error.to_string())),
         opened => opened.map_err(failed)?,
     };
-    let groups = read_groups(config, &log);
+    let read = Payloads::open(config, None).and_then(|payloads| Ok((read_groups(config, &log, &payloads)?, payloads)));
     log.close();
-    let mut groups = groups?;
+    let (mut groups, payloads) = read?;
     let catalogue = groups.remove(&GroupId::CATALOGUE).unwrap_or_default();
-    Ok(StoredData { identity, catalogue, groups })
+    Ok(StoredData { identity, catalogue, groups, payloads })
 }
 
 /// The nodes in the catalogue on this disk, also those of entries that may not be committed. Blocks the thread.
 pub(crate) fn stored_nodes(config: &Config, log: &Log) -> Result<Vec<NodeRecord>, StartError> {
-    Ok(Replay::of(config, log, GroupId::CATALOGUE)?.machine.catalogue().nodes().cloned().collect())
+    Ok(Replay::of(config, log, GroupId::CATALOGUE, None)?.machine.catalogue().nodes().cloned().collect())
 }
 
 /// Checks that each group has a snapshot that its log follows. Blocks the thread.
@@ -188,7 +190,7 @@ pub(crate) fn check_snapshots(config: &Config, log: &Log) -> Result<(), StartErr
     })
 }
 
-fn read_groups(config: &Config, log: &Log) -> Result<BTreeMap<GroupId, Box<Machine>>, StartError> {
+fn read_groups(config: &Config, log: &Log, payloads: &Payloads) -> Result<BTreeMap<GroupId, Box<Machine>>, StartError> {
     let mut groups = BTreeMap::new();
     let has_data = |group: &GroupId| {
         let bounds = log.bounds(group.0);
@@ -197,7 +199,7 @@ fn read_groups(config: &Config, log: &Log) -> Result<BTreeMap<GroupId, Box<Machi
     let listed = log.groups().into_iter().map(GroupId).filter(has_data);
     let on_disk: BTreeSet<GroupId> = listed.chain([GroupId::CATALOGUE, GroupId::DATA]).collect();
     for group in on_disk {
-        let Replay { machine, detached, .. } = Replay::of(config, log, group)?;
+        let Replay { machine, detached, .. } = Replay::of(config, log, group, Some(payloads))?;
         groups.insert(group, machine);
         // This node may have stopped before it had these groups on its own disk. But if it has left one since, what it knows
         // of the group is old.
@@ -212,16 +214,18 @@ fn read_groups(config: &Config, log: &Log) -> Result<BTreeMap<GroupId, Box<Machi
 struct Replay<'a> {
     config: &'a Config,
     group: GroupId,
+    /// Gets the payloads that are only in the log. It is never flushed or swept. The catalogue has none.
+    payloads: Option<&'a Payloads>,
     machine: Box<Machine>,
     /// What the groups begin with that have left this one.
     detached: Vec<(GroupId, Box<Machine>)>,
 }
 
 impl<'a> Replay<'a> {
-    fn of(config: &'a Config, log: &Log, group: GroupId) -> Result<Self, StartError> {
+    fn of(config: &'a Config, log: &Log, group: GroupId, payloads: Option<&'a Payloads>) -> Result<Self, StartError> {
         let (machine, head) = restore_newest(config, group)?;
         check_no_gap(group, log, head.as_ref())?;
-        let mut replay = Self { config, group, machine: Box::new(machine), detached: Vec::new() };
+        let mut replay = Self { config, group, payloads, machine: Box::new(machine), detached: Vec::new() };
         let last = head.and_then(|head| head.last).map(|last| last.index);
         let (mut next, end) =
             (last.map_or(0, |last| last + 1).max(log.bounds(group.0).first), log.bounds(group.0).next);
@@ -243,7 +247,8 @@ impl<'a> Replay<'a> {
                 let (space, command) = (SpaceNumber::DEFAULT, Command::NewLeader);
                 let envelope = Envelope { space, request_id: None, entropy: 0, command };
                 self.machine.begin_entry(self.group.0, index);
-                let _unused = self.machine.apply(Batch { time_ms: 0, envelopes: vec![envelope] });
+                let applied = self.machine.apply(Batch { time_ms: 0, envelopes: vec![envelope] });
+                self.keep_payloads(applied);
                 if !self.machine.is_changing_leader() {
                     break;
                 }
@@ -252,12 +257,24 @@ impl<'a> Replay<'a> {
                 let batch = record::decode_batch(batch)?;
                 self.config.log_version.check(&batch).map_err(record::RecordError::from)?;
                 self.machine.begin_entry(self.group.0, index);
-                let _unused = self.machine.apply(batch);
+                let applied = self.machine.apply(batch);
+                self.keep_payloads(applied);
             }
         }
         self.take_detached()?;
         drop(self.machine.take_removed());
         Ok(())
+    }
+
+    fn keep_payloads(&self, applied: Applied) {
+        let Some(Payloads { store, .. }) = self.payloads else { return };
+        for effect in applied.effects {
+            if let Effect::StorePayload(payload, data) = effect {
+                // The copy in a file may be the damaged one.
+                let _checked = store.read(id_of(payload));
+                store.put(id_of(payload), data.into_shared(), &mut store.hold());
+            }
+        }
     }
 
     /// The rows of a queue must be read before the next entry.

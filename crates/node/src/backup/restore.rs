@@ -12,6 +12,7 @@ use willow_core::space_list::RestoredSpace;
 use willow_core::{LogVersion, Machine, SpaceNumber};
 use willow_model::Revision;
 use willow_storage::log::{Log, Record};
+use willow_storage::payloads::PayloadStore;
 use willow_storage::snapshot::{SnapshotStore, SnapshotWriter};
 use willow_storage::vfs::{OpenMode, Vfs};
 
@@ -20,6 +21,8 @@ use super::restore_error::{RestoreError, bad, write};
 use super::{BackupContents, BackupSpace};
 use crate::disk::group_log::key;
 use crate::disk::identity::{Identity, RESTORING, is_half_restored};
+use crate::payloads::Payloads;
+use crate::payloads::stream::PayloadReceiver;
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::runtime::clock::secret;
 use crate::runtime::tasks::let_others_run;
@@ -105,7 +108,7 @@ fn is_interrupted(vfs: &dyn Vfs, dir: &Path) -> Result<bool, RestoreError> {
     if is_interrupted || names.is_empty() { Ok(is_interrupted) } else { Err(RestoreError::NotEmpty) }
 }
 
-/// Removes the log and the snapshots.
+/// Removes the log, the snapshots and the payloads.
 fn remove_parts(config: &Config) -> io::Result<()> {
     for group in snapshots::groups(config).into_iter().chain([GroupId::CATALOGUE, GroupId::DATA]) {
         let dir = snapshots::dir(config, group);
@@ -115,6 +118,7 @@ fn remove_parts(config: &Config) -> io::Result<()> {
         }
         config.vfs.sync_dir(&dir)?;
     }
+    PayloadStore::remove(config.vfs.as_ref(), &config.payload_dir()).map_err(io::Error::other)?;
     Log::remove(config.vfs.as_ref(), &config.log_dir()).map_err(io::Error::other)
 }
 
@@ -165,13 +169,17 @@ impl ChosenSpace {
     }
 
     /// Reads the space. Blocks the thread.
-    pub(crate) fn read_into(self, mut new: RestoringSpace) -> Result<Box<Machine>, RestoreError> {
+    pub(crate) fn read_into(
+        self,
+        mut new: RestoringSpace,
+        payloads: &mut PayloadReceiver,
+    ) -> Result<Box<Machine>, RestoreError> {
         let (mut reader, mut is_chosen) = (Reader::open(&self.file)?, false);
         while let Next::Chunk(chunk) = reader.next()? {
             if let Some(start) = space_start(&chunk).map_err(bad)? {
                 is_chosen = start.space == self.number;
             }
-            if is_chosen {
+            if is_chosen && !payloads.take(&chunk).map_err(write)? {
                 new.push(chunk).map_err(bad)?;
                 let_others_run();
             }
@@ -204,15 +212,19 @@ fn write_data(
         let time_ms = contents.spaces.iter().map(|space| space.time_ms).max().unwrap_or(0);
         writer.write_chunk(&new.empty_default(time_ms)).map_err(write)?;
     }
+    let store = Payloads::open(config, None).map_err(write)?;
+    let mut payloads = PayloadReceiver::new(Arc::clone(&store));
     let (mut reader, mut is_chosen) = (Reader::open(backup)?, false);
     while let Next::Chunk(chunk) = reader.next()? {
         if let Some(start) = space_start(&chunk).map_err(bad)? {
             is_chosen = chosen.contains(&start.space);
         }
-        if is_chosen {
+        if is_chosen && !payloads.take(&chunk).map_err(write)? {
             writer.write_chunk(&new.convert(chunk).map_err(bad)?).map_err(write)?;
         }
     }
+    payloads.flush().map_err(write)?;
+    store.store.close();
     writer.finish().map(drop).map_err(write)
 }
 

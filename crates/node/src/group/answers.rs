@@ -69,6 +69,8 @@ impl Group {
             | Call::StillLeads(_)
             | Call::Disk { .. }
             | Call::Memory(_)
+            | Call::Payloads(_)
+            | Call::ItemDisk { .. }
             | Call::Addresses(_)
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }

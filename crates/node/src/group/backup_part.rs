@@ -10,6 +10,8 @@ use willow_core::{Machine, SpaceNumber};
 
 use crate::group::Group;
 use crate::net::wire::{PartChunks, PartHead};
+use crate::payloads::Payloads;
+use crate::payloads::stream::{Destination, PayloadSender};
 use crate::record::EntryId;
 use crate::snapshots::OutgoingSnapshot;
 use crate::{BackupError, SnapshotError};
@@ -21,6 +23,7 @@ const READ_BYTES: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 #[derive(Debug)]
 pub(crate) struct SnapshotPart {
     snapshot: Source,
+    stream: PayloadSender,
     chosen: BTreeSet<SpaceNumber>,
     /// The beginning of the space `default`, before everything else is read.
     default: Option<Vec<u8>>,
@@ -74,7 +77,8 @@ impl Group {
             (missing.collect(), state.machine.highest_revision())
         });
         let snapshot = self.snapshots.open_outgoing(kept.id, Arc::clone(&self.tasks))?;
-        let (mut facts, part) = SnapshotPart::begin(Source::Disk(snapshot), chosen).await?;
+        let payloads = Arc::clone(&self.replica.payloads);
+        let (mut facts, part) = SnapshotPart::begin(Source::Disk(snapshot), payloads, chosen).await?;
         // If nothing has happened for some time, the snapshot still shows the state of this moment.
         facts.time_ms = facts.time_ms.max(now_ms);
         Ok((PartHead { facts, revision, missing }, part))
@@ -85,32 +89,43 @@ impl SnapshotPart {
     /// The chosen spaces of a machine that nothing else uses.
     pub(crate) async fn of_machine(
         mut machine: Box<Machine>,
+        payloads: Arc<Payloads>,
         chosen: BTreeSet<SpaceNumber>,
     ) -> Result<(PartHead, Self), BackupError> {
         let (revision, reader) = (machine.highest_revision(), machine.snapshot_begin());
-        let (facts, part) = Self::begin(Source::Memory(machine, reader), chosen).await?;
+        let (facts, part) = Self::begin(Source::Memory(machine, reader), payloads, chosen).await?;
         Ok((PartHead { facts, revision, missing: Vec::new() }, part))
     }
 
-    async fn begin(snapshot: Source, chosen: BTreeSet<SpaceNumber>) -> Result<(GroupFacts, Self), SnapshotError> {
+    async fn begin(
+        snapshot: Source,
+        payloads: Arc<Payloads>,
+        chosen: BTreeSet<SpaceNumber>,
+    ) -> Result<(GroupFacts, Self), SnapshotError> {
         let (snapshot, chunks) = snapshot.next(1).await.map_err(SnapshotError::Failed)?;
         let first = chunks.first().ok_or_else(|| SnapshotError::Failed("it has no chunk".to_owned()))?;
         let (facts, default) = split_first(first).map_err(|error| SnapshotError::Failed(error.to_string()))?;
-        Ok((facts, Self { snapshot, chosen, default: Some(default), is_chosen: false }))
+        let stream = PayloadSender::new(payloads, Destination::Backup);
+        Ok((facts, Self { snapshot, stream, chosen, default: Some(default), is_chosen: false }))
     }
 
-    pub(crate) async fn next(self) -> Result<(Self, PartChunks), String> {
-        let Self { snapshot, chosen, default, mut is_chosen } = self;
-        let (snapshot, read) = snapshot.next(READ_BYTES).await?;
-        let (mut chunks, is_last) = (Vec::new(), read.is_empty());
-        for chunk in default.map(Bytes::from).into_iter().chain(read) {
-            if let Some(start) = space_start(&chunk).map_err(|error| error.to_string())? {
-                is_chosen = chosen.contains(&start.space);
+    pub(crate) async fn next(mut self) -> Result<(Self, PartChunks), String> {
+        let mut is_last = false;
+        if self.stream.is_empty() {
+            let (snapshot, read) = self.snapshot.next(READ_BYTES).await?;
+            (self.snapshot, is_last) = (snapshot, read.is_empty());
+            let mut chunks = Vec::new();
+            for chunk in self.default.take().map(Bytes::from).into_iter().chain(read) {
+                if let Some(start) = space_start(&chunk).map_err(|error| error.to_string())? {
+                    self.is_chosen = self.chosen.contains(&start.space);
+                }
+                if self.is_chosen && !is_of_group(&chunk) {
+                    chunks.push(chunk);
+                }
             }
-            if is_chosen && !is_of_group(&chunk) {
-                chunks.push(chunk);
-            }
+            self.stream.push(chunks);
         }
-        Ok((Self { snapshot, chosen, default: None, is_chosen }, PartChunks { chunks, is_last }))
+        let chunks = self.stream.take(READ_BYTES).await?;
+        Ok((self, PartChunks { chunks, is_last }))
     }
 }

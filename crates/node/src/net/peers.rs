@@ -100,6 +100,8 @@ pub(crate) struct Peers {
     pub(crate) disks: Disks,
     /// Which nodes are near their memory limits.
     pub(crate) memory: MemoryReports,
+    /// Which nodes have no disk space for more items.
+    pub(crate) item_disks: MemoryReports,
 }
 
 impl Peers {
@@ -122,6 +124,7 @@ impl Peers {
             is_growing: AtomicBool::new(false),
             disks: Disks::default(),
             memory: MemoryReports::default(),
+            item_disks: MemoryReports::default(),
         })
     }
 

@@ -119,6 +119,12 @@ pub(crate) enum Call {
     },
     /// Tells how much of its memory limit the caller uses: see [`crate::status::memory`].
     Memory(MemoryUse),
+    /// Asks for the payloads with these ids.
+    Payloads(Vec<[u8; 16]>),
+    /// Tells whether the caller lacks the disk space for more items.
+    ItemDisk {
+        is_low: bool,
+    },
 }
 
 /// A read in one space of a group.
@@ -226,6 +232,8 @@ pub(crate) enum Answer {
     },
     Problems(Vec<Problem>),
     Digest(DigestResult),
+    /// The first ones of those that were asked for, at least one. `None` if the node has no intact copy.
+    Payloads(Vec<Option<Bytes>>),
 }
 
 /// What a replica knows of a digest.

@@ -47,6 +47,20 @@ impl Announcement {
 }
 
 impl Inner {
+    /// Takes over the nodes and their addresses from the catalogue.
+    pub(super) fn update_addresses(&self) {
+        let mut members = Vec::new();
+        for record in self.records() {
+            self.peers.set_address(NodeId(record.node), &record.facts.peer_addr);
+            if record.state == NodeState::Removed {
+                self.peers.forget_address(NodeId(record.node));
+            } else {
+                members.push(NodeId(record.node));
+            }
+        }
+        self.payloads.set_members(&members);
+    }
+
     /// Takes what nodes have said about their addresses. This never changes who is a member.
     pub(super) fn learn_addresses(&self, claims: Vec<AddressClaim>) {
         let removed: BTreeSet<u64> = self.catalogue.replica.blocking_read(|state| {

@@ -14,6 +14,7 @@ use super::addresses::EXCHANGE_MS;
 use super::balancing::BALANCE_MS;
 use super::digests::DIGEST_CHECK_MS;
 use super::disk::DISK_CHECK_MS;
+use super::payload_upkeep;
 use super::repair::REPAIR_MS;
 use super::schedules::CHECK_MS;
 use super::sleeping::WATCH_MS;
@@ -65,6 +66,9 @@ impl Inner {
         self.every(DIGEST_CHECK_MS, |node| Box::pin(async move { node.compare_digests().await }));
         self.every(DISK_CHECK_MS, |node| Box::pin(async move { node.watch_disk().await }));
         self.every(super::memory::REPEAT_MS, |node| Box::pin(async move { node.repeat_memory_report() }));
+        self.every(payload_upkeep::DISK_MS, |node| Box::pin(async move { node.watch_disk_for_items().await }));
+        self.every(payload_upkeep::SWEEP_MS, |node| Box::pin(async move { node.sweep_payloads().await }));
+        self.every(payload_upkeep::SWEEP_MS, |node| Box::pin(async move { node.repair_payloads().await }));
         self.every(EXCHANGE_MS, |node| Box::pin(async move { node.exchange_addresses().await }));
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.reconcile(&node.catalogue).await }));
         self.spawn_group_tasks();

@@ -58,7 +58,7 @@ pub(super) struct ListedGroups {
 
 impl ListedGroups {
     /// Opens the groups that are on the disk. They do not take part yet.
-    pub(super) async fn open(config: &Config, node: NodeId, log: &Log, catalogue: &Group) -> Result<Self, StartError> {
+    pub(super) async fn open(config: &Config, log: &Log, catalogue: &Group) -> Result<Self, StartError> {
         let finding = {
             let (config, log) = (config.clone(), log.clone());
             move || groups_on_disk(&config, &log)
@@ -67,7 +67,8 @@ impl ListedGroups {
         let mut groups = BTreeMap::new();
         for id in found.ok_or_else(|| StartError::Storage("the groups could not be listed".to_owned()))?? {
             let (peers, finder) = (Arc::clone(&catalogue.peers), Arc::clone(&catalogue.finder));
-            groups.insert(id, Group::open(id, config, node, log.clone(), peers, finder).await?);
+            let payloads = Arc::clone(&catalogue.replica.payloads);
+            groups.insert(id, Group::open(id, config, log.clone(), peers, finder, payloads).await?);
         }
         Ok(Self { here: RwLock::new(groups), ..Self::default() })
     }
@@ -155,10 +156,10 @@ impl Inner {
         members: Members,
         mut machine: Box<Machine>,
     ) -> Result<(), SnapshotError> {
-        let (config, log) = (self.config.clone(), self.log.clone());
+        let (config, log, payloads) = (self.config.clone(), self.log.clone(), Arc::clone(&self.payloads));
         let writing = move || match first_snapshot::is_known(&config, &log, group) {
             true => Ok(()),
-            false => first_snapshot::write(&config, group, members, &mut machine),
+            false => first_snapshot::write(&config, group, members, &mut machine, &payloads),
         };
         let written = blocking(self.tasks.as_ref(), writing).await;
         written.unwrap_or_else(|| Err(SnapshotError::Failed("the writer failed".to_owned())))
@@ -177,9 +178,8 @@ impl Inner {
     ) -> Result<(), StartError> {
         left_group::enter(&self.config, &self.log, id, self.tasks.as_ref()).await?;
         let (log, peers) = (self.log.clone(), Arc::clone(&self.peers));
-        let group =
-            Group::open_with(id, &self.config, self.id, log, peers, Arc::clone(&self.catalogue.finder), machine)
-                .await?;
+        let (finder, payloads) = (Arc::clone(&self.catalogue.finder), Arc::clone(&self.payloads));
+        let group = Group::open_with(id, &self.config, log, peers, finder, payloads, machine).await?;
         group.may_be_behind.store(true, Ordering::Relaxed);
         self.run_listed(&group).await?;
         self.listed.here.write().insert(id, group);

@@ -264,6 +264,7 @@ impl Inner {
         mut machine: Box<Machine>,
     ) -> Result<Option<Box<Machine>>, (Option<Box<Machine>>, SnapshotError)> {
         let (config, log) = (self.config.clone(), self.log.clone());
+        let payloads = Arc::clone(&self.payloads);
         let writing = move || {
             // This node has opened the group again, or has left it since. If it began the group again, this would do no harm
             // after it has left: `left_group::enter` deletes the snapshot, and an empty member cannot be elected. But it
@@ -272,7 +273,7 @@ impl Inner {
                 return Ok(None);
             }
             let is_there = first_snapshot::has_snapshot(config.vfs.as_ref(), &crate::snapshots::dir(&config, id));
-            if !is_there && let Err(error) = first_snapshot::write(&config, id, members, &mut machine) {
+            if !is_there && let Err(error) = first_snapshot::write(&config, id, members, &mut machine, &payloads) {
                 return Err((Some(machine), error));
             }
             Ok(Some(machine))

@@ -5,12 +5,10 @@ use willow_core::{Command, Feature, SpaceNumber};
 use super::{Inner, Node};
 use crate::NodeId;
 use crate::net::wire::Call;
-use crate::status::memory::MemoryUse;
+use crate::status::memory::{MemoryReports, MemoryUse, VALID_MS};
 
 /// How often a node repeats that its use is not normal, in ms.
 pub(super) const REPEAT_MS: u64 = 1_000;
-/// How long others believe it without a repetition, in ms. So a node that has failed blocks nothing for long.
-const VALID_MS: u64 = 5_000;
 
 impl Node {
     /// Notes how much of its memory limit this process uses. The other nodes hear of a change at once.
@@ -31,25 +29,34 @@ impl Node {
     /// A node that would have to store this command, but has no memory for it.
     #[must_use]
     pub fn lacks_memory(&self, space: SpaceNumber, command: &Command) -> Option<(NodeId, MemoryUse)> {
-        let inner = &self.inner;
-        if inner.peers.memory.is_empty() || !command.stores_more() {
-            return None;
-        }
-        let space = match command.itself() {
-            Command::Queue(command) => inner.space_of_queue(space, || Some(command.queue())),
-            _ => space,
-        };
-        // The first group with data has no record, because every node has it.
-        let group = inner.group_record(inner.group_of(space));
-        let stores = |node: &NodeId| {
-            group.as_ref().is_none_or(|group| group.nodes.contains(&node.0) || group.members.nodes.contains(&node.0))
-        };
-        let reports = inner.peers.memory.current(inner.catalogue.clock.monotonic_ms());
-        reports.into_iter().find(|(node, used)| stores(node) && used.refuses(command))
+        self.inner.first_that_refuses(&self.inner.peers.memory, space, command)
     }
 }
 
 impl Inner {
+    /// A node that would have to store this command, and refuses it by these reports.
+    pub(super) fn first_that_refuses(
+        &self,
+        reports: &MemoryReports,
+        space: SpaceNumber,
+        command: &Command,
+    ) -> Option<(NodeId, MemoryUse)> {
+        if reports.is_empty() || !command.stores_more() {
+            return None;
+        }
+        let space = match command.itself() {
+            Command::Queue(command) => self.space_of_queue(space, || Some(command.queue())),
+            _ => space,
+        };
+        // The first group with data has no record, because every node has it.
+        let group = self.group_record(self.group_of(space));
+        let stores = |node: &NodeId| {
+            group.as_ref().is_none_or(|group| group.nodes.contains(&node.0) || group.members.nodes.contains(&node.0))
+        };
+        let reports = reports.current(self.catalogue.clock.monotonic_ms());
+        reports.into_iter().find(|(node, used)| stores(node) && used.refuses(command))
+    }
+
     fn memory_use(&self) -> MemoryUse {
         let reports = self.peers.memory.current(self.catalogue.clock.monotonic_ms());
         reports.into_iter().find(|(node, _)| *node == self.id).map(|(_, used)| used).unwrap_or_default()

@@ -70,6 +70,11 @@ impl Inner {
                 self.note_memory(NodeId(from), used);
                 return Ok(Answer::Noted);
             }
+            Call::ItemDisk { is_low } => {
+                self.note_item_disk(NodeId(from), is_low);
+                return Ok(Answer::Noted);
+            }
+            Call::Payloads(ids) => return self.payloads.answer(ids).await,
             Call::Addresses(claims) => {
                 // A node that has just failed calls no peer.
                 if self.peers.why_unreached(NodeId(from)).is_some() {

@@ -112,6 +112,7 @@ impl Inner {
         if let Some(outage) = self.peers.outage.get().filter(|outage| *outage != Unavailable::Repairing) {
             problems.push(Problem { about: format!("state of {me}"), text: format!("node {me}: {outage}") });
         }
+        problems.extend(self.payload_problem());
         let stuck = self.repair_watch.stuck(self.catalogue.clock.monotonic_ms());
         if !stuck.is_empty() {
             let groups = stuck.iter().map(GroupId::to_string).collect::<Vec<_>>().join(", ");

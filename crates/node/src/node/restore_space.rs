@@ -24,6 +24,7 @@ use willow_storage::log::Capacity;
 use super::isolate::FoundingGroup;
 use super::{Inner, Node};
 use crate::backup::{ChosenSpace, first_revision};
+use crate::payloads::stream::PayloadReceiver;
 use crate::record::Members;
 use crate::runtime::tasks::blocking;
 use crate::write::caller::Caller;
@@ -122,11 +123,13 @@ impl Inner {
         let group = GroupId(self.change_group(GroupCommand::Create(create)).await?.group);
         let create = space_list::Command::Create { name: name.into(), group: group.0 };
         let record = self.change_spaces(create, None).await?;
-        let machine = self.read_space(chosen, &record).await?;
+        let (machine, payloads) = self.read_space(chosen, &record).await?;
         let members = Members::founders([self.id.0].into());
         self.listed.founding.lock().push(FoundingGroup::new(group, members, machine));
         self.groups_changed.notify_one();
         self.until(group, || self.group_record(group).is_some_and(|record| record.state == GroupState::Active)).await?;
+        // The first snapshot holds them now.
+        drop(self.tasks.block(Box::new(move || drop(payloads))));
 
         let nodes = self.nodes_that_answer().await;
         let place =
@@ -146,7 +149,11 @@ impl Inner {
     }
 
     /// Reads the space into the machine of its new group.
-    async fn read_space(&self, chosen: ChosenSpace, record: &SpaceRecord) -> Result<Box<Machine>, RestoreSpaceError> {
+    async fn read_space(
+        &self,
+        chosen: ChosenSpace,
+        record: &SpaceRecord,
+    ) -> Result<(Box<Machine>, PayloadReceiver), RestoreSpaceError> {
         let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
         let newest = chosen.contents.revision.max(deleted.0).max(record.after.0);
         let after = Revision(first_revision(newest, self.config.clock.now_ms()).unwrap_or(u64::MAX));
@@ -160,7 +167,9 @@ impl Inner {
         if !new.can_have_waits_up_to(chosen.contents.last_waiter) {
             return Err(RestoreSpaceError::OtherCluster("has had more groups than this one"));
         }
-        let read = blocking(self.tasks.as_ref(), move || chosen.read_into(*new)).await;
+        let mut payloads = PayloadReceiver::new(Arc::clone(&self.payloads));
+        let reading = move || chosen.read_into(*new, &mut payloads).map(|machine| (machine, payloads));
+        let read = blocking(self.tasks.as_ref(), reading).await;
         Ok(read.ok_or(RestoreSpaceError::Slow)??)
     }
 

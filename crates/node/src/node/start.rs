@@ -14,6 +14,7 @@ use super::balancing::LoadSamples;
 use super::digests::DigestChecks;
 use super::disk::DiskWatch;
 use super::groups::ListedGroups;
+use super::payload_upkeep::PayloadUpkeep;
 use super::problems::Seen;
 use super::repair::RepairWatch;
 use super::sleeping::IdleGroups;
@@ -27,6 +28,7 @@ use crate::membership::join::{ClusterSearch, JoinResult};
 use crate::net::addresses::OwnAddress;
 use crate::net::peers::Peers;
 use crate::net::wire::Joined;
+use crate::payloads::Payloads;
 use crate::runtime::clock::offsets::Offsets;
 use crate::runtime::tasks::{OwnedTasks, Tasks, blocking};
 use crate::{
@@ -57,10 +59,14 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         peers.note_peers();
     }
     let finder = GroupFinder::default();
-    let open = |group| Group::open(group, &config, id, log.clone(), Arc::clone(&peers), Arc::clone(&finder));
+    let (opening, others) = (config.clone(), Arc::clone(&peers));
+    let payloads = on_disk(&config, &tasks, move |_, _| Payloads::open(&opening, Some(others))).await?;
+    let open = |group| {
+        Group::open(group, &config, log.clone(), Arc::clone(&peers), Arc::clone(&finder), Arc::clone(&payloads))
+    };
     let (catalogue, data) = (open(GroupId::CATALOGUE).await?, open(GroupId::DATA).await?);
     check_peer_settings(&catalogue, &data).await?;
-    let listed = ListedGroups::open(&config, id, &log, &catalogue).await?;
+    let listed = ListedGroups::open(&config, &log, &catalogue).await?;
     let boot = config.clock.boot();
     let clock_offsets = on_disk(&config, &tasks, |vfs, dir| Ok(Offsets::read(vfs, dir, boot))).await?;
     for group in [&catalogue, &data].into_iter().chain(&listed.all()) {
@@ -80,6 +86,8 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         tasks,
         config,
         log,
+        payloads,
+        payload_upkeep: PayloadUpkeep::default(),
         space_groups: RwLock::default(),
         moved_queues: RwLock::default(),
         directory: RwLock::default(),

@@ -25,6 +25,7 @@ use crate::net::transport::{Lane, TransportError};
 use crate::net::wire::{
     Answer, Append, Appended, Call, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote, Voted,
 };
+use crate::payloads::stream::{Destination, PayloadSender};
 use crate::snapshots::OutgoingSnapshot;
 use crate::{GroupId, NodeId};
 
@@ -215,13 +216,18 @@ impl MemberConnection {
         let begin = SnapshotBegin { vote: vote_record(by), head: Bytes::copy_from_slice(sending.head()) };
         let begun = self.call(CHUNKS_TIMEOUT, Lane::Bulk, Call::SnapshotBegin(begin)).await?;
         let Answer::SnapshotBegun { transfer } = begun else { return Err(unexpected().into()) };
+        let mut stream = PayloadSender::new(Arc::clone(&sending.payloads), Destination::Replica);
         let (mut sending, mut first) = (sending, 0);
         loop {
-            let (back, chunks) = sending.next(CHUNKS_BYTES).await.map_err(Refused::Failed)?;
-            sending = back;
-            if chunks.is_empty() {
-                break;
+            if stream.is_empty() {
+                let (back, chunks) = sending.next(CHUNKS_BYTES).await.map_err(Refused::Failed)?;
+                sending = back;
+                if chunks.is_empty() {
+                    break;
+                }
+                stream.push(chunks);
             }
+            let chunks = stream.take(CHUNKS_BYTES).await.map_err(Refused::Failed)?;
             let next = first + chunks.len() as u64;
             let taken = self
                 .call(CHUNKS_TIMEOUT, Lane::Bulk, Call::SnapshotChunks(SnapshotChunks { transfer, first, chunks }))

@@ -59,11 +59,11 @@ fn state_machine(vfs: &FaultVfs) -> StateMachine {
     let (tasks, clock) = (config.runtime.tasks(), Arc::clone(&config.clock));
     let log_clock = Arc::new(LogClock::new(Arc::clone(&clock)));
     let waiting_callers = Arc::new(WaitingCallers::default());
-    let replica =
-        Replica::new(GroupId::DATA, waiting_callers, log_clock, Arc::clone(&stats), policy, config.log_version);
     config.vfs = Arc::new(vfs.clone());
     config.snapshots = SnapshotOptions { keep: 2, min_free_bytes: 0 };
-    let snapshots = Snapshots::open(&config, GroupId::DATA, stats, false).unwrap();
+    let payloads = crate::payloads::Payloads::open(&config, None).unwrap();
+    let replica = Replica::new(GroupId::DATA, waiting_callers, log_clock, stats, policy, config.log_version, payloads);
+    let snapshots = Snapshots::open(&config, GroupId::DATA, &replica, false).unwrap();
     StateMachine { replica: Arc::new(replica), snapshots: Arc::new(snapshots), tasks, clock, _alive: None }
 }
 

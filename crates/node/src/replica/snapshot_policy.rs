@@ -33,6 +33,15 @@ impl SnapshotPolicy {
         kept.newest_bytes.max(kept.older_bytes) >= self.large_bytes()
     }
 
+    /// Whether snapshots should be replaced because one names `named` bytes of payloads, and the whole state is much smaller by now.
+    /// If the disk is nearly full, a smaller gain is enough.
+    pub(crate) fn frees_payloads(self, named: u64, estimate: u64, is_disk_low: bool) -> bool {
+        match is_disk_low {
+            true => named.saturating_sub(estimate) >= self.large_bytes() / 4,
+            false => named >= self.large_bytes() && estimate <= named / 2,
+        }
+    }
+
     /// Whether most data is gone. This holds until two new snapshots have replaced both, so that there always is one to fall back on.
     pub(crate) fn has_shrunk(self, kept: Kept, estimate: u64) -> bool {
         let expected =

@@ -14,6 +14,7 @@ use willow_storage::log::Log;
 use willow_storage::snapshot::SnapshotStore;
 use willow_storage::vfs::Vfs;
 
+use crate::payloads::Payloads;
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::runtime::tasks::let_others_run;
 use crate::snapshots;
@@ -40,6 +41,7 @@ pub(crate) fn write(
     group: GroupId,
     members: Members,
     machine: &mut Machine,
+    payloads: &Payloads,
 ) -> Result<(), SnapshotError> {
     let store = SnapshotStore::open(Arc::clone(&config.vfs), &snapshots::dir(config, group), config.snapshots);
     let head = SnapshotHead { group: group.0, last: Some(FIRST_ENTRY), members_at: Some(FIRST_ENTRY), members };
@@ -49,6 +51,7 @@ pub(crate) fn write(
         writer.write_chunk(&chunk)?;
         let_others_run();
     }
+    payloads.flush()?;
     writer.finish()?;
     Ok(())
 }

@@ -19,6 +19,7 @@ use willow_storage::snapshot::{CompleteSnapshot, SnapshotWriter};
 
 use super::{SnapshotInfo, Snapshots, failed};
 use crate::SnapshotError;
+use crate::payloads::stream::PayloadReceiver;
 use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::Replica;
 use crate::runtime::clock::{Entropy, unique_number};
@@ -49,6 +50,7 @@ struct IncomingSnapshot {
     transfer: u64,
     head: SnapshotHead,
     writer: SnapshotWriter,
+    payloads: PayloadReceiver,
     /// The number of the next chunk.
     next: u64,
     /// The time of the last chunk, in monotonic ms.
@@ -60,6 +62,8 @@ struct IncomingSnapshot {
 pub(crate) struct ReceivedSnapshot {
     pub(crate) head: SnapshotHead,
     file: CompleteSnapshot,
+    /// Holds its payloads until the file does.
+    payloads: PayloadReceiver,
     _counted: Arc<()>,
 }
 
@@ -76,7 +80,8 @@ impl Snapshots {
         *current = None;
         let writer = self.store.create(head).map_err(failed)?;
         let transfer = unique_number(self.incoming.entropy.as_ref());
-        *current = Some(IncomingSnapshot { transfer, head: parsed, writer, next: 0, at_ms: now_ms });
+        let payloads = PayloadReceiver::new(Arc::clone(&self.payloads));
+        *current = Some(IncomingSnapshot { transfer, head: parsed, writer, payloads, next: 0, at_ms: now_ms });
         Ok(transfer)
     }
 
@@ -95,7 +100,9 @@ impl Snapshots {
         }
         incoming.at_ms = now_ms;
         for chunk in chunks {
-            incoming.writer.write_chunk(chunk).map_err(failed)?;
+            if !incoming.payloads.take(chunk)? {
+                incoming.writer.write_chunk(chunk).map_err(failed)?;
+            }
             incoming.next += 1;
         }
         Ok(())
@@ -110,7 +117,7 @@ impl Snapshots {
         applied: Option<EntryId>,
     ) -> Result<Option<ReceivedSnapshot>, SnapshotError> {
         let incoming = self.incoming.current.lock().take_if(|incoming| incoming.transfer == transfer);
-        let IncomingSnapshot { head, writer, next, .. } = incoming.ok_or_else(replaced)?;
+        let IncomingSnapshot { head, writer, payloads, next, .. } = incoming.ok_or_else(replaced)?;
         if next != chunks {
             return Err(failed(format!("got {next} of {chunks} chunks")));
         }
@@ -118,15 +125,17 @@ impl Snapshots {
         if index(head.last) <= index(applied) {
             return Ok(None);
         }
+        payloads.flush()?;
         let file = writer.complete().map_err(failed)?;
-        Ok(Some(ReceivedSnapshot { head, file, _counted: Arc::clone(&self.incoming.received) }))
+        Ok(Some(ReceivedSnapshot { head, file, payloads, _counted: Arc::clone(&self.incoming.received) }))
     }
 
     /// Replaces the state of `replica` by this snapshot, which becomes the newest one. Blocks the thread until all is read.
     /// The caller must hold [`Snapshots::lock`].
     pub(crate) fn install(&self, received: ReceivedSnapshot, replica: &Replica) -> Result<(), SnapshotError> {
-        let ReceivedSnapshot { head, file, _counted } = received;
+        let ReceivedSnapshot { head, file, payloads, _counted } = received;
         let info = file.add().map_err(failed)?;
+        drop(payloads);
         let id = match bugs::is_on(Bug::NewestSnapshotInstalled) {
             true => self.store.ids().map_err(failed)?.first().copied().unwrap_or(info.id),
             false => info.id,

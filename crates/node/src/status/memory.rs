@@ -9,6 +9,9 @@ use willow_core::{Command, queue};
 
 use crate::NodeId;
 
+/// How long others believe a report without a repetition, in ms. So a node that has failed blocks nothing for long.
+pub(crate) const VALID_MS: u64 = 5_000;
+
 /// How much of its memory limit a node uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum MemoryUse {

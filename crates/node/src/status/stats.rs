@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use willow_storage::payloads::PayloadStats;
+
 /// The upper bounds of the histogram buckets, in µs: from a fast sync on NVMe to a disk that hangs.
 pub const LATENCY_BOUNDS_US: [u64; 14] =
     [50, 100, 200, 300, 500, 750, 1_000, 2_000, 5_000, 10_000, 50_000, 100_000, 500_000, 1_000_000];
@@ -60,6 +62,8 @@ pub struct Stats {
     pub snapshot_chunk_max_us: u64,
     /// The size of the last snapshot, in bytes.
     pub snapshot_bytes: u64,
+    /// What the payload store of the node contains.
+    pub payloads: PayloadStats,
     /// The size of the log since the last snapshot, in bytes.
     pub log_bytes: u64,
     /// The size of the log's files, in bytes.
@@ -159,6 +163,7 @@ impl Counters {
             snapshot_us: load(&self.snapshot_us),
             snapshot_chunk_max_us: load(&self.snapshot_chunk_max_us),
             snapshot_bytes: load(&self.snapshot_bytes),
+            payloads: PayloadStats::default(),
             log_bytes: load(&self.log_bytes),
             log_disk_bytes: 0,
             digest_checks: 0,

@@ -188,7 +188,8 @@ pub(crate) fn result(found: core::ItemResult) -> ItemResult {
         core::ItemResult::Unfinished { state, progress } => {
             ItemResult { state: Some(state_out(state)), progress: super::owned(progress), ..nothing }
         }
-        core::ItemResult::Ended { result, output, reason, revision } => {
+        core::ItemResult::Ended { result, output, reason, revision, payload } => {
+            assert!(payload.is_none(), "an output is loaded before it is sent");
             let output = output.as_deref().and_then(as_json);
             let output_error = output.as_ref().and_then(RawJson::as_output_error);
             ItemResult {
@@ -391,6 +392,7 @@ pub(crate) fn delivered(item: Id, token: LeaseToken) -> core::Delivered {
 }
 
 pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
+    assert!(delivery.payload.is_none(), "the data of a delivery is loaded before it is sent");
     let (data, data_base64) = data_out(&delivery.data, &delivery.content_type);
     wire::Delivery {
         item: delivery.item,
@@ -540,6 +542,7 @@ pub(crate) fn item(view: core::ItemView) -> Item {
     let (data, data_base64) = data.unwrap_or_default();
     let options = view.options;
     Item {
+        data_error: None,
         id: view.id,
         channel: view.channel,
         key_values: view.key_values,

@@ -7,6 +7,7 @@ pub(super) mod forecast;
 mod hints;
 pub(super) mod history;
 pub(super) mod items;
+mod payloads;
 pub(super) mod queues;
 pub(super) mod results;
 pub(super) mod schedules;

@@ -164,6 +164,8 @@ impl Collector for Moment {
         out.counter("node_snapshots", "Snapshots written", stats.snapshots)?;
         out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
         out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
+        out.gauge("node_payload_bytes", "Bytes of the files of the payload store", stats.payloads.file_bytes)?;
+        out.gauge("node_payloads_missing", "Payloads without an intact copy on this node", stats.payloads.missing)?;
         out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
         out.gauge(
             "node_memory_full",

@@ -71,9 +71,10 @@ impl Strike {
             (Rest::Down(mode), _) => host.crash(mode),
             (Rest::InUse(_), _) => {}
         }
-        let what = apply(damage, host.disk(), &mut StdRng::seed_from_u64(seed ^ 0xf11b));
+        let mut rng = StdRng::seed_from_u64(seed ^ 0xf11b);
+        let what = [apply(damage, host.disk(), &mut rng), damage_payloads(host.disk(), &mut rng)];
         options.say(|| format!("{} us: n{}: {what:?}", time::now_us(), host.place()));
-        world.damages.lock().damaged += u64::from(what.is_some());
+        world.damages.lock().damaged += u64::from(what.iter().any(Option::is_some));
         if rest != Rest::DownWithLeader {
             time::sleep_us(for_us.min(LEADER_AWAY_US)).await;
         }
@@ -148,6 +149,20 @@ fn apply(damage: Damage, disk: &FaultVfs, rng: &mut StdRng) -> Option<String> {
     };
     let path = files.choose(rng)?;
     let bit = used_bytes(disk, path).choose(rng)? * 8 + rng.random_range(0..8);
+    disk.flip_bit(path, bit);
+    Some(format!("bit {bit} of {} flips", path.display()))
+}
+
+/// A bad disk rarely hits one file only. So each damage also flips a bit in the payload store, or removes one of its files.
+fn damage_payloads(disk: &FaultVfs, rng: &mut StdRng) -> Option<String> {
+    let mut files = disk.paths();
+    files.retain(|path| path.parent().is_some_and(|dir| dir.ends_with("payloads")));
+    let path = files.choose(rng)?;
+    if rng.random_bool(0.5) {
+        disk.lose(path);
+        return Some(format!("{} is lost", path.display()));
+    }
+    let bit = used_bytes(disk, path).choose(rng)? * 8;
     disk.flip_bit(path, bit);
     Some(format!("bit {bit} of {} flips", path.display()))
 }

@@ -268,6 +268,7 @@ impl Host {
         let pace = Arc::new(Paced { speed: inner.speed.clone(), life: life.clone() });
         config.log = log::Options { retry_interval: Duration::ZERO, pace: Some(pace), ..log::Options::small_inline() };
         config.snapshots = SnapshotOptions { keep: 2, min_free_bytes: 0 };
+        config.payloads = willow_storage::payloads::PayloadOptions::small();
         config.snapshot_commands = inner.snapshot_commands;
         config.snapshot_chunk_bytes = 2048;
         config

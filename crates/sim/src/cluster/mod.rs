@@ -24,6 +24,7 @@ mod moves;
 mod nemesis;
 mod net;
 mod panics;
+mod payloads;
 mod proxy;
 mod recurring;
 mod revocations;

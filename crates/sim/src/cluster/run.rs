@@ -235,8 +235,9 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
             recorders[0].facts(|facts| facts.digests.extend(digests));
         }
     };
+    let stores = super::payloads::none_is_missing(world, until_us);
     let (((), (), tokens, moves, (moves_of_queue, guests)), ..) =
-        futures_util::future::join4(clients, trouble, compare, elections(world, recorders, until_us)).await;
+        futures_util::future::join5(clients, trouble, compare, elections(world, recorders, until_us), stores).await;
     options.say(|| {
         let now_us = time::now_us();
         let moves = moves + moves_of_queue;
@@ -251,6 +252,7 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
     futures_util::future::join(settled, finish::settle(&other, &recorders[1], less)).await;
     recurring::count(&other, first_due_ms, &recorders[1]).await;
     note(recorders, |facts| facts.ended_us = time::now_us());
+    super::payloads::are_exact(world).await;
 }
 
 /// Starts the first nodes, which form the cluster.

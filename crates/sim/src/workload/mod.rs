@@ -10,6 +10,7 @@
 
 mod caller;
 mod endpoint;
+mod item_data;
 mod leavers;
 mod names;
 mod recorder;

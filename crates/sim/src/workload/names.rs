@@ -182,7 +182,7 @@ pub fn census(space: &Space, now_ms: u64) -> Census {
                 channel,
                 item: item.id.to_string(),
                 revision: item.revision.0,
-                data: text(item.data.as_deref().unwrap_or_default()),
+                data: super::item_data::name(item.data.as_deref().unwrap_or_default(), item.payload),
                 state: state(item.state),
             });
         }
@@ -220,10 +220,6 @@ pub(super) fn state(state: queue::ItemState) -> ItemState {
         queue::ItemState::InFlight | queue::ItemState::Cancelled => ItemState::InFlight,
         queue::ItemState::Dead => ItemState::Dead,
     }
-}
-
-pub(super) fn text(data: &[u8]) -> String {
-    String::from_utf8_lossy(data).into_owned()
 }
 
 pub(super) fn lock_id(name: &str) -> Id {

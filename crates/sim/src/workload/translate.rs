@@ -104,7 +104,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
     let selector = |queue: &str| Selector::Name(queue.into());
     Some(match action {
         Action::Enqueue { queue, channel, data, updatable } => {
-            let data: queue::Data = data.as_bytes().into();
+            let data = super::item_data::of(data);
             let mut item = NewItem::new(key_values(channel), data, "text/plain");
             item.options.updatable = Some(*updatable);
             item.options.in_order = (queue == names::ORDERED).then_some(true);
@@ -284,7 +284,7 @@ fn delivery(delivery: &queue::Delivery) -> Delivery {
     Delivery {
         item: delivery.item.to_string(),
         channel: names::name(&delivery.key_values),
-        data: names::text(&delivery.data),
+        data: super::item_data::name(&delivery.data, delivery.payload),
         revision: delivery.revision.0,
         fence: delivery.token.revision.0,
         token: format!("{}-{}", delivery.token.revision.0, delivery.token.nonce),
@@ -332,7 +332,7 @@ pub(super) fn look(action: &Action, page: Option<String>) -> Look {
                 only(Answer::Item(view.map(|view| ItemView {
                     state: names::state(view.state),
                     revision: view.revision.0,
-                    data: names::text(view.data.as_deref().unwrap_or_default()),
+                    data: super::item_data::name(view.data.as_deref().unwrap_or_default(), view.payload),
                 })))
             }
             Action::Page { shelf, .. } => shelf_page(space, shelf, page),

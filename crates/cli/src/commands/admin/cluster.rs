@@ -133,6 +133,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 false => into_file(&file, async |out| offline_backup(&data_dir, &spaces, out).await).await?,
             };
             show(&file, size_bytes, &contents.spaces, output)?;
+            contents.loss_warning().iter().for_each(|warning| eprintln!("{warning}"));
             contents.offline.iter().for_each(|offline| eprintln!("{offline}"));
             Ok(())
         }

@@ -141,7 +141,7 @@ impl DetachedQueue {
     pub fn add(&mut self, SomeRows(layout, chunk): SomeRows) -> Result<(), Error> {
         let Space { dedup, cursors, cx, journal, limiter, queues, .. } = &mut *self.space;
         match chunk {
-            Chunk::Machine(..) => return Err(Error::Header),
+            Chunk::Machine(..) | Chunk::Payload(_) => return Err(Error::Header),
             Chunk::Space(_, _, header) => {
                 self.space.restore_header(&header);
                 // It belongs to a row of the old space.

@@ -14,7 +14,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
-use super::{Chunk, Error, MachineHeader, Restore, decode, encode};
+use super::{Chunk, Error, MachineHeader, PAYLOAD, ROWS, Restore, decode, encode};
 use crate::{
     LogVersion, Machine, Space, SpaceNumber,
     access::AccessControl,
@@ -26,8 +26,6 @@ use crate::{
     table::EncodedRow,
 };
 
-/// The second byte of a chunk with rows. The first one is the version.
-const ROWS: u8 = 2;
 /// Tables that belong to the group, and not to its space `default`. For example, they list the spaces that have moved.
 const TABLES_OF_GROUP: [u8; 9] = [2, 4, 5, 6, 7, 50, 51, 52, 53];
 /// The ids of the waits of a group start with the number of the group, before this many bits.
@@ -66,12 +64,12 @@ pub fn split_first(first: &[u8]) -> Result<(GroupFacts, Vec<u8>), Error> {
     Ok((facts, encode(layout, &Chunk::Space(SpaceNumber::DEFAULT, DEFAULT_NAME.into(), default))))
 }
 
-/// Which space starts with this chunk. `None` if the chunk has rows of the last one.
+/// Which space starts with this chunk. `None` if the chunk has rows or a payload of the last one.
 ///
 /// # Errors
 /// If it is damaged.
 pub fn space_start(chunk: &[u8]) -> Result<Option<SpaceStart>, Error> {
-    if is_rows(chunk) {
+    if is_rows(chunk) || chunk.get(1) == Some(&PAYLOAD) {
         return Ok(None);
     }
     let (_, Chunk::Space(space, name, header)) = decode(chunk)? else { return Err(Error::Header) };
@@ -86,7 +84,7 @@ pub fn check(chunk: &[u8]) -> Result<(), Error> {
     let (layout, chunk) = decode(chunk)?;
     let (number, rows) = match chunk {
         Chunk::Rows(table, rows) => (table, rows),
-        Chunk::Space(..) => return Ok(()),
+        Chunk::Space(..) | Chunk::Payload(_) => return Ok(()),
         Chunk::Machine(..) => return Err(Error::Header),
     };
     let mut space = Space::default();

@@ -115,7 +115,8 @@ impl Queues {
         let added_by = self.extras.get(*item).added_by;
         if let Some(mut letter) = self.remove_dead_letter(slot) {
             letter.item.revision = cx.next_revision();
-            (letter.item.data, letter.item.content_type) = (data.clone(), Arc::from(&**content_type));
+            (letter.item.data, letter.item.payload) = cx.store(data.clone());
+            letter.item.content_type = Arc::from(&**content_type);
             self.return_dead_letter(letter, added_by, false, limiter, cx);
         }
         Ok(())

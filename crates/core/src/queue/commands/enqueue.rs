@@ -212,7 +212,7 @@ impl Queues {
         item.revision = revision;
         (item.attempts, item.expired_leases) = (0, 0);
         item.reason = None;
-        item.data = new.data;
+        (item.data, item.payload) = cx.store(new.data);
         item.content_type = content_type;
         item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
         if options.in_order && !item.options.in_order && cx.has(Feature::UnbrokenOrder) {
@@ -269,6 +269,7 @@ impl Queues {
         let revision = cx.next_revision();
         let item_id = crate::queue::item_id(id, revision);
         let content_type = self.shared_content_type(queue, &new.content_type);
+        let (data, payload) = cx.store(new.data);
         let slot = self.insert_item(
             Item {
                 id: item_id,
@@ -281,7 +282,7 @@ impl Queues {
                 expires_ms: new.expires_in_ms.map(|ms| cx.after(ms)),
                 expired: false,
                 state,
-                data: new.data,
+                data,
                 content_type,
                 options,
                 reason: None,
@@ -290,6 +291,7 @@ impl Queues {
                 after: held,
                 is_oversized: false,
                 expired_leases: 0,
+                payload,
             },
             cx,
         );

@@ -149,7 +149,7 @@ impl Queues {
                 picker.forget_found();
             }
             taken.items.extend(self.delivery_view(item, cx));
-            bytes += taken.items.last().map_or(0, |delivery| delivery.data.len());
+            bytes += taken.items.last().map_or(0, |last| crate::payload::length(&last.data, last.payload.as_ref()));
         }
         if let Some(last) = picker.cursor.filter(|_| !taken.items.is_empty()) {
             cursors.into_iter().for_each(|name| self.cursors.advance(name, last, cx));
@@ -281,6 +281,7 @@ impl Queues {
             priority: item.options.priority,
             age_ms: cx.now_ms.saturating_sub(item.enqueued_ms),
             trace,
+            payload: item.payload.as_deref().copied(),
         })
     }
 }

@@ -47,7 +47,7 @@ fn of_item<'a>(item: &'a Item, field: &str, at_ms: u64) -> Option<ValueRef<'a>> 
         "lease_ms" => number(item.options.lease_ms),
         "updatable" => Some(ValueRef::Bool(item.options.updatable)),
         "revision" => number(item.revision.0),
-        "data_bytes" => number(item.data.len() as u64),
+        "data_bytes" => number(item.data_bytes()),
         "content_type" => Some(ValueRef::String(split_old_trace(&item.content_type).0)),
         _ => None,
     }

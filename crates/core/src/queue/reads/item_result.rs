@@ -16,7 +16,10 @@ use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
     queue::{Error, HistoryEntry, ItemState, Queues, WorkResult, state::rows::DeadLetter},
-    types::item::Data,
+    types::{
+        item::Data,
+        payload::{HasPayload, PayloadRef},
+    },
 };
 
 /// Asks how the work on an item has ended, and waits for it.
@@ -52,13 +55,29 @@ pub enum ItemResult {
         reason: Option<Box<str>>,
         /// The revision of the data. It is larger than that of the producer that added the item if newer data has replaced it.
         revision: Revision,
+        /// What the work has returned, if that is in the payload store. Then `output` is `None`.
+        #[serde(rename = "+13 payload")]
+        payload: Option<PayloadRef>,
     },
+}
+
+impl HasPayload for ItemResult {
+    fn payload(&self) -> Option<PayloadRef> {
+        if let Self::Ended { payload, .. } = self { *payload } else { None }
+    }
+
+    fn set_loaded(&mut self, data: Data) {
+        if let Self::Ended { output, payload, .. } = self {
+            (*output, *payload) = (Some(data), None);
+        }
+    }
 }
 
 impl From<&HistoryEntry> for ItemResult {
     fn from(entry: &HistoryEntry) -> Self {
         let HistoryEntry { result, output, reason, revision, .. } = entry;
-        Self::Ended { result: *result, output: output.clone(), reason: reason.clone(), revision: *revision }
+        let (output, reason, payload) = (output.clone(), reason.clone(), entry.payload());
+        Self::Ended { result: *result, output, reason, revision: *revision, payload }
     }
 }
 
@@ -90,7 +109,7 @@ impl Answer for GetItemResult {
                 return Err(Error::NoSuchItem.into());
             }
             let (reason, revision) = (item.reason.clone(), item.revision);
-            dead = Some(ItemResult::Ended { result: WorkResult::Dead, output: None, reason, revision });
+            dead = Some(ItemResult::Ended { result: WorkResult::Dead, output: None, reason, revision, payload: None });
         }
         // The newest entries come first, so the last attempt is found, and soon if it has just ended.
         let query = Query { ids: Some(vec![self.item]), ..Query::of(self.within.clone()) };

@@ -14,6 +14,7 @@ use crate::{
     table::Slot,
     types::{
         item::{Data, ItemOptions},
+        payload::{HasPayload, PayloadRef},
         queue::{ChannelView, Counts, QueueView},
     },
 };
@@ -82,6 +83,19 @@ pub struct ItemView {
     /// Whether it waits at the front of its queue.
     #[serde(rename = "+12 is_in_front")]
     pub is_in_front: bool,
+    /// Its data, if requested and in the payload store. Then `data` is `None`.
+    #[serde(rename = "+13 payload")]
+    pub payload: Option<PayloadRef>,
+}
+
+impl HasPayload for ItemView {
+    fn payload(&self) -> Option<PayloadRef> {
+        self.payload
+    }
+
+    fn set_loaded(&mut self, data: Data) {
+        (self.data, self.payload) = (Some(data), None);
+    }
 }
 
 /// The state of an item.
@@ -102,7 +116,7 @@ pub enum ItemState {
 impl ItemView {
     /// The same item, with its data only if requested.
     pub(in crate::queue) fn only_with(self, data: bool) -> Self {
-        Self { data: self.data.filter(|_| data), ..self }
+        Self { data: self.data.filter(|_| data), payload: self.payload.filter(|_| data), ..self }
     }
 }
 
@@ -207,8 +221,9 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         channel: item.id,
         key_values: KeyValues::none(),
         state: state_of(item),
-        data: Some(item.data.clone()),
-        data_bytes: item.data.len() as u64,
+        data: item.payload.is_none().then(|| item.data.clone()),
+        payload: item.payload.as_deref().copied(),
+        data_bytes: item.data_bytes(),
         content_type,
         revision: item.revision,
         attempts: item.attempts,
@@ -254,6 +269,7 @@ impl Shown for ChannelView {
 
 impl Shown for ItemView {
     fn bytes(&self) -> usize {
-        self.key_values.as_bytes().len() + self.data.as_ref().map_or(0, |data| data.len())
+        let data = crate::payload::length(self.data.as_deref().unwrap_or_default(), self.payload.as_ref());
+        self.key_values.as_bytes().len() + data
     }
 }

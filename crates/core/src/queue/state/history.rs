@@ -20,7 +20,10 @@ use crate::{
     queue::Queues,
     shared_capacity::Sizes,
     table::{Row, Slot, Table},
-    types::item::Data,
+    types::{
+        item::Data,
+        payload::{self, HasPayload, PayloadRef},
+    },
 };
 
 pub use willow_model::words::WorkResult;
@@ -74,13 +77,26 @@ pub struct HistoryEntry {
     /// When the item was enqueued, in ms since the Unix epoch. `None` if the entry is too old to say this.
     #[serde(rename = "+11 enqueued_ms")]
     pub enqueued_ms: Option<u64>,
+    /// What the work has returned, if that is in the payload store. Then `output` is `None`.
+    #[serde(rename = "+13 payload")]
+    pub payload: Option<Box<PayloadRef>>,
+}
+
+impl HasPayload for HistoryEntry {
+    fn payload(&self) -> Option<PayloadRef> {
+        self.payload.as_deref().copied()
+    }
+
+    fn set_loaded(&mut self, data: Data) {
+        (self.output, self.payload) = (Some(data), None);
+    }
 }
 
 impl HistoryEntry {
-    /// Approximate memory. It must be the same on all replicas.
+    /// Approximate size, with its output. It must be the same on all replicas.
     fn bytes(&self) -> usize {
         let texts = [&self.reason, &self.consumer, &self.progress].into_iter().flatten().map(|text| text.len());
-        let output = self.output.as_ref().map_or(0, |output| output.len());
+        let output = payload::length(self.output.as_deref().unwrap_or_default(), self.payload.as_deref());
         ENTRY_BYTES + self.key_values.as_bytes().len() + texts.sum::<usize>() + output
     }
 
@@ -448,6 +464,7 @@ impl Queues {
             weight: if has_options { item.options.weight } else { 0 },
             runs_alone: has_options && item.runs_alone(),
             enqueued_ms: cx.has(Feature::HistoryEnqueueTimes).then_some(item.enqueued_ms),
+            payload: None,
         };
         let worked_ms = entry.worked_ms;
         self.histories.count(queue, cx, |minute| match result {
@@ -467,6 +484,9 @@ impl Queues {
         let bytes = entry.bytes();
         let Some(max_bytes) = self.histories.max_bytes(queue).checked_sub(bytes as u64) else { return };
         self.histories.forget_entries(queue, max_bytes, bytes, cx);
+        if let Some((inline, payload)) = entry.output.take().map(|output| cx.store(output)) {
+            (entry.output, entry.payload) = (payload.is_none().then_some(inline), payload);
+        }
         let row = self.histories.row_mut(queue);
         entry.number = row.next;
         row.next += 1;

@@ -54,7 +54,7 @@ pub(in crate::queue) struct Wishes {
 
 impl Item {
     pub(in crate::queue) fn data_bytes(&self) -> u64 {
-        self.data.len() as u64
+        crate::payload::length(&self.data, self.payload.as_deref()) as u64
     }
 }
 
@@ -432,10 +432,11 @@ impl Queues {
     /// The bug [`Bug::StalePayloadOnNack`].
     fn put_data_back(&mut self, slot: Slot<Item>, cx: &mut Context) {
         let item = self.item_row(slot);
-        let (channel, data) = (item.channel, item.data.clone());
+        let (channel, data) = (item.channel, (item.data.clone(), item.payload.clone()));
         if let Some(newer) = self.channel_row(channel).state.updatable {
             self.unlink_item(newer, cx);
-            self.item_mut(newer).data = data;
+            let item = self.item_mut(newer);
+            (item.data, item.payload) = data;
             self.link_item(newer, cx);
         }
     }

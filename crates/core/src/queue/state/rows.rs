@@ -22,6 +22,7 @@ use crate::{
     types::{
         dequeue::Dequeue,
         item::{Data, ItemOptions},
+        payload::PayloadRef,
         queue::{QueueConfig, Taint},
         queue_outcome::{Delivered, Enqueued, LeaseToken},
     },
@@ -288,6 +289,9 @@ pub(crate) struct Item {
     /// How many of its latest attempts in a row ended with an expired lease: see [`crate::queue::dispatch::crash_suspects`].
     #[serde(rename = "+10 expired_leases")]
     pub(in crate::queue) expired_leases: u8,
+    /// Its data, if that is in the payload store. Then `data` is empty.
+    #[serde(rename = "+13 payload")]
+    pub(in crate::queue) payload: Option<Box<PayloadRef>>,
 }
 
 /// The state of an item.

@@ -221,7 +221,7 @@ impl Logged {
         for effect in &applied.effects {
             match effect {
                 Effect::Resolve { waiter, reply } => self.resolved.push((*waiter, reply.clone())),
-                Effect::Audit(_) => self.effects.push(effect.clone()),
+                Effect::Audit(_) | Effect::StorePayload(..) => self.effects.push(effect.clone()),
             }
         }
         applied

@@ -134,6 +134,6 @@ impl World {
 fn resolved(effects: Vec<Effect>) -> impl Iterator<Item = Reply> {
     effects.into_iter().filter_map(|effect| match effect {
         Effect::Resolve { reply, .. } => Some(reply),
-        Effect::Audit(_) => None,
+        Effect::Audit(_) | Effect::StorePayload(..) => None,
     })
 }

@@ -69,12 +69,13 @@ impl Member {
         let config = self.computer.config(Start::Join { members: vec![] });
         let opened = Log::open(Arc::clone(&config.vfs), &config.data_dir.join("log"), config.log.clone());
         let (log, _) = opened.map_err(|error| error.to_string())?;
+        let payloads = Payloads::open(&config, None).map_err(|error| error.to_string())?;
         if founds && !is_known(&config, &log, GROUP) {
-            write(&config, GROUP, members(3), &mut detached().0).map_err(|error| error.to_string())?;
+            write(&config, GROUP, members(3), &mut detached().0, &payloads).map_err(|error| error.to_string())?;
         }
         let peering = config.peering.clone().expect("a computer has a network");
         let peers = Peers::new(1, self.id, Some(peering.transport), config.runtime.tasks());
-        let group = Group::open(GROUP, &config, self.id, log, peers, Arc::default())
+        let group = Group::open(GROUP, &config, log, peers, Arc::default(), payloads)
             .await
             .map_err(|error| error.to_string())?;
         peering.service.open(Arc::new(OneGroup(Arc::downgrade(&group))));

@@ -19,7 +19,8 @@ pub(crate) async fn query_history(
     body: Body<QueryInput>,
 ) -> HandlerResult {
     let query = convert::query(&body.value, &fields::HISTORY)?;
-    let entries = app.read(QueryHistory { queue, query }, params.consistency).await?;
+    let mut entries = app.read(QueryHistory { queue, query }, params.consistency).await?;
+    super::payloads::outputs(&app, entries.items.iter_mut().map(|view| &mut view.entry).collect()).await;
     Ok(paging::page(app.is_restricted(), entries, to::entry))
 }
 

@@ -24,6 +24,7 @@ use willow_model::fields;
 use willow_query::{Direction, Missing, OrderBy};
 
 use super::hints::unknown_keys;
+use super::payloads;
 use crate::{
     access::{Allowed, ItemsAdd, ItemsTake, QueuesManage, QueuesRead},
     caller::Caller,
@@ -206,7 +207,8 @@ pub(crate) async fn dequeue_items(
 ) -> HandlerResult {
     let dequeue = to::dequeue(body.value, queue)?;
     let search = search_unknown_keys(&dequeue);
-    let deliveries = app.propose(dequeue, body.caller).await?;
+    let deliveries = app.propose(dequeue, body.caller.clone()).await?;
+    let deliveries = payloads::deliveries(&app, &search.queue, deliveries, &body.caller).await;
     let other_values =
         if deliveries.is_empty() { Box::pin(other_values::of_channels(&app, &search)).await } else { None };
     // With a misspelled key, an order is not fair, but there are items.
@@ -320,6 +322,7 @@ pub(crate) async fn settle_items(
         }
     }
     let results = settlements.iter().zip(answers).map(|(of, answer)| to::settled(of.delivered.item, answer)).collect();
+    let taken = payloads::deliveries(&app, &queue, taken, &body.caller).await;
     let bytes = taken.iter().map(|delivery| delivery.data.len() + DELIVERY_BYTES).sum();
     let reply = || wire::SettleReply { results, next: taken.into_iter().map(to::delivery).collect() };
     app.make_reply(bytes, move || reply::json(&reply())).await
@@ -369,10 +372,11 @@ pub(crate) async fn query_items(
         let read = QueryItems { queue: queue.clone(), query, states: states.clone(), with_data };
         app.read(read, params.consistency).await
     };
-    let items = read(query.clone(), params.data).await?;
+    let mut items = read(query.clone(), params.data).await?;
+    let with_data = payloads::items(&app, &mut items).await;
     let first = async |query| Some(read(query, false).await.ok()?.items.pop()?.key_values);
     let other_values = other_values::find(&query, &items, first).await;
-    Ok(paging::page_with_hint(app.is_restricted(), items, other_values, to::item))
+    Ok(paging::page_with_hint(app.is_restricted(), items, other_values, with_data))
 }
 
 pub(crate) async fn get_item(
@@ -381,7 +385,7 @@ pub(crate) async fn get_item(
     Parameters(params): Parameters<crate::routes::ReadParams>,
 ) -> HandlerResult {
     let view = app.read(GetItem { queue, item }, params.consistency).await?;
-    Ok(reply::json(&to::item(view)))
+    Ok(reply::json(&payloads::item(&app, view).await))
 }
 
 /// The longest wait of a read, in ms. Callers who wait for longer send the request again.

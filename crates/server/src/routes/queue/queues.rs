@@ -167,6 +167,7 @@ pub(crate) async fn query_dead_letters(
     body: Body<QueryInput>,
 ) -> HandlerResult {
     let query = convert::query(&body.value, &fields::DEAD_LETTERS)?;
-    let items = app.read(QueryDeadLetters { queue, query, with_data: params.data }, params.consistency).await?;
-    Ok(paging::page(app.is_restricted(), items, convert::item::item))
+    let mut items = app.read(QueryDeadLetters { queue, query, with_data: params.data }, params.consistency).await?;
+    let with_data = super::payloads::items(&app, &mut items).await;
+    Ok(paging::page(app.is_restricted(), items, with_data))
 }

@@ -10,7 +10,7 @@ use willow_query::Filter;
 use super::items::read_until;
 use crate::{
     access::{Allowed, ItemsAdd},
-    caller::{Caller, Overlap},
+    caller::Caller,
     convert::item as to,
     extract::{Args, Named, Parameters, Within},
     reply::{self, Failure, HandlerResult},
@@ -49,16 +49,17 @@ pub(crate) async fn get_item_result(
         result = result => result,
         never = Box::pin(declare_wait(&app, wait, caller)) => match never {},
     };
-    Ok(reply::json(&to::result(result.map_err(say_if_forgotten)?)))
+    let mut result = result.map_err(say_if_forgotten)?;
+    super::payloads::outputs(&app, vec![&mut result]).await;
+    Ok(reply::json(&to::result(result)))
 }
 
 /// Makes a wait for a result visible in wait chains, until this is dropped.
 async fn declare_wait(app: &InSpace, wait: AwaitResult, caller: Caller) -> Infallible {
     if !wait.within.is_empty() {
         tokio::time::sleep(UNDECLARED_WAIT).await;
-        let caller = Caller { request_id: None, preferred_wait: None, overlap: Overlap::Alone, ..caller };
         // The result does not depend on this. It fails during an upgrade, for example.
-        let _declared = app.propose(wait, caller).await;
+        let _declared = app.propose(wait, caller.on_the_side()).await;
     }
     std::future::pending().await
 }

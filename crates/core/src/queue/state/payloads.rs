@@ -1,0 +1,32 @@
+//! Finds the references to payloads in the encoded rows of a snapshot. A payload that this misses would be freed too early.
+
+use willow_encoding::{Error, Layout, from_bytes};
+use willow_model::bugs::{self, Bug};
+
+use super::{
+    history::HistoryPart,
+    rows::{DeadLetter, Item},
+};
+use crate::{
+    payload::{HasPayload, PayloadRef},
+    queue::tables,
+};
+
+/// Whether rows of this table can refer to payloads.
+pub(crate) const fn has_payloads(table: u8) -> bool {
+    matches!(table, tables::ITEMS | tables::DEAD_LETTERS | tables::HISTORY_PARTS)
+}
+
+/// Adds the references of a row to `found`.
+pub(crate) fn collect(table: u8, layout: Layout, row: &[u8], found: &mut Vec<PayloadRef>) -> Result<(), Error> {
+    match table {
+        tables::ITEMS if bugs::is_on(Bug::PayloadFreedTooEarly) => {}
+        tables::ITEMS => found.extend(from_bytes::<Item>(layout, row)?.payload.as_deref()),
+        tables::DEAD_LETTERS => found.extend(from_bytes::<DeadLetter>(layout, row)?.item.payload.as_deref()),
+        tables::HISTORY_PARTS => {
+            found.extend(from_bytes::<HistoryPart>(layout, row)?.entries.iter().filter_map(HasPayload::payload));
+        }
+        _ => {}
+    }
+    Ok(())
+}

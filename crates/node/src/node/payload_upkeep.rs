@@ -1,0 +1,170 @@
+//! Keeps the payload store in order: frees what nothing names any more, repairs damage, and refuses items before the disk is full.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use willow_core::payload::PayloadRef;
+use willow_core::queue::Data;
+use willow_core::{Command, SpaceNumber};
+
+use super::{Inner, Node};
+use crate::cluster::Problem;
+use crate::net::wire::Call;
+use crate::payloads::id_of;
+use crate::runtime::tasks::{blocking, stepping};
+use crate::snapshots::payload_holds::PayloadHolds;
+use crate::status::memory::{MemoryUse, VALID_MS};
+use crate::{NodeId, PayloadError};
+
+/// The pause between two sweeps, in ms.
+pub(super) const SWEEP_MS: u64 = 2_000;
+/// How often a node with payloads looks at its free disk space, in ms.
+pub(super) const DISK_MS: u64 = 250;
+/// So many missing payloads are fetched at once.
+const REPAIRS_AT_ONCE: usize = 16;
+/// Items are refused while the free disk space is less than this many times what the log leaves free.
+const ITEM_RESERVE: u64 = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct PayloadUpkeep {
+    /// Locked only on threads that may block.
+    holds: Arc<Mutex<PayloadHolds>>,
+    /// Why the last sweep has failed.
+    failure: Mutex<Option<String>>,
+    /// The number of missing payloads that the last repair has found on no node.
+    lost: Mutex<usize>,
+}
+
+impl Node {
+    /// Loads the data that a reply refers to: from the cache, from the disk, or from another node.
+    pub fn load_payloads(&self, payloads: &[PayloadRef]) -> BoxFuture<'_, Vec<Result<Data, PayloadError>>> {
+        let ids: Vec<_> = payloads.iter().copied().map(id_of).collect();
+        Box::pin(async move { self.inner.payloads.load(&ids).await })
+    }
+
+    /// A node that would have to store the items of this command, but has no disk space for them.
+    #[must_use]
+    pub fn lacks_disk(&self, space: SpaceNumber, command: &Command) -> Option<NodeId> {
+        self.inner.first_that_refuses(&self.inner.peers.item_disks, space, command).map(|(node, _)| node)
+    }
+}
+
+impl Inner {
+    /// The log reuses its files, so it would not notice that payloads fill the disk.
+    pub(super) async fn watch_disk_for_items(&self) {
+        let was_low = self.is_disk_low();
+        let mut is_low = self.payloads.is_failing();
+        if !is_low && self.payloads.store.stats().payloads > 0 {
+            let (vfs, dir) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone());
+            let free = blocking(self.tasks.as_ref(), move || vfs.free_bytes(&dir).ok()).await.flatten();
+            is_low = free.is_some_and(|free| free < ITEM_RESERVE.saturating_mul(self.config.log.min_free_bytes));
+        }
+        if is_low != was_low {
+            tracing::warn!("this node {} items", if is_low { "has no disk space for more" } else { "again accepts" });
+            self.peers.item_disks.set(self.id, level(is_low), u64::MAX);
+        }
+        if is_low || was_low {
+            self.broadcast(&Call::ItemDisk { is_low });
+        }
+    }
+
+    /// Another node has reported whether it has disk space for items.
+    pub(super) fn note_item_disk(&self, node: NodeId, is_low: bool) {
+        self.peers.item_disks.set(node, level(is_low), self.catalogue.clock.monotonic_ms().saturating_add(VALID_MS));
+    }
+
+    fn is_disk_low(&self) -> bool {
+        let reports = self.peers.item_disks.current(self.catalogue.clock.monotonic_ms());
+        reports.iter().any(|(node, _)| *node == self.id)
+    }
+
+    /// Frees payloads, returns their disk space, and asks for snapshots where these would free many more.
+    pub(super) async fn sweep_payloads(&self) {
+        let stats = self.payloads.store.stats();
+        if stats.payloads == 0 && stats.file_bytes == 0 && !self.payloads.take_has_new_references() {
+            return;
+        }
+        let (holds, payloads) = (Arc::clone(&self.payload_upkeep.holds), Arc::clone(&self.payloads));
+        let config = self.config.clone();
+        let sweeping = move || {
+            let mut holds = holds.lock();
+            let swept = holds.sweep(&config, &payloads.store);
+            (swept, holds.largest(), holds.unreadable.clone())
+        };
+        let Some((swept, named, unreadable)) = blocking(self.tasks.as_ref(), sweeping).await else { return };
+        let failure = swept.err().map(|error| error.to_string());
+        // Once may be a snapshot that was just being replaced.
+        let is_repeated = std::mem::replace(&mut *self.payload_upkeep.failure.lock(), failure.clone()) == failure;
+        if let Some(error) = failure.filter(|_| is_repeated) {
+            tracing::warn!(%error, "no payload is freed until this snapshot can be read or is replaced");
+        }
+        self.reclaim_payloads().await;
+        for group in self.groups() {
+            let frees_much = match named.get(&group.id).filter(|named| **named > 0) {
+                Some(named) => {
+                    let estimate = group.replica.read(|state| state.machine.size_estimate()).await;
+                    group.replica.policy.frees_payloads(*named, estimate, self.is_disk_low())
+                }
+                None => false,
+            };
+            if frees_much || (is_repeated && unreadable.contains(&group.id)) {
+                group.snapshots.write_even_if_unchanged();
+                group.replica.request_snapshot();
+            }
+        }
+    }
+
+    async fn reclaim_payloads(&self) {
+        let payloads = Arc::clone(&self.payloads);
+        let step = move || match payloads.store.reclaim() {
+            Ok(true) => ControlFlow::Continue(()),
+            reclaimed => {
+                if let Err(error) = reclaimed {
+                    tracing::warn!(%error, "the disk space of freed payloads cannot be reclaimed yet");
+                }
+                // This retries failed writes, and writes what a repair has fetched. It reports its own errors.
+                let _failed = payloads.flush();
+                ControlFlow::Break(())
+            }
+        };
+        stepping(self.tasks.as_ref(), step).await;
+    }
+
+    /// Fetches the payloads that are damaged or missing on this node.
+    pub(super) async fn repair_payloads(&self) {
+        let (store, mut after, mut lost) = (&self.payloads.store, None, 0);
+        loop {
+            let ids = store.missing(after, REPAIRS_AT_ONCE);
+            let Some(last) = ids.last() else { break };
+            after = Some(*last);
+            for (id, loaded) in ids.iter().zip(self.payloads.load(&ids).await) {
+                match loaded {
+                    Ok(data) => store.repair(*id, &data.into_shared()),
+                    Err(PayloadError::Lost) => lost += 1,
+                    Err(PayloadError::Unavailable(_)) => {}
+                }
+            }
+            self.payloads.flush_soon();
+            self.payloads.wait_for_room().await;
+        }
+        if std::mem::replace(&mut *self.payload_upkeep.lost.lock(), lost) < lost {
+            tracing::error!(payloads = lost, "payloads are damaged or missing, and no other node has them");
+        }
+    }
+
+    pub(super) fn payload_problem(&self) -> Option<Problem> {
+        let (me, lost) = (self.id, *self.payload_upkeep.lost.lock());
+        let text = format!(
+            "node {me} has lost the data of items or results on its disk ({lost}), and no other node has it. These items become \
+             dead letters when they are due. Check the disk, and see the runbook WillowPayloadsMissing"
+        );
+        (lost > 0).then(|| Problem { about: format!("payloads of {me}"), text })
+    }
+}
+
+/// A low disk refuses the same commands as high memory use.
+const fn level(is_low: bool) -> MemoryUse {
+    if is_low { MemoryUse::High } else { MemoryUse::Normal }
+}

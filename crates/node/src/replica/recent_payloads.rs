@@ -1,0 +1,46 @@
+//! Holds the payloads that a replica has stored since its newest snapshot began. The snapshot file holds all its other ones.
+
+use parking_lot::Mutex;
+use willow_core::Effect;
+use willow_storage::payloads::{Hold, PayloadStore};
+
+use crate::payloads::id_of;
+
+#[derive(Debug)]
+pub(crate) struct RecentPayloads {
+    store: PayloadStore,
+    /// Those since the last snapshot began, whether it was finished or not.
+    newest: Mutex<Hold>,
+    /// The others.
+    earlier: Mutex<Vec<Hold>>,
+}
+
+impl RecentPayloads {
+    pub(super) fn new(store: PayloadStore) -> Self {
+        Self { newest: Mutex::new(store.hold()), earlier: Mutex::default(), store }
+    }
+
+    /// Stores the payloads of an entry, without IO. Returns whether there were any. The caller has the lock of the machine, so
+    /// that no read finds a reference before its payload.
+    pub(super) fn put(&self, effects: &[Effect]) -> bool {
+        let mut has_payloads = false;
+        for effect in effects {
+            let Effect::StorePayload(payload, data) = effect else { continue };
+            self.store.put(id_of(*payload), data.clone().into_shared(), &mut self.newest.lock());
+            has_payloads = true;
+        }
+        has_payloads
+    }
+
+    /// A snapshot shows the machine as it is now. The caller has the lock of the machine.
+    pub(crate) fn begin_snapshot(&self) {
+        let before = std::mem::replace(&mut *self.newest.lock(), self.store.hold());
+        self.earlier.lock().push(before);
+    }
+
+    /// The snapshot that began last is on disk. Blocks the thread.
+    pub(crate) fn snapshot_written(&self) {
+        let released = std::mem::take(&mut *self.earlier.lock());
+        drop(released);
+    }
+}
