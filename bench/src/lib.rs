@@ -1,4 +1,5 @@
-//! The benchmark that also runs as a short test. All others are in the program.
+//! The benchmarks that also run as short tests. All others are in the program.
 #![warn(missing_docs)]
 
+pub mod backlog;
 pub mod neighbours;

@@ -14,7 +14,7 @@ mod versions;
 mod willow;
 
 use clap::{Parser, Subcommand};
-use willow_bench::neighbours;
+use willow_bench::{backlog, neighbours};
 
 #[derive(Parser)]
 #[command(about = "Benchmarks that compare Willow with similar servers")]
@@ -54,6 +54,8 @@ enum Task {
     Query(query::Arguments),
     /// Time of lock calls while others make expensive, legal calls
     Neighbours(neighbours::Options),
+    /// Fill, restart and drain a large backlog, compared with NATS JetStream
+    Backlog(backlog::Options),
     /// What TLS and tokens cost, and what others notice of an identity over its quota
     Access(access::Arguments),
     /// What a queue's history costs at 1,000 items a second, and how fast it answers
@@ -105,6 +107,10 @@ async fn main() -> anyhow::Result<()> {
         Task::Neighbours(options) => {
             let rows = tokio::task::spawn_blocking(move || neighbours::run(args.willow.as_ref(), &options)).await??;
             print(&neighbours::table(&rows));
+            Ok(())
+        }
+        Task::Backlog(options) => {
+            print(&backlog::table(&options, &backlog::run(args.willow.as_ref(), &options).await?));
             Ok(())
         }
         Task::Access(arguments) => access::run(&args.willow, &arguments).await,
