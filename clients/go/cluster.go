@@ -55,6 +55,11 @@ func (s Spaces) Get(ctx context.Context, space string) (*Space, error) {
 	return sendIdempotent[Space](ctx, s.client, newCall("GET /v1/spaces/{space}", space))
 }
 
+// Update changes the settings of a space.
+func (s Spaces) Update(ctx context.Context, space string, request PatchSpaceRequest) (*Space, error) {
+	return change[Space](ctx, s.client, newCall("PATCH /v1/spaces/{space}", space).json(request), request.RequestID)
+}
+
 // Isolate gives a space nodes of its own, while it is used. This returns when the move is certain. The space has
 // arrived when MovingTo is gone.
 func (s Spaces) Isolate(ctx context.Context, space string, request IsolateSpaceRequest) (*Space, error) {

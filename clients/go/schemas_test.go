@@ -138,6 +138,7 @@ var schemaTypes = map[string]any{
 	"PatchMetadataReply":      PatchMetadataReply{},
 	"PatchMetadataRequest":    PatchMetadataRequest{},
 	"PatchQueueRequest":       PatchQueueRequest{},
+	"PatchSpaceRequest":       PatchSpaceRequest{},
 	"PauseReply":              PauseReply{},
 	"PauseScope":              PauseScope{},
 	"Person":                  Person{},

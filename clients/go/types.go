@@ -2128,6 +2128,14 @@ type PatchQueueRequest struct {
 	MaxBytes Limit `json:"max_bytes,omitzero"`
 }
 
+// PatchSpaceRequest changes the settings of a space.
+type PatchSpaceRequest struct {
+	// Backpressure: the maximum number of bytes of data in the items and dead letters of all its queues, or "unlimited".
+	MaxBytes Limit `json:"max_bytes"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
 // PauseKind says what a pause stops.
 type PauseKind string
 
@@ -2821,6 +2829,11 @@ type Space struct {
 	MovingTo *uint32 `json:"moving_to,omitzero"`
 	// Its state.
 	State SpaceState `json:"state"`
+	// The bytes of data in the items and dead letters of its queues. An isolated queue counts in its own space. Absent
+	// if the space cannot be read now, or if you may neither manage spaces nor read all its queues.
+	DataBytes *uint64 `json:"data_bytes,omitzero"`
+	// The limit on data_bytes. Absent if there is none, or if data_bytes is absent.
+	MaxBytes *uint64 `json:"max_bytes,omitzero"`
 	// The queue for which the space was made, when it was isolated.
 	Queue string `json:"queue,omitzero"`
 	// The space that the queue comes from. Requests that name the queue there are forwarded.

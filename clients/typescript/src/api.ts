@@ -985,6 +985,14 @@ export class Spaces extends Part {
   }
 
   /**
+   * Limits the data in all queues of a space together. Above the limit, new items get `QUEUE_FULL`. Stored items
+   * stay. A queue that is isolated later takes a copy of the limit into its own space.
+   */
+  patch(space: string, request: t.PatchSpaceRequest, options: CallOptions = {}): Promise<t.Space> {
+    return this.core.change("PATCH /v1/spaces/{space}", [space], request, options);
+  }
+
+  /**
    * Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it. The
    * space stays available. Its callers notice a pause of less than a second. The response is sent as soon as the move
    * is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to the

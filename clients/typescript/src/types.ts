@@ -2489,6 +2489,17 @@ export interface PatchQueueRequest {
   request_id?: string;
 }
 
+/** Changes the settings of a space. */
+export interface PatchSpaceRequest {
+  /**
+   * Backpressure: the maximum number of bytes of data in the items and dead letters of all its queues, or
+   * `"unlimited"`.
+   */
+  max_bytes: Limit;
+  /** Idempotency key: a retry with the same id is not applied twice. */
+  request_id?: string;
+}
+
 /** What a pause stops. */
 export type PauseKind = "dequeue" | "enqueue";
 
@@ -3297,8 +3308,15 @@ export type SourceStatus = "added" | "not_added" | "forgotten";
 
 /** A space. */
 export interface Space {
+  /**
+   * The bytes of data in the items and dead letters of its queues. An isolated queue counts in its own space. Absent
+   * if the space cannot be read now, or if you may neither manage spaces nor read all its queues.
+   */
+  data_bytes?: number;
   /** The Raft group that has its data. */
   group: number;
+  /** The limit on `data_bytes`. Absent if there is none, or if `data_bytes` is absent. */
+  max_bytes?: number;
   /** The new group that its data is moving to. Absent if it is not moving. */
   moving_to?: number;
   /** Its name. */

@@ -108,6 +108,7 @@ export const PastHolder: t.PastHolder = {"began_ago_ms": 3600000, "end": "releas
 export const PatchMetadataReply: t.PatchMetadataReply = {"channel": {"counts": {"delayed": 0, "in_flight": 1, "waiting": 2}, "id": "0190163d-8694-739b-aea5-966c26f8ad98", "key_values": {"os": "linux", "repo": "willow"}, "metadata": {"tier": 1}, "revision": 31, "taints": []}};
 export const PatchMetadataRequest: t.PatchMetadataRequest = {"set": {"note": null, "tier": 1}, "taints": []};
 export const PatchQueueRequest: t.PatchQueueRequest = {"defaults": {"backoff": {"max_ms": 120000}, "priority": 5}, "max_items": 300000};
+export const PatchSpaceRequest: t.PatchSpaceRequest = {"max_bytes": 1000000000};
 export const PauseReply: t.PauseReply = {"unknown_keys": ["brnach"]};
 export const Plan: t.Plan = {"access": "walk", "actual_rows": 12, "budget_spent": false, "conditions": [{"exact": true, "index": "value of os", "rows": 12}], "driver": "value of os", "estimated_matches": 12, "estimated_rows": 12, "found": 12};
 export const PrepareChannelRequest: t.PrepareChannelRequest = {"key_values": {"os": "linux", "repo": "willow"}, "taints": [{"effect": "NoSchedule", "key": "broken", "value": ""}]};

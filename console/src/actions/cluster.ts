@@ -1,6 +1,7 @@
 /** What can be done with nodes, groups and spaces. */
 import { ask, type After } from '../lib/ask.svelte'
 import { change, download, type Cluster, type Space } from '../lib/api'
+import { bytesOf, bytesText } from '../lib/inputs'
 import { command } from '../lib/shell'
 
 type Node = Cluster['nodes'][number]
@@ -54,6 +55,21 @@ export function isolateSpace(space: Space, after: After) {
       const chosen = nodesOf(nodes).map(number)
       await change('POST', `/spaces/${encodeURIComponent(space.name)}/isolate`, chosen.length ? { nodes: chosen } : {})
       return `${space.name} is moving. The table shows when the move is complete.`
+    },
+    after,
+  })
+}
+
+export function limitSpace(space: Space, after: After) {
+  ask({
+    title: `Limit the data of the space ${space.name}`,
+    text: 'Above this size, all its queues reject new items. Stored items stay.',
+    verb: 'Save',
+    fields: [{ label: 'Maximum data, such as 20GiB, or unlimited', value: space.max_bytes === undefined ? 'unlimited' : bytesText(space.max_bytes) }],
+    command: (size) => command('space update', [space.name], { 'max-bytes': size }),
+    run: async (size = '') => {
+      await change('PATCH', `/spaces/${encodeURIComponent(space.name)}`, { max_bytes: size === 'unlimited' ? size : bytesOf(size) })
+      return `The limit of ${space.name} is saved.`
     },
     after,
   })

@@ -1,6 +1,6 @@
 <!-- The nodes, the groups with their leaders, and the spaces. -->
 <script lang="ts">
-  import { backUp, handOver, isolateSpace, removeNode } from '../actions/cluster'
+  import { backUp, handOver, isolateSpace, limitSpace, removeNode } from '../actions/cluster'
   import { read, type Cluster, type Space } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { bytes, count } from '../lib/text'
@@ -67,14 +67,18 @@
     <section class="card">
       <h2>Spaces</h2>
       <Table label="Spaces" isSlim>
-        <thead><tr><th>Name</th><th>State</th><th>Group</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
+        <thead><tr><th>Name</th><th>State</th><th>Group</th><th class="number">Data</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each spaces.value as space (space.number)}
             <tr>
               <td>{space.name}{#if space.queue}{' '}<span class="quiet">the queue {space.queue}</span>{/if}</td>
               <td><span class="pill {space.state}">{space.state}</span>{#if space.moving_to}{' '}<span class="pill delayed">moving to group {space.moving_to}</span>{/if}</td>
               <td>{space.group}</td>
-              {#if isSeveral}<td>{#if space.name !== 'default'}<Act needs="spaces.manage" onclick={() => isolateSpace(space, spaces.again)}>Isolate …</Act>{/if}</td>{/if}
+              <td class="number">{space.data_bytes === undefined ? '' : bytes(space.data_bytes)}{space.max_bytes === undefined ? '' : ` of ${bytes(space.max_bytes)}`}</td>
+              <td>
+                <Act needs="spaces.manage" onclick={() => limitSpace(space, spaces.again)}>Limit data …</Act>
+                {#if isSeveral && space.name !== 'default'}<Act needs="spaces.manage" onclick={() => isolateSpace(space, spaces.again)}>Isolate …</Act>{/if}
+              </td>
             </tr>
           {/each}
         </tbody>

@@ -136,7 +136,7 @@
         {#if item.traceparent}<dt>Trace</dt><dd><code>{item.traceparent.split('-')[1]}</code></dd>{/if}
         <dt>Data</dt>
         <dd>
-          {#if item.data !== undefined}<pre>{stringify(item.data, null, 2)}</pre>{:else}{bytes(item.data_bytes)} of {item.content_type}{/if}
+          {#if item.data !== undefined}<pre>{stringify(item.data, null, 2)}</pre>{:else}{bytes(item.data_bytes)} of {item.content_type}{item.data_error ? `; ${item.data_error}` : ''}{/if}
         </dd>
       </dl>
     </section>

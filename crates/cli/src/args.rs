@@ -67,6 +67,11 @@ pub(crate) fn window(text: &str) -> Result<Window, String> {
     duration(text).map(Window::Sliding).map_err(wrong)
 }
 
+/// A size, or `unlimited`.
+pub(crate) fn size_limit(text: &str) -> Result<Limit, String> {
+    if text == "unlimited" { Ok(Limit::Unlimited) } else { bytes(text).map(Limit::At) }
+}
+
 /// A number, or `unlimited`.
 pub(crate) fn limit(text: &str) -> Result<Limit, String> {
     if text == "unlimited" {

@@ -75,6 +75,15 @@ pub enum Command {
     OnBehalf(Box<OnBehalf>),
     /// Adds an entry to the journal of a space.
     AddEntry(AddEntry),
+    /// Changes the settings of a space.
+    ConfigureSpace(ConfigureSpace),
+}
+
+/// Changes the settings of a space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigureSpace {
+    /// The most bytes of data in the items and dead letters of all its queues. `None` means no limit.
+    pub max_bytes: Option<u64>,
 }
 
 /// Does something for an identity. Refused if the identity has lost rights since its node has checked them.
@@ -135,6 +144,7 @@ impl Command {
         match self {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(Feature::AccessControl.since()),
             Self::Access(command) => command.since(),
+            Self::ConfigureSpace(_) => Feature::SpaceByteLimits.since(),
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
             Self::Queue(queue::Command::ResolveSources(_)) => Feature::SourceReceipts.since(),
             Self::Queue(queue::Command::AwaitResult(_)) => Feature::ResultWaits.since(),

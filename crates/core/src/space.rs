@@ -46,6 +46,12 @@ pub struct SpaceView {
     pub revision: Revision,
     /// Number of waiting commands.
     pub waiting: u64,
+    /// The bytes of data in the items and dead letters of all its queues.
+    #[serde(rename = "+13 data_bytes")]
+    pub data_bytes: u64,
+    /// The limit on them.
+    #[serde(rename = "+13 max_bytes")]
+    pub max_bytes: Option<u64>,
 }
 
 impl Answer for GetSpace {
@@ -54,7 +60,8 @@ impl Answer for GetSpace {
     type Progress = ();
 
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<SpaceView> {
-        Ok(Step::Done(SpaceView { revision: lookup.revision, waiting: space.waiting() as u64 }))
+        let ((_, data_bytes), max_bytes) = (space.queues.size(), space.queues.max_bytes);
+        Ok(Step::Done(SpaceView { revision: lookup.revision, waiting: space.waiting() as u64, data_bytes, max_bytes }))
     }
 }
 
@@ -271,6 +278,10 @@ impl Space {
             Command::NewLeader | Command::Machine(_) | Command::OnBehalf(_) => Ok(Outcome::Done),
             // Its note adds the entry.
             Command::AddEntry(_) => Ok(Outcome::Done),
+            Command::ConfigureSpace(configure) => {
+                self.queues.max_bytes = configure.max_bytes;
+                Ok(Outcome::Done)
+            }
             Command::CallerGone(command) => self.caller_gone(&command),
             Command::CancelRequest(command) => self.cancel_request(&command),
             Command::Lock(command) => self.locker.apply(command, &mut self.cx),
@@ -351,4 +362,6 @@ pub(crate) struct SpaceHeader {
     pub(crate) last_job: Option<Job>,
     pub(crate) is_changing_leader: bool,
     pub(crate) requests_recorded: u64,
+    #[serde(rename = "+13 max_bytes")]
+    pub(crate) max_bytes: Option<u64>,
 }

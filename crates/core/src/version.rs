@@ -197,6 +197,8 @@ features! {
     RefusedItemsHoldBack = 13,
     /// Rows keep only a reference to large data and outputs: see [`crate::payload`].
     StoredPayloads = 13,
+    /// A space can have a limit on the bytes of data in all its queues.
+    SpaceByteLimits = 13,
 }
 
 /// This build is too old for the log.

@@ -163,7 +163,6 @@ impl Bug {
         Self::NewestSnapshotInstalled,
         Self::PayloadFreedTooEarly,
         Self::PayloadNeverFreed,
-        Self::SnapshotBeforePayloads,
         Self::AckBeforeSync,
         Self::VoteNotSaved,
         Self::FullDiskRefusesAll,

@@ -31,7 +31,6 @@ use crate::net::peers::Peers;
 use crate::payloads::Payloads;
 use crate::raft::{self, Consensus, MemberChange, MemberParts};
 use crate::replica::Replica;
-use crate::replica::snapshot_policy::SnapshotPolicy;
 use crate::runtime::clock::{Entropy, LogClock, secret};
 use crate::runtime::tasks::{OwnedTasks, Tasks, blocking, timeout};
 use crate::snapshots::Snapshots;
@@ -189,16 +188,7 @@ impl Group {
             health: Arc::clone(&health),
             stalled: Notify::new(),
         });
-        let policy = SnapshotPolicy { log_bytes: config.snapshot_log_bytes, commands: config.snapshot_commands };
-        let replica = Replica::new(
-            id,
-            waiting_callers,
-            Arc::clone(&clock),
-            Arc::clone(&stats),
-            policy,
-            config.log_version,
-            payloads,
-        );
+        let replica = Replica::new(id, config, waiting_callers, Arc::clone(&clock), Arc::clone(&stats), payloads);
         let replica = Arc::new(replica);
         let opening = open_snapshots(id, config.clone(), Arc::clone(&replica), machine);
         let opened = blocking(tasks.as_ref(), opening).await;
@@ -336,12 +326,15 @@ impl Group {
 
     /// See [`crate::Node::read_stale`].
     pub(crate) async fn read_stale<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
-        self.replica.read(|state| read(&state.machine)).await
+        self.replica.read_data(read).await
     }
 
     /// Waits until the state of this node can be shown. If it may be old, this waits for nothing, unless this node has just got
     /// the group, and may have shown a newer state of another node before.
     pub(crate) async fn allow_read(self: &Arc<Self>, is_stale: bool) -> Result<(), ReadError> {
+        if self.replica.is_lost() {
+            return Err(ReadError::Stopped);
+        }
         if self.is_in_repair() {
             return Err(ReadError::NotLeader { leader: self.leader.get().other_node() });
         }

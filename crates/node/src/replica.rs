@@ -32,7 +32,7 @@ use crate::write::command_answer::AnswerSender;
 use crate::write::pending_batch::Proposal;
 use crate::write::timer::Timer;
 use crate::write::waiting_callers::WaitingCallers;
-use crate::{GroupId, ProposeError};
+use crate::{Config, GroupId, ProposeError};
 
 /// The state after one entry of the log. A snapshot contains exactly this.
 #[derive(Debug, Default)]
@@ -46,6 +46,8 @@ pub(crate) struct State {
     /// Groups that begin with a space of this one, as long as the catalogue does not know that they have a leader. Until
     /// then, no snapshot is written: the space may only be in the log. Not part of a snapshot.
     pub(crate) founding: BTreeSet<GroupId>,
+    /// The data of the machine was dropped, to make room for a snapshot: see [`Replica::unload`].
+    pub(crate) is_unloaded: bool,
 }
 
 /// What a new group begins with.
@@ -106,6 +108,10 @@ pub(crate) struct Replica {
     /// False while the node applies entries from before its start. Their metrics and audit messages were reported
     /// already.
     is_live: AtomicBool,
+    /// A snapshot has replaced an unloaded machine.
+    reloaded: Notify,
+    /// The machine was unloaded, and the snapshot could not be read.
+    is_lost: AtomicBool,
     /// Whether the machine has removed spaces that have to be dropped.
     has_removed_spaces: AtomicBool,
     /// Groups that have to begin.
@@ -117,11 +123,10 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) fn new(
         group: GroupId,
+        config: &Config,
         waiting_callers: Arc<WaitingCallers>,
         clock: Arc<LogClock>,
         stats: Arc<Counters>,
-        policy: SnapshotPolicy,
-        log_version: LogVersion,
         payloads: Arc<Payloads>,
     ) -> Self {
         Self {
@@ -131,10 +136,10 @@ impl Replica {
             timer: Arc::new(Timer::new()),
             stats,
             clock,
-            policy,
+            policy: SnapshotPolicy { log_bytes: config.snapshot_log_bytes, commands: config.snapshot_commands },
             recent_payloads: RecentPayloads::new(payloads.store.clone()),
             payloads,
-            log_version,
+            log_version: config.log_version,
             version: AtomicU32::new(LogVersion::FIRST.0),
             waiting_for_index: Mutex::default(),
             new_term: Mutex::default(),
@@ -144,6 +149,8 @@ impl Replica {
             snapshot_due: Notify::new(),
             is_snapshot_requested: AtomicBool::new(false),
             is_live: AtomicBool::new(false),
+            reloaded: Notify::new(),
+            is_lost: AtomicBool::new(false),
             has_removed_spaces: AtomicBool::new(false),
             new_groups: Mutex::default(),
             has_new_groups: Notify::new(),
@@ -162,6 +169,19 @@ impl Replica {
     /// Reads the state between two applies. The closure must be short, because the next apply waits for it.
     pub(crate) async fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
         self.state.read(read).await
+    }
+
+    /// Like [`Replica::read`], for clients. It waits while the machine is unloaded.
+    pub(crate) async fn read_data<T>(&self, read: impl FnOnce(&Machine) -> T) -> T {
+        let mut read = Some(read);
+        loop {
+            let reloaded = self.reloaded.notified();
+            let tried = self.read(|state| read.take_if(|_| !state.is_unloaded).map(|read| read(&state.machine)));
+            if let Some(found) = tried.await {
+                return found;
+            }
+            reloaded.await;
+        }
     }
 
     /// Like [`Replica::read`], but blocks the thread while an entry is applied. Only for small reads.
@@ -184,6 +204,27 @@ impl Replica {
         *self.new_term.lock() = Some(on_new_term);
     }
 
+    /// Drops the data of the machine, so that the node does not hold it beside that of a snapshot. [`Replica::install`] or
+    /// [`Replica::lose`] must follow. Blocks the thread.
+    pub(crate) fn unload(&self) {
+        let data = self.blocking_write(|state| {
+            state.is_unloaded = true;
+            state.founding.clear();
+            state.machine.unload()
+        });
+        drop(data);
+    }
+
+    /// No snapshot replaces the unloaded machine. Consensus stops then, until the node is restarted.
+    pub(crate) fn lose(&self) {
+        self.is_lost.store(true, Ordering::Relaxed);
+    }
+
+    /// See [`Replica::lose`].
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
+    }
+
     /// Replaces the state by a restored one.
     pub(crate) fn install(&self, mut state: State) {
         let next_ms = state.machine.next_deadline_ms();
@@ -199,6 +240,7 @@ impl Replica {
         };
         self.recent_payloads.snapshot_written();
         self.payloads.note_new_references();
+        self.reloaded.notify_waiters();
         if time_ms > 0 {
             self.clock.observe(time_ms);
         }

@@ -10,7 +10,6 @@ mod incoming;
 mod outgoing;
 pub(crate) mod payload_holds;
 
-use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -186,7 +185,7 @@ impl Snapshots {
     fn replace_state(&self, replica: &Replica, machine: Machine, head: SnapshotHead) {
         self.kept.lock().newest_estimate = machine.size_estimate();
         let SnapshotHead { last, members_at, members, .. } = head;
-        replica.install(State { machine, applied: last, members_at, members, founding: BTreeSet::new() });
+        replica.install(State { machine, applied: last, members_at, members, ..State::default() });
     }
 
     /// The log must be kept after this entry: see [`Snapshots::fallback`]. `None` if all of it must be kept.
@@ -235,10 +234,22 @@ impl Snapshots {
         let mut reader = self.store.read(id).map_err(failed)?;
         let head = record::decode(reader.meta()).map_err(failed)?;
         let mut restore = Restore::new(self.log_version);
-        while let Some(chunk) = reader.next_chunk().map_err(failed)? {
-            restore.push(&chunk).map_err(failed)?;
-        }
-        self.replace_state(replica, restore.finish().map_err(failed)?, head);
+        // The first chunk says whether this build can read the snapshot at all.
+        restore.push(&reader.next_chunk().map_err(failed)?.unwrap_or_default()).map_err(failed)?;
+        let read_rest = || {
+            while let Some(chunk) = reader.next_chunk().map_err(failed)? {
+                restore.push(&chunk).map_err(failed)?;
+            }
+            restore.finish().map_err(failed)
+        };
+        // The catalogue is small, and every request reads it.
+        let machine = if self.group == GroupId::CATALOGUE {
+            read_rest()?
+        } else {
+            replica.unload();
+            read_rest().inspect_err(|_| replica.lose())?
+        };
+        self.replace_state(replica, machine, head);
         Ok(())
     }
 
@@ -250,6 +261,11 @@ impl Snapshots {
             _ => self.restore_newest(replica)?,
         }
         Ok(())
+    }
+
+    /// Whether a task has [`Snapshots::lock`].
+    pub(crate) fn is_busy(&self) -> bool {
+        self.busy.try_lock().is_err()
     }
 
     /// Waits until no snapshot is written, received or installed. While the guard exists, no other task can do so.
@@ -266,6 +282,9 @@ impl Snapshots {
         tasks: &dyn Tasks,
     ) -> Result<Written, SnapshotError> {
         let busy = self.lock().await;
+        if replica.blocking_read(|state| state.is_unloaded) {
+            return Err(failed("the snapshot from the leader could not be installed; restart this node"));
+        }
         if self.is_newer_one_coming(now_ms) {
             return Ok(Written::Done);
         }

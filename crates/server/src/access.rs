@@ -278,6 +278,12 @@ impl Part for SpaceList {
 }
 
 impl SpaceList {
+    /// Whether the caller may know how much data the queues of this space have.
+    pub(crate) fn shows_size(&self, space: &str) -> bool {
+        let has = |permission, space| self.principal.check(Some(permission), space).is_ok_and(|scope| scope.is_all());
+        has(Permission::QueuesRead, Some(space)) || has(Permission::SpacesManage, None)
+    }
+
     /// Whether the caller may see this space.
     pub(crate) fn shows(&self, space: &str) -> bool {
         !self.principal.scope(Permission::SpacesRead, Some(space)).is_nothing()

@@ -70,13 +70,14 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::WaitsLeftBehind | Bug::MovedNodeSilent => &["liveness"],
         Bug::QueueReadTooLate | Bug::QueueInTwoSpaces => HISTORY,
         Bug::LostTailIgnored | Bug::DamagedNodeVotes => HISTORY,
-        Bug::PayloadFreedTooEarly | Bug::PayloadNeverFreed | Bug::SnapshotBeforePayloads => &["liveness"],
+        Bug::PayloadFreedTooEarly | Bug::PayloadNeverFreed => &["liveness"],
         Bug::VersionRaisedEarly => &["liveness"],
         // These are not in `Bug::ALL`.
         Bug::TornTailAccepted
         | Bug::AppliedEntryOverwritten
         | Bug::DigestMismatchIgnored
         | Bug::PurgedPastOlderSnapshot
+        | Bug::SnapshotBeforePayloads
         | Bug::MemberRunsAlone
         | Bug::LeavesCatalogueFirst
         | Bug::EmptyReplicaRefuses

@@ -1362,6 +1362,18 @@ class Spaces(Part[R]):
         return await self._core.repeatable("GET /v1/spaces", limit=limit, page_token=page_token)
 
     @both
+    async def patch(self, space: str, /, **request: Unpack[t.PatchSpaceRequest]) -> t.Space:
+        """Limits the data in all queues of a space together. Above the limit, new items get `QUEUE_FULL`. Stored items
+        stay. A queue that is isolated later takes a copy of the limit into its own space.
+
+        Arguments:
+            max_bytes (Limit, required): Backpressure: the maximum number of bytes of data in the items and dead
+                letters of all its queues, or `"unlimited"`.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
+        """
+        return await self._core.change("PATCH /v1/spaces/{space}", space, body=request)
+
+    @both
     async def isolate(self, space: str, /, **request: Unpack[t.IsolateSpaceRequest]) -> t.Space:
         """Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it.
         The space stays available. Its callers notice a pause of less than a second. The response is sent as soon as

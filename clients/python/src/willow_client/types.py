@@ -3044,6 +3044,18 @@ class PatchQueueRequest(TypedDict):
     """
 
 
+class PatchSpaceRequest(TypedDict):
+    """Changes the settings of a space."""
+
+    max_bytes: Limit
+    """Backpressure: the maximum number of bytes of data in the items and dead letters of all its queues, or
+    `"unlimited"`.
+    """
+
+    request_id: NotRequired[str]
+    """Idempotency key: a retry with the same id is not applied twice."""
+
+
 PauseKind: TypeAlias = Literal["dequeue", "enqueue"]
 """What a pause stops."""
 
@@ -4033,8 +4045,16 @@ SourceStatus: TypeAlias = Literal["added", "not_added", "forgotten"]
 class Space(TypedDict):
     """A space."""
 
+    data_bytes: NotRequired[int]
+    """The bytes of data in the items and dead letters of its queues. An isolated queue counts in its own space. Absent
+    if the space cannot be read now, or if you may neither manage spaces nor read all its queues.
+    """
+
     group: int
     """The Raft group that has its data."""
+
+    max_bytes: NotRequired[int]
+    """The limit on `data_bytes`. Absent if there is none, or if `data_bytes` is absent."""
 
     moving_to: NotRequired[int]
     """The new group that its data is moving to. Absent if it is not moving."""

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::limiter::Limit;
+
 pub use willow_model::words::SpaceState;
 
 /// Adds a space.
@@ -20,6 +22,22 @@ pub struct CreateSpaceRequest {
 }
 
 crate::object::object!(CreateSpaceRequest);
+
+/// Changes the settings of a space.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[cfg_attr(feature = "schema", schema(example = json!({"max_bytes": 1_000_000_000})))]
+pub struct PatchSpaceRequest {
+    /// Backpressure: the maximum number of bytes of data in the items and dead letters of all its queues, or `"unlimited"`.
+    pub max_bytes: Limit,
+    /// Idempotency key: a retry with the same id is not applied twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
+    pub request_id: Option<String>,
+}
+
+crate::object::object!(PatchSpaceRequest);
 
 /// Gives a space dedicated nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +104,15 @@ pub struct Space {
     pub moving_to: Option<u32>,
     /// Its state.
     pub state: SpaceState,
+    /// The bytes of data in the items and dead letters of its queues. An isolated queue counts in its own space. Absent if the
+    /// space cannot be read now, or if you may neither manage spaces nor read all its queues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub data_bytes: Option<u64>,
+    /// The limit on `data_bytes`. Absent if there is none, or if `data_bytes` is absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub max_bytes: Option<u64>,
     /// The queue for which the space was made, when it was isolated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]

@@ -156,3 +156,30 @@ async fn a_thousand_empty_spaces_take_little_memory() {
     let more = memory().saturating_sub(before);
     assert!(more < MANY_BYTES, "{more} bytes for {MANY} spaces");
 }
+
+#[test]
+fn the_queues_of_a_space_share_its_limit_on_data() {
+    let mut server = start();
+    let run = |server: &Server, line: &str| {
+        let output = willow(server, "a", &line.split(' ').collect::<Vec<_>>());
+        (output.status.success(), text(&output.stdout) + &text(&output.stderr))
+    };
+    let enqueue =
+        |server: &Server, queue: &str| run(server, &format!("item enqueue {queue} n=1 --data \"{:x<1998}\"", ""));
+    for line in ["space create a", "space update a --max-bytes 5000", "queue create x", "queue create y"] {
+        assert!(run(&server, line).0, "{line}");
+    }
+    assert!(enqueue(&server, "x").0 && enqueue(&server, "y").0);
+    // The backup writes a snapshot, so the limit does not come from the log after the restart.
+    assert!(run(&server, "cluster backup --file -").0);
+    server.kill().expect("it runs");
+    server.restart().expect("it starts");
+    let (is_added, said) = enqueue(&server, "y");
+    assert!(!is_added && said.contains("the space is full"), "{said}");
+    let listed: serde_json::Value = serde_json::from_str(&run(&server, "space list -o json").1).expect("JSON");
+    assert_eq!((&listed[0]["data_bytes"], &listed[0]["max_bytes"]), (&4000.into(), &5000.into()));
+    assert_eq!((&listed[1]["data_bytes"], listed[1].get("max_bytes")), (&0.into(), None));
+
+    assert!(run(&server, "space update a --max-bytes unlimited").0 && enqueue(&server, "y").0);
+    assert!(run(&server, "changes").1.contains("max_bytes"));
+}

@@ -3,7 +3,7 @@
 use http::Method;
 use willow_api::{
     path::segment,
-    space::{CreateSpaceRequest, IsolateSpaceRequest, Space, Spaces},
+    space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space, Spaces},
 };
 
 use crate::{Client, Error, transport::Call};
@@ -47,6 +47,15 @@ impl Client {
     /// `SPACE_NOT_FOUND`. For others, see [`Error`].
     pub async fn space(&self, name: &str) -> Result<Space, Error> {
         self.read(Call::new(Method::GET, format!("/v1/spaces/{}", segment(name)))).await
+    }
+
+    /// Changes the settings of a space.
+    ///
+    /// # Errors
+    /// `SPACE_NOT_FOUND`. For others, see [`Error`].
+    pub async fn update_space(&self, name: &str, request: &PatchSpaceRequest) -> Result<Space, Error> {
+        let call = Call::new(Method::PATCH, format!("/v1/spaces/{}", segment(name))).json(request)?;
+        self.change(call, request.request_id.as_deref()).await
     }
 
     /// Gives a space nodes of its own, while it is used. This returns when the move is certain. The space has arrived when

@@ -14,6 +14,7 @@ pub mod payloads;
 
 use std::{
     collections::BTreeMap,
+    mem::take,
     ops::Bound::{Excluded, Unbounded},
 };
 
@@ -119,7 +120,7 @@ impl Progress {
     /// Ends the snapshot. Returns the spaces that only the snapshot needed.
     fn end(&mut self) -> impl Iterator<Item = Box<OtherSpace>> + use<> {
         self.reading = None;
-        std::mem::take(&mut self.removed).into_values()
+        take(&mut self.removed).into_values()
     }
 }
 
@@ -255,6 +256,19 @@ impl Machine {
         self.snapshots.before_change(&mut self.default);
     }
 
+    /// Takes out nearly all memory, so that a snapshot can be restored in its place. What is left still knows its cluster and its
+    /// spaces, but it must not apply entries, answer clients or write snapshots.
+    #[must_use]
+    pub fn unload(&mut self) -> impl Send + use<> {
+        self.cancel_snapshot();
+        let spaces = self.others.values_mut().map(|other| &mut other.space).chain([&mut self.default]);
+        let unload = |space: &mut Space| {
+            let Space { locker, limiter, queues, dedup, cx, .. } = space;
+            (take(locker), take(limiter), take(queues), take(dedup), take(&mut cx.timers))
+        };
+        spaces.map(unload).collect::<Vec<_>>()
+    }
+
     fn header(&self) -> MachineHeader {
         MachineHeader {
             version: self.shared.version,
@@ -292,6 +306,7 @@ impl Space {
             last_job: self.cx.jobs.last,
             is_changing_leader: self.cx.callers.is_changing,
             requests_recorded: self.dedup.recorded,
+            max_bytes: self.queues.max_bytes,
         }
     }
 
@@ -302,6 +317,7 @@ impl Space {
         self.cx.jobs.last = header.last_job;
         self.cx.callers.is_changing = header.is_changing_leader;
         self.dedup.recorded = header.requests_recorded;
+        self.queues.max_bytes = header.max_bytes;
     }
 
     /// Rebuilds all derived data.

@@ -158,6 +158,8 @@ pub struct Queues {
     match_caches: Table<MatchCache>,
     lost_deliveries: Table<LostDeliveries>,
     result_waits: Table<ResultWait>,
+    /// See [`crate::command::ConfigureSpace`]. Replicated in the header of the space.
+    pub(crate) max_bytes: Option<u64>,
     /// Derived. By the slot of the queue.
     queue_states: Vec<Option<Box<QueueState>>>,
     /// Derived. The bytes of the data of all items and dead letters.

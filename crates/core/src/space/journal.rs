@@ -6,7 +6,7 @@ use willow_query::{Filter, Query};
 use crate::{
     Command, Feature, Outcome, Space,
     ids::Selector,
-    journal::{Action, AddEntry, Entry, Kind},
+    journal::{Action, AddEntry, Entry, Kind, Settings},
     limiter, locker,
     queue::{self, QueueChange, Queues, state::pauses::selection},
     types::{
@@ -27,6 +27,7 @@ enum Target {
     ChannelWith(Selector, KeyValues),
     Schedule(Selector, KeyValues),
     Space,
+    SpaceSettings,
 }
 
 /// A note of a command that may lead to an entry.
@@ -69,6 +70,7 @@ impl Note {
                 let query = query_of(command).cloned().map(selection).or(note.query);
                 Some(Self { query, ..note })
             }
+            Command::ConfigureSpace(_) => Some(Self::new(Kind::Space, Action::Updated, Target::SpaceSettings)),
             Command::AddEntry(add) => Some(match add {
                 AddEntry::SpaceCreated => Self::new(Kind::Space, Action::Created, Target::Space),
                 AddEntry::SpaceIsolated => Self::new(Kind::Space, Action::Isolated, Target::Space),
@@ -252,6 +254,10 @@ impl Space {
                 let key_values = self.locker.key_values_of(*lock)?.clone();
                 let thing = Thing { id: Some(*lock), name: None, parent: None, key_values: Some(key_values) };
                 Some(Found { thing, settings: None })
+            }
+            Target::SpaceSettings => {
+                let settings = Some(Settings::Space { max_bytes: self.queues.max_bytes });
+                self.find(&Target::Space).map(|found| Found { settings, ..found })
             }
             Target::Queue(queue) => self.queues.find_settings(queue),
             Target::QueryTaints(queue, filter) => self.queues.find_query_taints(queue, filter),

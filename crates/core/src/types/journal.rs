@@ -58,6 +58,11 @@ pub enum Settings {
     },
     /// A schedule.
     Schedule(Timetable),
+    /// A space.
+    Space {
+        /// The most bytes of data in its queues.
+        max_bytes: Option<u64>,
+    },
 }
 
 /// What is stored about a thing.

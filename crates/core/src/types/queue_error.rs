@@ -151,6 +151,15 @@ pub enum Error {
         /// What the queue has.
         data_bytes: u64,
     },
+    /// The data would take the space over its `max_bytes`.
+    #[error(
+        "the space is full: its queues may have {max_bytes} bytes together, including dead letters; retry when some items are \
+         done, or raise the limit with `willow space update`"
+    )]
+    SpaceBytesFull {
+        /// The limit.
+        max_bytes: u64,
+    },
 }
 
 /// Why a dependency cannot be met.

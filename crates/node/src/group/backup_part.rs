@@ -33,9 +33,9 @@ pub(crate) struct SnapshotPart {
 
 /// Where the chunks of a snapshot come from.
 enum Source {
-    Disk(OutgoingSnapshot),
+    Disk(Box<OutgoingSnapshot>),
     /// A machine that nothing else uses.
-    Memory(Box<Machine>, Reader),
+    Memory(Box<Machine>, Box<Reader>),
 }
 
 /// Without the data.
@@ -49,7 +49,9 @@ impl Source {
     /// Reads the next chunks, about `bytes` in total. At the end, there are none.
     async fn next(self, bytes: usize) -> Result<(Self, Vec<Bytes>), String> {
         match self {
-            Self::Disk(snapshot) => snapshot.next(bytes).await.map(|(snapshot, read)| (Self::Disk(snapshot), read)),
+            Self::Disk(snapshot) => {
+                snapshot.next(bytes).await.map(|(snapshot, read)| (Self::Disk(snapshot.into()), read))
+            }
             Self::Memory(mut machine, mut reader) => {
                 let chunk = machine.snapshot_next(&mut reader, bytes);
                 Ok((Self::Memory(machine, reader), chunk.into_iter().map(Bytes::from).collect()))
@@ -78,7 +80,7 @@ impl Group {
         });
         let snapshot = self.snapshots.open_outgoing(kept.id, Arc::clone(&self.tasks))?;
         let payloads = Arc::clone(&self.replica.payloads);
-        let (mut facts, part) = SnapshotPart::begin(Source::Disk(snapshot), payloads, chosen).await?;
+        let (mut facts, part) = SnapshotPart::begin(Source::Disk(snapshot.into()), payloads, chosen).await?;
         // If nothing has happened for some time, the snapshot still shows the state of this moment.
         facts.time_ms = facts.time_ms.max(now_ms);
         Ok((PartHead { facts, revision, missing }, part))
@@ -93,7 +95,7 @@ impl SnapshotPart {
         chosen: BTreeSet<SpaceNumber>,
     ) -> Result<(PartHead, Self), BackupError> {
         let (revision, reader) = (machine.highest_revision(), machine.snapshot_begin());
-        let (facts, part) = Self::begin(Source::Memory(machine, reader), payloads, chosen).await?;
+        let (facts, part) = Self::begin(Source::Memory(machine, reader.into()), payloads, chosen).await?;
         Ok((PartHead { facts, revision, missing: Vec::new() }, part))
     }
 

@@ -11,6 +11,7 @@ use willow_core::{Command, SpaceNumber};
 
 use super::{Inner, Node};
 use crate::cluster::Problem;
+use crate::group::Group;
 use crate::net::wire::Call;
 use crate::payloads::id_of;
 use crate::runtime::tasks::{blocking, stepping};
@@ -56,7 +57,8 @@ impl Inner {
     pub(super) async fn watch_disk_for_items(&self) {
         let was_low = self.is_disk_low();
         let mut is_low = self.payloads.is_failing();
-        if !is_low && self.payloads.store.stats().payloads > 0 {
+        // A small store fits into the reserve of the log, so a queue that keeps up works on a small disk.
+        if !is_low && self.payloads.store.stats().file_bytes >= self.data.replica.policy.large_bytes() {
             let (vfs, dir) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone());
             let free = blocking(self.tasks.as_ref(), move || vfs.free_bytes(&dir).ok()).await.flatten();
             is_low = free.is_some_and(|free| free < ITEM_RESERVE.saturating_mul(self.config.log.min_free_bytes));
@@ -102,18 +104,25 @@ impl Inner {
         }
         self.reclaim_payloads().await;
         for group in self.groups() {
-            let frees_much = match named.get(&group.id).filter(|named| **named > 0) {
-                Some(named) => {
-                    let estimate = group.replica.read(|state| state.machine.size_estimate()).await;
-                    group.replica.policy.frees_payloads(*named, estimate, self.is_disk_low())
-                }
-                None => false,
-            };
-            if frees_much || (is_repeated && unreadable.contains(&group.id)) {
+            let frees_enough = self.snapshot_frees_enough(&group, named.get(&group.id).copied().unwrap_or(0)).await;
+            if (frees_enough || (is_repeated && unreadable.contains(&group.id))) && !group.snapshots.is_busy() {
                 group.snapshots.write_even_if_unchanged();
                 group.replica.request_snapshot();
             }
         }
+    }
+
+    /// `named` is the bytes of the payloads in the largest snapshot of the group.
+    async fn snapshot_frees_enough(&self, group: &Group, named: u64) -> bool {
+        let (replica, recent) = (&group.replica, group.replica.recent_payloads.bytes());
+        if named + recent == 0 {
+            return false;
+        }
+        let estimate = replica.read(|state| state.machine.size_estimate()).await;
+        // While items are refused, the log does not grow, so it causes no snapshot.
+        replica.policy.frees_many_payloads(named, estimate)
+            || self.is_disk_low()
+                && replica.policy.frees_some_payloads(named + recent, estimate, group.snapshots.kept())
     }
 
     async fn reclaim_payloads(&self) {

@@ -24,33 +24,7 @@ impl Inner {
             Call::Join { identity, facts } => return Ok(Answer::Joined(self.add_node(identity, facts).await)),
             _ => {}
         }
-        // A node that looks for the members of its cluster may ask any node.
-        let is_for_any = to == 0 && matches!(call, Call::Addresses(_));
-        if is_for_any && cluster != self.peers.cluster() {
-            return Err(Refused::OtherCluster(self.peers.cluster()));
-        }
-        if cluster != self.peers.cluster() {
-            self.wrong_node_logged.call_once(|| {
-                tracing::error!("a node of another cluster expects one of its members here; check the data directory");
-            });
-            // A restored cluster may still be asked for votes by what is left of the old one. Only a leader proves that it works.
-            let is_second = self.has_founded || matches!(call, Call::Append(_));
-            if to == self.id.0 && is_second && !self.peers.has_peers() && !bugs::is_on(Bug::SecondClusterServes) {
-                self.seen.is_wanted_by(cluster, self.catalogue.clock.monotonic_ms());
-                self.update_outage();
-            }
-            return Err(Refused::OtherCluster(self.peers.cluster()));
-        }
-        if to != self.id.0 && !is_for_any {
-            self.wrong_node_logged.call_once(|| {
-                tracing::warn!(
-                    "node {from} expects node {to} here, but the data directory belongs to node {}. This resolves \
-                     itself if nodes have new addresses. Otherwise, check whether the directory was copied",
-                    self.id
-                );
-            });
-            return Err(Refused::OtherNode(self.id.0));
-        }
+        self.check_addressee(cluster, from, to, &call)?;
         let is_removed =
             |machine: &Machine| machine.catalogue().node(from).is_some_and(|record| record.state == NodeState::Removed);
         if self.catalogue.replica.blocking_read(|state| is_removed(&state.machine)) {
@@ -90,6 +64,38 @@ impl Inner {
             Call::LostEntries => self.has_lost_entries(group).await.map(|()| Answer::Noted),
             call => group.answer(from, call).await,
         }
+    }
+
+    /// Refuses a call that is meant for another cluster or another node.
+    fn check_addressee(&self, cluster: u128, from: u64, to: u64, call: &Call) -> Result<(), Refused> {
+        // A node that looks for the members of its cluster may ask any node.
+        let is_for_any = to == 0 && matches!(call, Call::Addresses(_));
+        if is_for_any && cluster != self.peers.cluster() {
+            return Err(Refused::OtherCluster(self.peers.cluster()));
+        }
+        if cluster != self.peers.cluster() {
+            self.wrong_node_logged.call_once(|| {
+                tracing::error!("a node of another cluster expects one of its members here; check the data directory");
+            });
+            // A restored cluster may still be asked for votes by what is left of the old one. Only a leader proves that it works.
+            let is_second = self.has_founded || matches!(call, Call::Append(_));
+            if to == self.id.0 && is_second && !self.peers.has_peers() && !bugs::is_on(Bug::SecondClusterServes) {
+                self.seen.is_wanted_by(cluster, self.catalogue.clock.monotonic_ms());
+                self.update_outage();
+            }
+            return Err(Refused::OtherCluster(self.peers.cluster()));
+        }
+        if to != self.id.0 && !is_for_any {
+            self.wrong_node_logged.call_once(|| {
+                tracing::warn!(
+                    "node {from} expects node {to} here, but the data directory belongs to node {}. This resolves \
+                     itself if nodes have new addresses. Otherwise, check whether the directory was copied",
+                    self.id
+                );
+            });
+            return Err(Refused::OtherNode(self.id.0));
+        }
+        Ok(())
     }
 
     async fn add_node(&self, identity: u128, facts: NodeFacts) -> Result<Joined, String> {

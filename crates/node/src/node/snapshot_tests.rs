@@ -1,13 +1,17 @@
-//! When snapshots are written.
+//! When snapshots are written, and what they do to the payloads and the memory of a node.
 
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+use willow_core::payload::PayloadRef;
 use willow_core::queue::{Enqueue, Purge};
+use willow_core::{Command, SpaceNumber};
+use willow_model::bugs::{self, Bug};
 
 use crate::group::background::SHRINK_CHECK_MS;
-use crate::testing::queue::{create, enqueue, propose, queue, waiting_items};
+use crate::testing::commands::take_lock;
+use crate::testing::queue::{create, dequeue, enqueue, propose, queue, waiting_items};
 use crate::testing::{Cluster, sleep_ms};
-use crate::{Config, Node};
+use crate::{Config, Node, PayloadError};
 
 const LOG_BYTES: u64 = 200_000;
 const ITEM_BYTES: usize = 10_000;
@@ -16,16 +20,16 @@ fn small_thresholds(config: &mut Config) {
     (config.snapshot_log_bytes, config.snapshot_chunk_bytes) = (LOG_BYTES, 1000);
 }
 
-fn large_item() -> Enqueue {
+fn large_item(number: usize) -> Enqueue {
     let mut enqueue = enqueue(0);
-    enqueue.items[0].data = vec![7; ITEM_BYTES].into();
+    enqueue.items[0].data = format!("{number:ITEM_BYTES$}").into_bytes().into();
     enqueue
 }
 
 async fn fill(node: &Node, items: usize) {
     propose(node, create()).await;
-    for _ in 0..items {
-        propose(node, large_item()).await;
+    for number in 0..items {
+        propose(node, large_item(number)).await;
     }
     sleep_ms(1000).await;
 }
@@ -62,10 +66,87 @@ fn the_disk_space_of_a_purged_backlog_comes_back_also_after_a_restart() {
                 assert!(kept.newest_bytes.max(kept.older_bytes) < LOG_BYTES / 4, "{kept:?}");
                 // The log keeps up to 256 entries for followers that lag.
                 assert!(data.log.bounds().purged > Some(600 - 256), "{:?}", data.log.bounds().purged);
-                assert_eq!(waiting_items(node).await, 0);
+                assert_eq!((waiting_items(node).await, node.stats().payloads.file_bytes), (0, 0));
             }
             sleep_ms(10 * SHRINK_CHECK_MS).await;
             assert_eq!(snapshots(), written, "two small snapshots are enough");
         });
     }
+}
+
+#[test]
+fn an_unloaded_machine_serves_no_read_and_writes_no_snapshot() {
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = Cluster::of(1).await;
+        let (node, data) = (cluster.node(1), &cluster.node(1).inner.data);
+        fill(node, 25).await;
+        node.snapshot().await.unwrap();
+        data.replica.unload();
+        assert_eq!(node.peek(willow_core::Machine::size_estimate), 0);
+        assert!(node.snapshot().await.is_err());
+        let mut read = std::pin::pin!(data.read_stale(willow_core::Machine::size_estimate));
+        assert_eq!(futures_util::FutureExt::now_or_never(&mut read), None);
+        data.snapshots.restore_newest(&data.replica).unwrap();
+        assert!(read.await > 25 * ITEM_BYTES as u64);
+    });
+}
+
+#[test]
+fn a_snapshot_is_published_only_after_its_payloads_are_durable() {
+    for bug in [None, Some(Bug::SnapshotBeforePayloads)] {
+        bugs::switch(bug);
+        SimRuntime::with_seed(1).block_on(async move {
+            let mut cluster = Cluster::of(1).await;
+            propose(cluster.node(1), create()).await;
+            propose(cluster.node(1), large_item(0)).await;
+            cluster.node(1).snapshot().await.unwrap();
+            cluster.crash(0);
+            cluster.start(0).await;
+            let data = large_item(0).items.remove(0).data;
+            let loaded = cluster.node(1).load_payloads(&[PayloadRef::of(&data)]).await;
+            assert!(loaded == [if bug.is_some() { Err(PayloadError::Lost) } else { Ok(data) }], "{bug:?}");
+        });
+    }
+    bugs::switch(None);
+}
+
+#[test]
+fn a_low_disk_on_any_node_refuses_items_but_no_locks_until_the_backlog_is_gone() {
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = Cluster::with(3, |config| {
+            small_thresholds(config);
+            config.log.min_free_bytes = 1_000_000;
+        })
+        .await;
+        let (entry, disk) = (cluster.node(1), &cluster.computers[2].disk);
+        fill(entry, 300).await;
+        let refuses = |command: Command| entry.lacks_disk(SpaceNumber::DEFAULT, &command).map(|node| node.0);
+        assert_eq!(refuses(enqueue(1).into()), None);
+        disk.set_capacity(Some(disk.used_bytes() + 1_500_000));
+        sleep_ms(1000).await;
+        assert_eq!([enqueue(1).into(), take_lock("a"), dequeue(0).into()].map(refuses), [Some(3), None, None]);
+        propose(entry, Purge { queue: queue(), query: None }).await;
+        sleep_ms(3 * SHRINK_CHECK_MS).await;
+        assert_eq!(refuses(enqueue(1).into()), None);
+    });
+}
+
+#[test]
+fn a_low_disk_also_frees_payloads_that_no_snapshot_has_seen() {
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = Cluster::with(1, |config| {
+            small_thresholds(config);
+            config.log.min_free_bytes = 1_000_000;
+        })
+        .await;
+        let (node, disk) = (cluster.node(1), &cluster.computers[0].disk);
+        let is_refused = || node.lacks_disk(SpaceNumber::DEFAULT, &enqueue(1).into()).is_some();
+        disk.set_capacity(Some(disk.used_bytes() + 1_900_000));
+        fill(node, 15).await;
+        sleep_ms(SHRINK_CHECK_MS).await;
+        assert_eq!((is_refused(), node.stats().snapshots), (true, 0));
+        propose(node, Purge { queue: queue(), query: None }).await;
+        sleep_ms(3 * SHRINK_CHECK_MS).await;
+        assert_eq!((is_refused(), node.stats().payloads.file_bytes), (false, 0));
+    });
 }

@@ -41,12 +41,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
     config.validate()?;
     let tasks = config.runtime.tasks();
     let peering = config.peering.as_ref();
-    let facts = NodeFacts {
-        peer_addr: peering.map_or("", |peering| &peering.peer_addr).into(),
-        client_url: peering.map_or("", |peering| &peering.client_url).into(),
-        version: env!("CARGO_PKG_VERSION").into(),
-        log_version: config.log_version,
-    };
+    let facts = facts(&config);
     let identity = read_identity(&config, &tasks).await?;
     let opening = config.clone();
     let (log, has_peers) = on_disk(&config, &tasks, move |_, _| open_log(&opening, identity)).await?;
@@ -107,6 +102,17 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
     });
     take_part(&inner).await?;
     Ok(Node { inner })
+}
+
+/// What the catalogue knows of this node.
+fn facts(config: &Config) -> NodeFacts {
+    let peering = config.peering.as_ref();
+    NodeFacts {
+        peer_addr: peering.map_or("", |peering| &peering.peer_addr).into(),
+        client_url: peering.map_or("", |peering| &peering.client_url).into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        log_version: config.log_version,
+    }
 }
 
 /// Starts to answer other nodes, and to run the groups.

@@ -22,7 +22,6 @@ use super::types::{RaftEntry, TypeConfig as Generic, entry_id, log_id};
 use crate::disk::group_log::{GroupLog, LogEvents};
 use crate::record::{self, EntryId};
 use crate::replica::Replica;
-use crate::replica::snapshot_policy::SnapshotPolicy;
 use crate::runtime::clock::LogClock;
 use crate::snapshots::Snapshots;
 use crate::status::stats::Counters;
@@ -54,15 +53,14 @@ fn log_store(vfs: &FaultVfs) -> LogStore {
 
 fn state_machine(vfs: &FaultVfs) -> StateMachine {
     let stats = Arc::new(Counters::new());
-    let policy = SnapshotPolicy { log_bytes: u64::MAX, commands: u64::MAX };
-    let mut config = Config::new("data");
+    let mut config = Config { snapshot_log_bytes: u64::MAX, snapshot_commands: u64::MAX, ..Config::new("data") };
     let (tasks, clock) = (config.runtime.tasks(), Arc::clone(&config.clock));
     let log_clock = Arc::new(LogClock::new(Arc::clone(&clock)));
     let waiting_callers = Arc::new(WaitingCallers::default());
     config.vfs = Arc::new(vfs.clone());
     config.snapshots = SnapshotOptions { keep: 2, min_free_bytes: 0 };
     let payloads = crate::payloads::Payloads::open(&config, None).unwrap();
-    let replica = Replica::new(GroupId::DATA, waiting_callers, log_clock, stats, policy, config.log_version, payloads);
+    let replica = Replica::new(GroupId::DATA, &config, waiting_callers, log_clock, stats, payloads);
     let snapshots = Snapshots::open(&config, GroupId::DATA, &replica, false).unwrap();
     StateMachine { replica: Arc::new(replica), snapshots: Arc::new(snapshots), tasks, clock, _alive: None }
 }

@@ -7,17 +7,29 @@ use willow_storage::payloads::{Hold, PayloadStore};
 use crate::payloads::id_of;
 
 #[derive(Debug)]
+struct Generation {
+    hold: Hold,
+    bytes: u64,
+}
+
+impl Generation {
+    fn new(store: &PayloadStore) -> Self {
+        Self { hold: store.hold(), bytes: 0 }
+    }
+}
+
+#[derive(Debug)]
 pub(crate) struct RecentPayloads {
     store: PayloadStore,
     /// Those since the last snapshot began, whether it was finished or not.
-    newest: Mutex<Hold>,
+    newest: Mutex<Generation>,
     /// The others.
-    earlier: Mutex<Vec<Hold>>,
+    earlier: Mutex<Vec<Generation>>,
 }
 
 impl RecentPayloads {
     pub(super) fn new(store: PayloadStore) -> Self {
-        Self { newest: Mutex::new(store.hold()), earlier: Mutex::default(), store }
+        Self { newest: Mutex::new(Generation::new(&store)), earlier: Mutex::default(), store }
     }
 
     /// Stores the payloads of an entry, without IO. Returns whether there were any. The caller has the lock of the machine, so
@@ -26,15 +38,23 @@ impl RecentPayloads {
         let mut has_payloads = false;
         for effect in effects {
             let Effect::StorePayload(payload, data) = effect else { continue };
-            self.store.put(id_of(*payload), data.clone().into_shared(), &mut self.newest.lock());
+            let mut newest = self.newest.lock();
+            self.store.put(id_of(*payload), data.clone().into_shared(), &mut newest.hold);
+            newest.bytes += u64::from(payload.len);
             has_payloads = true;
         }
         has_payloads
     }
 
+    /// The bytes of all these payloads.
+    pub(crate) fn bytes(&self) -> u64 {
+        let newest = self.newest.lock().bytes;
+        newest + self.earlier.lock().iter().map(|generation| generation.bytes).sum::<u64>()
+    }
+
     /// A snapshot shows the machine as it is now. The caller has the lock of the machine.
     pub(crate) fn begin_snapshot(&self) {
-        let before = std::mem::replace(&mut *self.newest.lock(), self.store.hold());
+        let before = std::mem::replace(&mut *self.newest.lock(), Generation::new(&self.store));
         self.earlier.lock().push(before);
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct Kept {
 
 impl SnapshotPolicy {
     /// A snapshot of this size costs about as much as the log between two snapshots.
-    const fn large_bytes(self) -> u64 {
+    pub(crate) const fn large_bytes(self) -> u64 {
         self.log_bytes.div_ceil(2)
     }
 
@@ -34,12 +34,13 @@ impl SnapshotPolicy {
     }
 
     /// Whether snapshots should be replaced because one names `named` bytes of payloads, and the whole state is much smaller by now.
-    /// If the disk is nearly full, a smaller gain is enough.
-    pub(crate) fn frees_payloads(self, named: u64, estimate: u64, is_disk_low: bool) -> bool {
-        match is_disk_low {
-            true => named.saturating_sub(estimate) >= self.large_bytes() / 4,
-            false => named >= self.large_bytes() && estimate <= named / 2,
-        }
+    pub(crate) fn frees_many_payloads(self, named: u64, estimate: u64) -> bool {
+        named >= self.large_bytes() && estimate <= named / 2
+    }
+
+    /// The same for a disk that is nearly full. A snapshot only has to free more than it costs.
+    pub(crate) fn frees_some_payloads(self, held: u64, estimate: u64, kept: Kept) -> bool {
+        held.saturating_sub(estimate) > kept.newest_bytes.max(self.large_bytes() / 64)
     }
 
     /// Whether most data is gone. This holds until two new snapshots have replaced both, so that there always is one to fall back on.

@@ -140,6 +140,7 @@ fn all(settings: &Settings) -> Shown {
             show("history_bytes", json(*history_bytes));
             show("", json(queue::defaults(&config.defaults)));
         }
+        Settings::Space { max_bytes } => show("max_bytes", json(max_bytes)),
         Settings::Taints(taints) => show("taints", taint_texts(taints)),
         Settings::Channel { metadata, taints } => {
             for (key, value) in metadata {

@@ -315,10 +315,12 @@ fn queue(error: queue::Error, detail: String) -> Problem {
             facts.max_items = Some(max_items);
             facts.retry_after_ms = Some(1000);
         }),
-        E::QueueBytesFull { max_bytes, .. } => plain(ErrorCode::QueueFull).with(|facts| {
-            facts.max_bytes = Some(max_bytes);
-            facts.retry_after_ms = Some(1000);
-        }),
+        E::QueueBytesFull { max_bytes, .. } | E::SpaceBytesFull { max_bytes } => {
+            plain(ErrorCode::QueueFull).with(|facts| {
+                facts.max_bytes = Some(max_bytes);
+                facts.retry_after_ms = Some(1000);
+            })
+        }
         E::Draining => plain(ErrorCode::QueueDraining),
         E::NoSuchChannel => {
             Problem::new(ErrorCode::ChannelNotFound, "no such channel: it has no items and no metadata")

@@ -14,6 +14,8 @@ pub(crate) fn space(record: SpaceRecord, all: &[SpaceRecord]) -> space::Space {
         group,
         moving_to,
         state,
+        data_bytes: None,
+        max_bytes: None,
         queue_from: from.map(|from| from.name.to_string()),
         queue: made_for.map(|queue| queue.queue.into()),
     }

@@ -183,6 +183,7 @@ wire! {
         }
     };
     space::IsolateSpaceRequest;
+    space::PatchSpaceRequest;
     space::IsolateQueueRequest {
         fn subject(&self) -> Option<String> {
             self.space.clone()

@@ -7,10 +7,7 @@ use willow_api::{
     Consistency, ErrorCode, Id, Problem,
     cluster::{Cluster, LeaderReply, LeavingReply, TransferLeaderRequest},
 };
-use willow_core::{
-    SpaceNumber,
-    space::{GetSpace, SpaceView},
-};
+use willow_core::{SpaceNumber, space::GetSpace};
 use willow_node::{GroupId, NodeId, SnapshotError};
 
 use crate::{
@@ -29,9 +26,11 @@ pub(crate) struct NoParams {}
 pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Parameters<NoParams>) -> HandlerResult {
     let mut status = app.backend.status().await.map_err(refusal::read_error)?;
     // A node that is out of service has no data to speak of, but must say what is wrong.
-    let SpaceView { revision, waiting } = match app.backend.outage() {
-        Some(_) => SpaceView { revision: willow_model::Revision(0), waiting: 0 },
-        None => app.read(SpaceNumber::DEFAULT, GetSpace, Consistency::Stale).await?,
+    let (revision, waiting) = match app.backend.outage() {
+        Some(_) => (willow_model::Revision(0), 0),
+        None => {
+            app.read(SpaceNumber::DEFAULT, GetSpace, Consistency::Stale).await.map(|it| (it.revision, it.waiting))?
+        }
     };
     let (id, answered_by) = (Id::from_u128(status.cluster), status.answered_by.0);
     let (groups, problems) = (convert::cluster::groups(&status), std::mem::take(&mut status.problems));

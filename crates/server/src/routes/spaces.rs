@@ -1,17 +1,22 @@
 //! Spaces.
 
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use serde::Deserialize;
 use willow_api::{
     Consistency,
-    space::{CreateSpaceRequest, Spaces},
+    limiter::Limit,
+    space::{CreateSpaceRequest, PatchSpaceRequest, Space, Spaces},
 };
-use willow_core::journal::AddEntry;
+use willow_core::{Command, SpaceNumber, command::ConfigureSpace, journal::AddEntry, space::GetSpace};
 use willow_model::limits::PAGE_LIMIT;
 
 use super::{changes::add_entry, paging::ListTokens};
 use crate::{
     access::{Allowed, InCluster, SpaceList, SpacesManage, SpacesRead},
+    app::App,
     caller::Caller,
     convert::{
         out_of_bounds,
@@ -19,8 +24,30 @@ use crate::{
         space as to,
     },
     extract::{Args, Body, Parameters},
-    reply::{self, HandlerResult},
+    reply::{self, Failure, HandlerResult},
 };
+
+/// A response waits this long for the sizes of its spaces. Those of unreachable spaces are left out.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(1);
+/// So many sizes are read at once.
+const SIZES_AT_ONCE: usize = 32;
+
+/// Adds the sizes to these spaces.
+async fn add_sizes(app: &App, spaces: Vec<&mut Space>, consistency: Consistency) {
+    let adding = stream::iter(spaces).for_each_concurrent(SIZES_AT_ONCE, |space| async move {
+        if let Ok(view) = app.read(SpaceNumber(space.number), GetSpace, consistency).await {
+            (space.data_bytes, space.max_bytes) = (Some(view.data_bytes), view.max_bytes);
+        }
+    });
+    let _late = tokio::time::timeout(SIZES_TIMEOUT, adding).await;
+}
+
+/// The space with this name, without its size.
+async fn find(app: &App, name: &str) -> Result<Space, Failure> {
+    let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
+    let found = spaces.iter().find(|space| *space.name == *name).cloned().ok_or_else(|| no_such_space(name))?;
+    Ok(to::space(found, &spaces))
+}
 
 pub(crate) async fn create_space(
     app: Allowed<SpacesManage, InCluster>,
@@ -61,8 +88,11 @@ pub(crate) async fn list_spaces(
     let mut shown =
         all.iter().filter(|space| after.as_ref().is_none_or(|after| space.name > *after) && app.shows(&space.name));
     let page = shown.by_ref().take(limit.map_or(usize::MAX, |limit| limit as usize));
-    let spaces: Vec<_> = page.map(|space| to::space(space.clone(), &all)).collect();
+    let mut spaces: Vec<_> = page.map(|space| to::space(space.clone(), &all)).collect();
     let next_page_token = shown.next().and_then(|_| spaces.last()).map(|last| tokens.seal(&last.name));
+    let with_sizes = spaces.iter_mut().filter(|space| app.shows_size(&space.name)).collect();
+    // A linearizable read would wake every sleeping group.
+    add_sizes(&app, with_sizes, Consistency::Stale).await;
     Ok(reply::json(&Spaces { spaces, next_page_token }))
 }
 
@@ -71,13 +101,27 @@ pub(crate) async fn get_space(
     Args(name): Args<String>,
     _: Caller,
 ) -> HandlerResult {
-    let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
-    let found = spaces
-        .iter()
-        .find(|space| *space.name == *name && app.shows(&name))
-        .cloned()
-        .ok_or_else(|| no_such_space(&name))?;
-    Ok(reply::json(&to::space(found, &spaces)))
+    if !app.shows(&name) {
+        return Err(no_such_space(&name).into());
+    }
+    let mut space = find(&app, &name).await?;
+    if app.shows_size(&name) {
+        add_sizes(&app, vec![&mut space], Consistency::Linearizable).await;
+    }
+    Ok(reply::json(&space))
+}
+
+pub(crate) async fn patch_space(
+    app: Allowed<SpacesManage, InCluster>,
+    Args(name): Args<String>,
+    body: Body<PatchSpaceRequest>,
+) -> HandlerResult {
+    let max_bytes = if let Limit::At(bytes) = body.value.max_bytes { Some(bytes) } else { None };
+    let mut space = find(&app, &name).await?;
+    let configure = Command::ConfigureSpace(ConfigureSpace { max_bytes });
+    app.propose((&name, SpaceNumber(space.number)), configure, body.caller).await?;
+    add_sizes(&app, vec![&mut space], Consistency::Linearizable).await;
+    Ok(reply::json(&Space { max_bytes, ..space }))
 }
 
 /// Query parameters of the deletion of a space.

@@ -101,6 +101,7 @@ async fn every_request_example_succeeds() {
     walk.call("query_changes", &[], as_it_is).await;
     walk.call("create_space", &[], as_it_is).await;
     walk.call("list_spaces", &[], as_it_is).await;
+    walk.call("patch_space", &["team-a"], as_it_is).await;
     walk.call("isolate_space", &["team-a"], |body| body["nodes"] = json!([1])).await;
     for id in ["get_space", "delete_space"] {
         walk.call(id, &["team-a"], as_it_is).await;

@@ -227,14 +227,7 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
         options.say(|| format!("{} us: healed", time::now_us()));
         note(recorders, |facts| (facts.healed_us, facts.bound_us) = (Some(healed_us), BOUND_US));
     };
-    let compare = async {
-        while time::now_us() < until_us {
-            time::sleep_us(1_000_000).await;
-            options.say(|| format!("{} us: {}", time::now_us(), standing(world)));
-            let digests: Vec<_> = world.members().iter().flat_map(finish::digests).collect();
-            recorders[0].facts(|facts| facts.digests.extend(digests));
-        }
-    };
+    let compare = compare_digests(world, &recorders[0], options, until_us);
     let stores = super::payloads::none_is_missing(world, until_us);
     let (((), (), tokens, moves, (moves_of_queue, guests)), ..) =
         futures_util::future::join5(clients, trouble, compare, elections(world, recorders, until_us), stores).await;
@@ -253,6 +246,16 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
     recurring::count(&other, first_due_ms, &recorders[1]).await;
     note(recorders, |facts| facts.ended_us = time::now_us());
     super::payloads::are_exact(world).await;
+}
+
+/// Records the digests of all replicas every second.
+async fn compare_digests(world: &World, recorder: &Recorder, options: &Options, until_us: Micros) {
+    while time::now_us() < until_us {
+        time::sleep_us(1_000_000).await;
+        options.say(|| format!("{} us: {}", time::now_us(), standing(world)));
+        let digests: Vec<_> = world.members().iter().flat_map(finish::digests).collect();
+        recorder.facts(|facts| facts.digests.extend(digests));
+    }
 }
 
 /// Starts the first nodes, which form the cluster.

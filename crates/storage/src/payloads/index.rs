@@ -60,6 +60,9 @@ pub(super) enum Lookup {
     Absent,
 }
 
+/// Payloads that are written together.
+pub(super) type Batch = Vec<(PayloadId, Arc<[u8]>)>;
+
 /// Payloads in memory, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct InMemory {
@@ -98,7 +101,7 @@ impl InMemory {
     }
 
     /// The oldest payloads, about `bytes` in total, and the number of their positions.
-    pub(super) fn oldest(&self, bytes: u64) -> (Vec<(PayloadId, Arc<[u8]>)>, usize) {
+    pub(super) fn oldest(&self, bytes: u64) -> (Batch, usize) {
         let (mut batch, mut size, mut positions) = (Vec::new(), 0, 0);
         for id in &self.order {
             positions += 1;

@@ -69,12 +69,12 @@ fn a_crash_at_any_operation_loses_no_flushed_payload() {
             let store = open(&vfs);
             vfs.crash_after(at);
             let mut work = || {
-                let mut kept = Vec::new();
+                let mut kept = store.hold();
                 for start in [0, 10, 20, 30] {
                     let all = put(&store, start..start + 10);
                     store.flush()?;
                     durable = start + 10;
-                    kept.push(hold(&store, (start..durable).step_by(5)));
+                    kept.add(&(start..durable).step_by(5).map(id).collect::<Vec<_>>());
                     drop(all);
                     collect(&store)?;
                 }

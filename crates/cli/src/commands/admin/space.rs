@@ -4,9 +4,11 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use willow_api::cluster::Group;
-use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, Space};
+use willow_api::limiter::Limit;
+use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space};
 use willow_client::Client;
 
+use crate::args::size_limit;
 use crate::output::{Columns, Output, failure::Failure};
 
 #[derive(Subcommand)]
@@ -32,6 +34,14 @@ pub(crate) enum Verb {
     Get {
         /// Space name
         name: String,
+    },
+    /// Change the settings of a space
+    Update {
+        /// Space name
+        name: String,
+        /// Maximum size of the data in all its queues (backpressure), such as 20GiB, or "unlimited"
+        #[arg(long, value_parser = size_limit)]
+        max_bytes: Limit,
     },
     /// Move a space to its own nodes to isolate its load; it stays available during the move
     Isolate {
@@ -61,7 +71,7 @@ pub(crate) struct Place {
     pub(crate) no_wait: bool,
 }
 
-const SPACES: Columns = &["name", "number", "group", "moving_to", "state", "queue"];
+const SPACES: Columns = &["name", "number", "group", "moving_to", "state", "data_bytes", "max_bytes", "queue"];
 /// The pause between two looks at a space that moves.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// After this time, the command says that it waits.
@@ -86,6 +96,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             Ok(())
         }
         Verb::Get { name } => output.one(&client.space(&name).await?),
+        Verb::Update { name, max_bytes } => {
+            output.one(&client.update_space(&name, &PatchSpaceRequest { max_bytes, request_id: None }).await?)
+        }
         Verb::Isolate { name, place } => {
             let space = client
                 .isolate_space(&name, &IsolateSpaceRequest { nodes: place.nodes.clone(), request_id: None })

@@ -23,14 +23,10 @@ use crate::commands::{
     note_other_value, note_unknown_keys, print_query,
 };
 use crate::{
-    args::{ItemOptions, QueryArguments, bytes, key_values, limit, read_query, some_query},
+    args::{ItemOptions, QueryArguments, bytes, key_values, limit, read_query, size_limit, some_query},
     output::{CONSUMERS, Output, QUEUES, failure::Failure},
     quote::word,
 };
-
-fn size_limit(text: &str) -> Result<Limit, String> {
-    if text == "unlimited" { Ok(Limit::Unlimited) } else { bytes(text).map(Limit::At) }
-}
 
 /// Settings of a queue.
 #[derive(clap::Args)]

@@ -1,4 +1,4 @@
-//! The limit on the bytes of data in a queue. Dead letters count, so neither a failure nor a redrive can exceed it.
+//! The limits on the bytes of data in a queue and in a space. Dead letters count, so neither a failure nor a redrive can exceed them.
 
 use super::rows::QueueRow;
 use crate::{
@@ -7,24 +7,26 @@ use crate::{
 };
 
 impl Queues {
-    /// Refuses data of this length in the place of `replaced` bytes, if that takes the queue over its limit. Data that adds no
-    /// bytes is accepted even after the limit was lowered.
+    /// Refuses data of this length in the place of `replaced` bytes, if that takes the queue or its space over a limit. Data that
+    /// adds no bytes is accepted even after the limit was lowered.
     pub(in crate::queue) fn check_bytes(&self, queue: Slot<QueueRow>, bytes: u64, replaced: u64) -> Result<(), Error> {
-        let Some(max_bytes) = self.queue_row(queue).config.max_bytes.filter(|_| bytes > replaced) else {
+        if bytes <= replaced {
             return Ok(());
-        };
-        if bytes > max_bytes {
-            // A retry would not help.
-            return Err(out_of_bounds(
-                "data",
-                format!("at most {max_bytes} bytes, which is the `max_bytes` of the queue"),
-            ));
         }
+        let of_queue = self.queue_row(queue).config.max_bytes;
+        for (owner, max_bytes) in [("queue", of_queue), ("space", self.max_bytes)] {
+            // A retry would not help.
+            if let Some(max_bytes) = max_bytes.filter(|max_bytes| bytes > *max_bytes) {
+                let bound = format!("at most {max_bytes} bytes, which is the `max_bytes` of the {owner}");
+                return Err(out_of_bounds("data", bound));
+            }
+        }
+        let exceeded = |max_bytes: Option<u64>, stored: u64| max_bytes.filter(|max| stored - replaced + bytes > *max);
         let data_bytes = self.state(queue).data_bytes;
-        if data_bytes - replaced + bytes > max_bytes {
-            Err(Error::QueueBytesFull { max_bytes, data_bytes })
-        } else {
-            Ok(())
+        match (exceeded(of_queue, data_bytes), exceeded(self.max_bytes, self.data_bytes)) {
+            (Some(max_bytes), _) => Err(Error::QueueBytesFull { max_bytes, data_bytes }),
+            (None, Some(max_bytes)) => Err(Error::SpaceBytesFull { max_bytes }),
+            (None, None) => Ok(()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Spaces.
 
 #[cfg(test)]
-use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, Space, Spaces};
+use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space, Spaces};
 
 use crate::{
     access::{SpacesManage, SpacesRead},
@@ -37,6 +37,17 @@ endpoints! { "spaces"
     get "/v1/spaces/{space}" spaces::get_space {
         allowed: SpacesRead, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],
+        answers: [200 "The space" Space],
+        errors: [SpaceNotFound],
+    }
+
+    /// Change a space
+    ///
+    /// Limits the data in all queues of a space together. Above the limit, new items get `QUEUE_FULL`. Stored items stay. A
+    /// queue that is isolated later takes a copy of the limit into its own space.
+    patch "/v1/spaces/{space}" spaces::patch_space {
+        allowed: SpacesManage, effect: Changes, time: Short, reply: Small, batched: false,
+        parameters: [], body: [PatchSpaceRequest],
         answers: [200 "The space" Space],
         errors: [SpaceNotFound],
     }
