@@ -130,10 +130,18 @@ impl Peers {
 
     /// The cluster has a log of this version, so all its nodes can follow it.
     pub(crate) fn can_follow(&self, version: LogVersion) {
-        self.is_growing.store(version.layout() == Layout::Growing, Ordering::Relaxed);
+        self.all_can_read(version.layout());
     }
 
-    fn layout(&self) -> Layout {
+    /// A member uses this layout. A node that has just joined learns it this way, before it has the catalogue.
+    pub(crate) fn all_can_read(&self, layout: Layout) {
+        if layout == Layout::Growing && self.layout() == Layout::Fixed {
+            self.is_growing.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// The layout of messages to members. The fixed one leaves out newer fields, so it is used only while an old node may need it.
+    pub(crate) fn layout(&self) -> Layout {
         if self.is_growing.load(Ordering::Relaxed) { Layout::Growing } else { Layout::Fixed }
     }
 
@@ -265,7 +273,13 @@ impl Peers {
         let transport = self.transport.as_ref().ok_or_else(unreachable)?;
         let to = peer.node.map_or(0, |node| node.0);
         let request = Request { cluster: self.cluster, from: self.me.0, to, group: group.0, call };
-        let answer = transport.call(peer, lane, wire::encode(self.layout(), &request)).await?;
+        let layout = self.layout();
+        let mut answer = transport.call(peer, lane, wire::encode(layout, &request)).await?;
+        self.all_can_read(wire::layout_of(&answer));
+        // The query may have lost fields that the other node would have understood.
+        if layout != self.layout() && matches!(request.call, Call::Read(_)) {
+            answer = transport.call(peer, lane, wire::encode(self.layout(), &request)).await?;
+        }
         match wire::decode(&answer)? {
             Answer::Refused(refused) => {
                 match refused {

@@ -15,7 +15,19 @@ use crate::runtime::tasks::blocking;
 use crate::{GroupId, NodeId, disk::identity};
 
 impl Inner {
+    pub(super) async fn answer(&self, request: &[u8]) -> Bytes {
+        let answer = self.respond(request).await.unwrap_or_else(Answer::Refused);
+        let layout = match answer {
+            // The caller may be no member, and of an older version.
+            Answer::Hello(_) | Answer::Joined(_) | Answer::Refused(_) => wire::layout_of(request),
+            // A member may not know the version of the cluster yet. In its layout, a delivery would lose its payload.
+            _ => self.peers.layout(),
+        };
+        wire::encode(layout, &answer)
+    }
+
     pub(super) async fn respond(&self, request: &[u8]) -> Result<Answer, Refused> {
+        let layout = wire::layout_of(request);
         let Request { cluster, from, to, group, call } = wire::decode(request)?;
         match call {
             Call::Hello => {
@@ -30,6 +42,7 @@ impl Inner {
         if self.catalogue.replica.blocking_read(|state| is_removed(&state.machine)) {
             return Err(Refused::Removed);
         }
+        self.peers.all_can_read(layout);
         match call {
             Call::Report => return Ok(Answer::Report(self.report())),
             Call::Problems => return Ok(Answer::Problems(self.problems())),
@@ -124,11 +137,36 @@ impl Service for NodeService {
     fn answer(&self, request: Bytes) -> BoxFuture<'static, Bytes> {
         let node = self.0.upgrade();
         Box::pin(async move {
-            let answer = match node {
-                Some(node) => node.respond(&request).await,
-                None => Err(Refused::NotRunning),
-            };
-            wire::encode(wire::layout_of(&request), &answer.unwrap_or_else(Answer::Refused))
+            match node {
+                Some(node) => node.answer(&request).await,
+                None => wire::encode(wire::layout_of(&request), &Answer::Refused(Refused::NotRunning)),
+            }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::AsyncRuntime;
+    use openraft_rt_sim::SimRuntime;
+    use willow_encoding::Layout;
+
+    use super::*;
+    use crate::testing::{Cluster, until};
+
+    #[test]
+    fn a_member_that_does_not_know_the_version_yet_gets_all_fields() {
+        SimRuntime::with_seed(1).block_on(async {
+            let cluster = Cluster::of(3).await;
+            let node = &cluster.node(1).inner;
+            until("the version has risen", || node.peers.layout() == Layout::Growing).await;
+            let layout_of_answer = async |cluster: u128, call: Call| {
+                let request = Request { cluster, from: 3, to: node.id.0, group: 0, call };
+                wire::layout_of(&node.answer(&wire::encode(Layout::Fixed, &request)).await)
+            };
+            assert_eq!(layout_of_answer(node.peers.cluster(), Call::Report).await, Layout::Growing);
+            assert_eq!(layout_of_answer(0, Call::Report).await, Layout::Fixed, "a stranger may be old");
+            assert_eq!(layout_of_answer(0, Call::Hello).await, Layout::Fixed);
+        });
     }
 }
