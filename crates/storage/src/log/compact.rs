@@ -21,6 +21,9 @@ use crate::error::{IoContext, IoError};
 
 /// Entries are moved in steps of this size, so that commits in between do not wait long.
 const MOVE_BYTES: u64 = 1 << 20;
+/// A segment whose live entries fill at most one part in so many is emptied at once. The entries of an idle group would otherwise
+/// keep the whole slack on disk.
+const CHEAP_SHARE: u64 = 64;
 
 /// The result of one round of maintenance.
 #[derive(Default)]
@@ -91,13 +94,14 @@ impl Writer {
         shared.index.segments.remove(&number);
         shared.counters.dropped_segments += 1;
         drop(shared);
-        if let Some(spare) = spare {
-            self.standby.add_spare(spare);
+        match spare {
+            Some(spare) => self.standby.add_spare(spare),
+            None => self.standby.close(segment),
         }
         Ok(())
     }
 
-    /// The oldest segment, if so much space is wasted that its entries should be moved.
+    /// The oldest segment, if it is nearly empty, or if so much space is wasted that its entries should be moved.
     fn victim(&self, shared: &Mutex<Shared>) -> Option<Arc<Segment>> {
         let shared = lock(shared);
         let held = shared.index.segments.values();
@@ -105,7 +109,8 @@ impl Writer {
         let live: u64 = held.map(|held| held.live).sum();
         let slack = self.options.slack_segments * self.options.segment_bytes;
         let (number, oldest) = shared.index.segments.first_key_value()?;
-        let wanted = used > live.saturating_mul(2).saturating_add(slack)
+        let is_cheap = oldest.live <= oldest.segment.bytes / CHEAP_SHARE;
+        let wanted = (is_cheap || used > live.saturating_mul(2).saturating_add(slack))
             && *number != self.current.number
             && self.stuck_segment != Some(*number);
         wanted.then(|| Arc::clone(&oldest.segment))

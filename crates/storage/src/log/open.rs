@@ -72,6 +72,7 @@ impl Log {
             min_free_bytes: options.min_free_bytes,
             stop: AtomicBool::new(false),
             is_awaited: AtomicBool::new(false),
+            has_large_batches: AtomicBool::new(false),
         };
         if created {
             let first = maker.make(1, files.spares.pop())?;
@@ -135,6 +136,7 @@ impl Opening {
             current,
             offset,
             sequence,
+            sequence_at_roll: 0,
             durable,
             standby: Arc::clone(&self.standby),
             sealed,

@@ -4,7 +4,7 @@
 //! is synced and renamed, and then its directory is synced. If a step fails, the unfinished file is removed, and the
 //! log tries again later. Nothing is lost.
 //!
-//! The same thread syncs the end marker, so that no commit waits for that either.
+//! The same thread syncs the end marker and closes removed segments, so that no commit waits for these either.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,6 +21,8 @@ use crate::vfs::{OpenMode, Vfs};
 /// Zeros are written and synced in steps of this size. This keeps the disk's queue short, so that commits in the
 /// meantime are not delayed.
 const FILL_BYTES: usize = 1 << 20;
+/// From this size on, the sync of a batch takes about as long without zeros as with them.
+const LARGE_BATCH_BYTES: u64 = 64 << 10;
 /// Most files kept for recycling.
 const MAX_SPARES: usize = 2;
 
@@ -36,6 +38,8 @@ pub(crate) struct Maker {
     pub(crate) stop: AtomicBool,
     /// Whether the log is waiting for the segment.
     pub(crate) is_awaited: AtomicBool,
+    /// Whether the log writes large batches. Zeros make only small writes faster, and would double the bytes written.
+    pub(crate) has_large_batches: AtomicBool,
 }
 
 impl Maker {
@@ -102,7 +106,8 @@ impl Maker {
                 let closed = std::io::Error::from(std::io::ErrorKind::Interrupted);
                 return Err(IoError::new("fill", &segment.path, closed));
             }
-            if is_reserved && self.is_awaited.load(Ordering::Relaxed) {
+            let is_useless = self.is_awaited.load(Ordering::Relaxed) || self.has_large_batches.load(Ordering::Relaxed);
+            if is_reserved && is_useless {
                 break;
             }
             let len = (segment.bytes - offset).min(FILL_BYTES as u64);
@@ -121,6 +126,8 @@ struct State {
     ready: Option<Segment>,
     failed: Option<IoError>,
     spares: Vec<PathBuf>,
+    /// Removed segments that are still open.
+    removed: Vec<Arc<Segment>>,
     /// The end marker has to be synced.
     is_end_due: bool,
     stop: bool,
@@ -174,12 +181,21 @@ impl Standby {
                 state = self.lock();
                 continue;
             }
+            // The next segment comes first, unless it needs this disk space.
+            if (state.want.is_none() || state.failed.is_some())
+                && let Some(removed) = state.removed.pop()
+            {
+                drop(state);
+                drop(removed);
+                state = self.lock();
+                continue;
+            }
             if state.want.is_none() {
                 state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
             state = self.make(state);
-            if state.failed.is_some() && !state.stop {
+            if state.failed.is_some() && !state.stop && state.removed.is_empty() {
                 (state, _) =
                     self.changed.wait_timeout(state, self.retry_interval).unwrap_or_else(PoisonError::into_inner);
             }
@@ -222,6 +238,12 @@ impl Standby {
         }
         self.lock().is_end_due = true;
         self.changed.notify_all();
+    }
+
+    /// Notes that the last segment was filled by so many batches.
+    pub(crate) fn note_batches(&self, batches: u64) {
+        let are_large = batches.saturating_mul(LARGE_BATCH_BYTES) <= self.maker.segment_bytes;
+        self.maker.has_large_batches.store(are_large, Ordering::Relaxed);
     }
 
     /// Requests segment `number`.
@@ -288,6 +310,14 @@ impl Standby {
         }
     }
 
+    /// Closes a removed segment. The file system frees its blocks only then, which takes tens of milliseconds.
+    pub(crate) fn close(&self, segment: Arc<Segment>) {
+        if !self.inline {
+            self.lock().removed.push(segment);
+            self.changed.notify_all();
+        }
+    }
+
     /// Stops the thread.
     pub(crate) fn stop(&self) {
         self.maker.stop.store(true, Ordering::Relaxed);
@@ -313,6 +343,7 @@ mod tests {
             min_free_bytes: 0,
             stop: AtomicBool::new(false),
             is_awaited: AtomicBool::new(true),
+            has_large_batches: AtomicBool::new(false),
         };
         let segment = maker.make(1, None).unwrap();
         assert_eq!(segment.file.len().unwrap(), segment_bytes);

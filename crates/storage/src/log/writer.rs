@@ -44,6 +44,8 @@ pub(crate) struct Writer {
     pub(crate) offset: u64,
     /// Number of the next batch.
     pub(crate) sequence: u64,
+    /// What `sequence` was at the start of the current segment. 0 if that is not known.
+    pub(crate) sequence_at_roll: u64,
     pub(crate) durable: BTreeMap<GroupId, Mark>,
     pub(crate) standby: Arc<Standby>,
     /// Whether the log ends with a seal, or is empty. Another seal would be useless.
@@ -220,6 +222,7 @@ impl Writer {
     /// Switches to the next segment.
     fn roll(&mut self, shared: &Mutex<Shared>) -> Result<(), Refusal> {
         let segment = Arc::new(self.standby.take().map_err(Refusal::NoSegment)?);
+        self.standby.note_batches(self.sequence - std::mem::replace(&mut self.sequence_at_roll, self.sequence));
         self.standby.request(segment.number + 1);
         let mut shared = lock(shared);
         shared.remaining = segment.bytes - SEGMENT_HEADER as u64;

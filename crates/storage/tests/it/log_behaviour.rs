@@ -200,6 +200,24 @@ fn one_slow_group_does_not_keep_the_disk_from_shrinking() {
 }
 
 #[test]
+fn a_few_entries_of_an_idle_group_keep_no_segments() {
+    let vfs = FaultVfs::new(6);
+    let (log, _) = try_open(&vfs, Options { slack_segments: 8, ..options() }).unwrap();
+    log.append(vec![entry(1, 1, 100)]).unwrap();
+    for index in 1..=150 {
+        log.append(vec![entry(2, index, 800)]).unwrap();
+    }
+    assert!((4..8).contains(&log.stats().segments), "they fit into the slack");
+    log.append(vec![Record::Purge { group: 2, up_to: 150 }]).unwrap();
+    log.append(vec![entry(2, 151, 800)]).unwrap();
+    assert_eq!(log.stats().segments, 1);
+    let held = Model::of(&log);
+    assert_eq!(held.groups[&1].entries.len(), 1);
+    vfs.crash(CrashMode::LoseUnsynced);
+    assert_eq!(Model::of(&open(&vfs)), held);
+}
+
+#[test]
 fn readers_always_get_the_entries_that_were_written() {
     let vfs = FaultVfs::new(7);
     let (log, _) = try_open(&vfs, threaded()).unwrap();
