@@ -853,6 +853,8 @@ type Disk struct {
 	SnapshotBytes uint64 `json:"snapshot_bytes"`
 	// Free bytes, if the node knows them.
 	FreeBytes *uint64 `json:"free_bytes,omitzero"`
+	// Bytes of its payload store, which has the item data and results above 1 KiB.
+	PayloadBytes *uint64 `json:"payload_bytes,omitzero"`
 }
 
 // Earlier is a dependency of an item. Give either item or key_values.

@@ -1,7 +1,7 @@
 //! Willow's queue, through the Rust client. All items are in one channel.
 
 use anyhow::{Context as _, bail, ensure};
-use base64::prelude::{BASE64_STANDARD, Engine as _};
+use base64::{Engine as _, engine};
 use willow_api::{
     item::{
         DequeueRequest, EnqueueBatchRequest, EnqueueResult, NewItem, SettleAction, SettleRequest, SettleStatus,
@@ -14,6 +14,13 @@ use willow_harness::Server;
 use willow_model::{KeyValues, Origin};
 
 use super::{DELIVERY_TIMEOUT, LEASE, QUEUE, Queue};
+
+/// Standard base64, with SIMD instructions where the library has them.
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+static BASE64: std::sync::LazyLock<engine::Simd> =
+    std::sync::LazyLock::new(|| engine::Simd::standard(engine::general_purpose::PAD));
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+static BASE64: engine::GeneralPurpose = engine::general_purpose::STANDARD;
 
 /// A client without request ids, because the messages for JetStream have no ids either.
 pub(super) fn client(url: &str) -> anyhow::Result<Client> {
@@ -49,7 +56,7 @@ impl Queue for Willow {
         let key_values = KeyValues::parse(Origin::User, "job=backlog")?;
         let item = |payload| {
             let mut item = NewItem::new(key_values.clone());
-            item.data_base64 = Some(BASE64_STANDARD.encode(payload));
+            item.data_base64 = Some(BASE64.encode(payload));
             item
         };
         let request = EnqueueBatchRequest { items: payloads.into_iter().map(item).collect(), request_id: None };
@@ -71,7 +78,7 @@ impl Queue for Willow {
         };
         let (mut payloads, mut acks) = (Vec::new(), Vec::new());
         for delivery in items.dequeue(&request).await?.items {
-            payloads.push(BASE64_STANDARD.decode(delivery.data_base64.context("an item has no binary data")?)?);
+            payloads.push(BASE64.decode(delivery.data_base64.context("an item has no binary data")?)?);
             acks.push(Settlement::new(delivery.item, delivery.lease_token, SettleAction::Ack));
         }
         if !acks.is_empty() {

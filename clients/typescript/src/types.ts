@@ -921,6 +921,8 @@ export interface Disk {
   free_bytes?: number;
   /** Bytes of its log. */
   log_bytes: number;
+  /** Bytes of its payload store, which has the item data and results above 1 KiB. */
+  payload_bytes?: number;
   /** Bytes of its newest snapshot of all data. */
   snapshot_bytes: number;
 }

@@ -36,7 +36,7 @@
               <td class:none={!node.client_url}>{node.client_url ?? '–'}</td>
               <td class="number">{count(groups(node).filter(({ role }) => role === 'leader').length)} of {count(groups(node).length)}</td>
               <td class="number">{count(lag(node))}</td>
-              <td class="number">{node.disk ? bytes(node.disk.log_bytes + node.disk.snapshot_bytes) : '–'}</td>
+              <td class="number">{node.disk ? bytes(node.disk.log_bytes + node.disk.snapshot_bytes + (node.disk.payload_bytes ?? 0)) : '–'}</td>
               <td class="number">{node.disk?.free_bytes === undefined ? '–' : bytes(node.disk.free_bytes)}</td>
               {#if isSeveral}<td><Act needs="cluster.manage" class="danger" onclick={() => removeNode(node, cluster.again)}>Remove …</Act></td>{/if}
             </tr>

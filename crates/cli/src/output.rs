@@ -23,8 +23,8 @@ use willow_model::KeyValues;
 
 use crate::output::failure::Failure;
 pub(crate) use rows::csv;
-pub(crate) use rows::on_one_line;
 use rows::with_exact_data;
+pub(crate) use rows::{DATA_TEXT, as_line, on_one_line};
 
 /// A value of any type that can be printed. With a trait object, each format is compiled once, and each type has one
 /// serializer for all formats.
@@ -111,6 +111,7 @@ pub(crate) const QUEUES: Columns = &[
     "dead_letters",
     "consumers_waiting",
     "data_bytes",
+    "max_bytes",
 ];
 pub(crate) const CHANNELS: Columns = &[
     "id",
@@ -212,7 +213,7 @@ impl Output {
 
     /// Prints JSON on one line.
     pub(crate) fn json_line(&self, response: &Response<'_>) -> Result<(), Failure> {
-        print(&on_one_line(&written(&response, serde_json::to_string)?))
+        print(&as_line(written(&response, serde_json::to_string)?))
     }
 
     /// Prints a list.

@@ -41,7 +41,25 @@ impl Client {
     ///
     /// # Errors
     /// See [`BackupError`]. If a server fails, another one is tried only while nothing has been written.
-    pub async fn backup(&self, spaces: &[String], mut out: impl Write + Send) -> Result<Backup, BackupError> {
+    pub async fn backup(&self, spaces: &[String], out: impl Write + Send) -> Result<Backup, BackupError> {
+        match self.backup_despite_losses(spaces, out).await? {
+            (backup, 0) => Ok(backup),
+            (_, lost) => {
+                let reason = format!("the data of items or results ({lost}) is damaged on all nodes");
+                Err(BackupError::Write(std::io::Error::other(reason)))
+            }
+        }
+    }
+
+    /// Like [`Client::backup`], but also succeeds if the data of some items or results is damaged on all nodes. Returns their number.
+    ///
+    /// # Errors
+    /// See [`Client::backup`].
+    pub async fn backup_despite_losses(
+        &self,
+        spaces: &[String],
+        mut out: impl Write + Send,
+    ) -> Result<(Backup, u64), BackupError> {
         let mut path = "/v1/cluster/backup".to_owned();
         if !spaces.is_empty() {
             path += "?spaces=";
@@ -59,10 +77,10 @@ impl Client {
             };
             match transport.download(&call, sink).await {
                 Ok(()) => {
-                    let spaces = check.spaces().ok_or(BackupError::Damaged)?;
+                    let Contents { spaces, lost_payloads } = check.contents().ok_or(BackupError::Damaged)?;
                     // A writer with a buffer may fail only now.
                     out.flush().map_err(BackupError::Write)?;
-                    return Ok(Backup { bytes, spaces });
+                    return Ok((Backup { bytes, spaces }, lost_payloads));
                 }
                 Err(error) if bytes > 0 => return Err(error),
                 Err(error) => failure = error,
@@ -103,6 +121,8 @@ enum Next {
 #[derive(Deserialize)]
 struct Contents {
     spaces: Vec<BackupSpace>,
+    #[serde(default)]
+    lost_payloads: u64,
 }
 
 impl Default for Check {
@@ -148,10 +168,9 @@ impl Check {
         }
     }
 
-    /// The spaces of the backup. `None` if it is damaged or not complete.
-    fn spaces(&self) -> Option<Vec<BackupSpace>> {
-        let contents: Contents = serde_json::from_slice(&self.contents).ok()?;
-        (self.next == Next::End).then_some(contents.spaces)
+    /// `None` if the backup is damaged or not complete.
+    fn contents(&self) -> Option<Contents> {
+        serde_json::from_slice(&self.contents).ok().filter(|_| self.next == Next::End)
     }
 }
 
@@ -172,7 +191,7 @@ mod tests {
             let spaces = |file: &[u8]| {
                 let mut check = Check::default();
                 file.chunks(part).for_each(|part| check.take(part));
-                check.spaces()
+                check.contents().map(|contents| contents.spaces)
             };
             let space = BackupSpace { name: "a".to_owned(), number: 3, revision: 7, time_ms: 9 };
             assert_eq!(spaces(&file), Some(vec![space]));

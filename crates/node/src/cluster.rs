@@ -54,6 +54,9 @@ pub struct NodeReport {
     pub free_bytes: Option<u64>,
     /// Its state in each group.
     pub groups: Vec<GroupReport>,
+    /// The size of its payload store.
+    #[serde(rename = "+13 payload_bytes")]
+    pub payload_bytes: u64,
 }
 
 /// The state of a node in a group.

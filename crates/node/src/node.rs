@@ -586,6 +586,7 @@ impl Inner {
             snapshot_bytes: self.data.stats().snapshot_bytes,
             free_bytes: self.config.vfs.free_bytes(&self.config.data_dir).ok(),
             groups: self.groups().iter().map(|group| group.report()).collect(),
+            payload_bytes: self.payloads.store.stats().file_bytes,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Responses that take more than one read: chains, event streams, forecasts, lists of queues, overviews and metrics.
 
 pub(crate) mod chains;
+mod data_usage;
 pub(crate) mod follow;
 pub(crate) mod forecasts;
 pub(crate) mod other_values;

@@ -1112,6 +1112,9 @@ class Disk(TypedDict):
     log_bytes: int
     """Bytes of its log."""
 
+    payload_bytes: NotRequired[int]
+    """Bytes of its payload store, which has the item data and results above 1 KiB."""
+
     snapshot_bytes: int
     """Bytes of its newest snapshot of all data."""
 

@@ -16,7 +16,7 @@ pub use willow_model::words::{NodeState, Role};
     "nodes": [
         {"id": 1, "state": "active", "peer_addr": "10.0.0.1:7171", "client_url": "http://10.0.0.1:7070",
          "health": "ready", "version": "0.1.0",
-         "disk": {"log_bytes": 67108864, "snapshot_bytes": 0, "free_bytes": 21474836480_u64},
+         "disk": {"log_bytes": 67108864, "snapshot_bytes": 0, "payload_bytes": 0, "free_bytes": 21474836480_u64},
          "groups": [{"group": 1, "role": "leader", "term": 3, "leader": 1, "last_index": 512, "committed_index": 512,
                      "applied_index": 512, "snapshot_index": 0, "lag": 0}]},
         {"id": 2, "state": "active", "peer_addr": "10.0.0.2:7171", "client_url": "http://10.0.0.2:7070",
@@ -93,6 +93,10 @@ pub struct Disk {
     pub log_bytes: u64,
     /// Bytes of its newest snapshot of all data.
     pub snapshot_bytes: u64,
+    /// Bytes of its payload store, which has the item data and results above 1 KiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub payload_bytes: Option<u64>,
     /// Free bytes, if the node knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]

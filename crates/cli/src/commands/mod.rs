@@ -11,7 +11,7 @@ pub(crate) mod run_command;
 
 use indicatif::ProgressBar;
 use serde::Serialize;
-use willow_api::{ErrorCode, Id, KeyValues, Page, Problem, page::Query};
+use willow_api::{ErrorCode, Id, KeyValues, Page, Problem, item::Item, page::Query};
 use willow_client::{Error, Pages};
 use willow_model::fields::Fields;
 use willow_query::KeyCount;
@@ -31,6 +31,25 @@ pub(crate) async fn print_query<T: Serialize>(
     columns: Columns,
 ) -> Result<(), Failure> {
     print_query_as(query, pages, output, about, columns, async |results| results).await
+}
+
+/// The same for items. It fails at the end if the data of some is missing, so that nobody purges a queue after such an export.
+pub(crate) async fn print_items(
+    query: &QueryArguments,
+    pages: impl Fn(Query) -> Pages<Item>,
+    output: &Output,
+    about: (&str, &Fields),
+    columns: Columns,
+) -> Result<(), Failure> {
+    let mut errors = Vec::new();
+    let noting = async |items: Vec<Item>| {
+        errors.extend(items.iter().filter_map(|item| Some((item.id, item.data_error.clone()?))));
+        items
+    };
+    print_query_as(query, pages, output, about, columns, noting).await?;
+    let Some((item, error)) = errors.first() else { return Ok(()) };
+    Err(anyhow::anyhow!("the output lacks the data of some items ({}); the first is {item}: {error}", errors.len())
+        .into())
 }
 
 /// The same, with rows that `rows` makes from the results.

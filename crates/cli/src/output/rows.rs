@@ -21,20 +21,37 @@ pub(crate) fn on_one_line(json: &str) -> String {
     json.chars().filter(belongs).collect()
 }
 
+/// The field of a line that has the data as a string, if line breaks had to be removed from `data`.
+pub(crate) const DATA_TEXT: &str = "data_text";
+
+/// A line of JSON Lines. `json` has white space only where a user wrote it. This stays, because the data may be signed.
+pub(crate) fn as_line(json: String) -> String {
+    let has_break = |text: &str| text.contains(['\n', '\r']);
+    if !has_break(&json) {
+        return json;
+    }
+    let mut line = on_one_line(&json);
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(&json).unwrap_or_default();
+    if let Some(data) = fields.get("data").map(|data| data.get()).filter(|data| has_break(data)) {
+        line.insert_str(line.len() - 1, &format!(",\"{DATA_TEXT}\":{}", Value::from(data)));
+    }
+    line
+}
+
 /// The response as JSON. Data are text, because numbers in them can have more digits than a float.
 pub(super) fn with_exact_data(response: &Response<'_>) -> Result<Value, serde_json::Error> {
     let mut row = serde_json::to_value(response)?;
     if let Some(data) = row.get_mut("data").filter(|data| !data.is_string() && !data.is_null()) {
-        *data = exact_data(response)?.into();
+        *data = exact_data(response)?.map(|data| on_one_line(&data)).into();
     }
     Ok(row)
 }
 
-/// The JSON of the data, digit for digit.
+/// The JSON of the data, as it was written.
 fn exact_data(response: &Response<'_>) -> Result<Option<String>, serde_json::Error> {
     let text = serde_json::to_string(response)?;
     let exact: BTreeMap<String, &RawValue> = serde_json::from_str(&text)?;
-    Ok(exact.get("data").map(|data| on_one_line(data.get())))
+    Ok(exact.get("data").map(|data| data.get().to_owned()))
 }
 
 /// A header and a line for each response. Each key has a column of its own.

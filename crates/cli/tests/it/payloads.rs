@@ -18,7 +18,7 @@ use willow_harness::{Cluster, ClusterOptions, Server};
 use willow_model::{Id, KeyValues, Origin};
 
 use crate::{
-    import::{PROGRAM, ok},
+    import::{PROGRAM, call, ok},
     support::client,
 };
 
@@ -168,7 +168,8 @@ async fn a_payload_that_no_node_has_fails_only_its_own_item() {
     damage(&server, 2);
     server.restart().expect("it starts");
 
-    let listed = ok(&server, &["item", "list", "q", "--data", "-o", "jsonl", "--all"]).0;
+    let (is_exported, listed, said) = call(&server, &["item", "list", "q", "--data", "-o", "jsonl", "--all"]);
+    assert!(!is_exported && said.contains(&format!("(1); the first is {}: its data is lost", items[2])), "{said}");
     assert_eq!((listed.lines().count(), listed.matches(r#""data_error":"its data is lost"#).count()), (5, 1));
     assert_eq!(drain(&one).await, [0, 1, 3, 4].into());
     let dead = one.queue("q").items().get(items[2]).await.expect("it is a dead letter");
@@ -178,8 +179,34 @@ async fn a_payload_that_no_node_has_fails_only_its_own_item() {
     until("the status names it", async || is_named(one.cluster().await.expect("it answers").problems)).await;
 
     let backup = server.dir().join("backup");
-    std::fs::write(&backup, back_up(&one).await).expect("a file");
-    assert!(restored(&backup).node(0).log().contains("the backup lacks the data of items or results (1)"));
+    let warning = "the backup lacks the data of items or results (1)";
+    let (is_complete, _, said) = call(&server, &["cluster", "backup", "--file", &backup.display().to_string()]);
+    assert!(!is_complete && said.contains(warning), "{said}");
+    assert!(one.backup(&[], Vec::new()).await.is_err());
+    assert!(restored(&backup).node(0).log().contains(warning));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_item_waits_without_attempts_for_the_only_node_with_its_data() {
+    let mut cluster = Cluster::start(PROGRAM).expect("three nodes");
+    let items = fill(&client(&cluster.urls()), 2).await;
+    for node in 0..3 {
+        back_up(&client(&cluster.url(node))).await;
+    }
+    (0..3).for_each(|node| cluster.node(node).kill().expect("it runs"));
+    for node in 0..2 {
+        damage(cluster.node(node), 0);
+        cluster.node(node).restart().expect("it starts");
+    }
+    let first = client(&cluster.url(0));
+    until("two nodes serve", async || first.queue("q").get().await.is_ok()).await;
+    assert_eq!(take(&first, 2).await.iter().map(checked).collect::<Vec<_>>(), [1]);
+    until("it goes back", async || first.queue("q").get().await.is_ok_and(|queue| queue.counts.waiting == 1)).await;
+    let item = first.queue("q").items().get(items[0]).await.expect("it exists");
+    assert!(item.attempts == 0 && item.data_error.is_some(), "{item:?}");
+    cluster.node(2).restart().expect("it starts");
+    let is_delivered = async || take(&first, 1).await.iter().any(|got| (checked(got), got.attempt) == (0, 1));
+    until("it is delivered", is_delivered).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -182,4 +182,9 @@ fn the_queues_of_a_space_share_its_limit_on_data() {
 
     assert!(run(&server, "space update a --max-bytes unlimited").0 && enqueue(&server, "y").0);
     assert!(run(&server, "changes").1.contains("max_bytes"));
+
+    assert!(run(&server, "queue isolate y").0 && run(&server, "space update a --max-bytes 4000").0);
+    assert!(enqueue(&server, "y").1.contains("the space is full"), "the limit follows an isolated queue");
+    assert!(run(&server, "space update y --max-bytes 9000").0 && run(&server, "space update a --max-bytes 1").0);
+    assert!(enqueue(&server, "y").0, "unless it has its own");
 }

@@ -270,8 +270,6 @@ impl<'a> Replay<'a> {
         let Some(Payloads { store, .. }) = self.payloads else { return };
         for effect in applied.effects {
             if let Effect::StorePayload(payload, data) = effect {
-                // The copy in a file may be the damaged one.
-                let _checked = store.read(id_of(payload));
                 store.put(id_of(payload), data.into_shared(), &mut store.hold());
             }
         }

@@ -23,6 +23,8 @@ use crate::{NodeId, PayloadError};
 pub(super) const SWEEP_MS: u64 = 2_000;
 /// How often a node with payloads looks at its free disk space, in ms.
 pub(super) const DISK_MS: u64 = 250;
+/// After so many sweeps without new payloads, the store is idle.
+const IDLE_SWEEPS: u32 = 5;
 /// So many missing payloads are fetched at once.
 const REPAIRS_AT_ONCE: usize = 16;
 /// Items are refused while the free disk space is less than this many times what the log leaves free.
@@ -36,6 +38,16 @@ pub(super) struct PayloadUpkeep {
     failure: Mutex<Option<String>>,
     /// The number of missing payloads that the last repair has found on no node.
     lost: Mutex<usize>,
+    /// The size of the store at the last sweep, and how many sweeps in a row have seen it grow no further.
+    growth: Mutex<(u64, u32)>,
+}
+
+impl PayloadUpkeep {
+    fn is_idle_with(&self, file_bytes: u64) -> bool {
+        let mut growth = self.growth.lock();
+        *growth = (file_bytes, if file_bytes > growth.0 { 0 } else { growth.1.saturating_add(1) });
+        growth.1 >= IDLE_SWEEPS
+    }
 }
 
 impl Node {
@@ -103,8 +115,10 @@ impl Inner {
             tracing::warn!(%error, "no payload is freed until this snapshot can be read or is replaced");
         }
         self.reclaim_payloads().await;
+        let is_idle = self.payload_upkeep.is_idle_with(stats.file_bytes);
         for group in self.groups() {
-            let frees_enough = self.snapshot_frees_enough(&group, named.get(&group.id).copied().unwrap_or(0)).await;
+            let named = named.get(&group.id).copied().unwrap_or(0);
+            let frees_enough = self.snapshot_frees_enough(&group, named, is_idle).await;
             if (frees_enough || (is_repeated && unreadable.contains(&group.id))) && !group.snapshots.is_busy() {
                 group.snapshots.write_even_if_unchanged();
                 group.replica.request_snapshot();
@@ -113,7 +127,7 @@ impl Inner {
     }
 
     /// `named` is the bytes of the payloads in the largest snapshot of the group.
-    async fn snapshot_frees_enough(&self, group: &Group, named: u64) -> bool {
+    async fn snapshot_frees_enough(&self, group: &Group, named: u64, is_idle: bool) -> bool {
         let (replica, recent) = (&group.replica, group.replica.recent_payloads.bytes());
         if named + recent == 0 {
             return false;
@@ -121,6 +135,7 @@ impl Inner {
         let estimate = replica.read(|state| state.machine.size_estimate()).await;
         // While items are refused, the log does not grow, so it causes no snapshot.
         replica.policy.frees_many_payloads(named, estimate)
+            || is_idle && replica.policy.frees_idle_payloads(named.max(recent), estimate)
             || self.is_disk_low()
                 && replica.policy.frees_some_payloads(named + recent, estimate, group.snapshots.kept())
     }

@@ -154,6 +154,9 @@ impl Inner {
         chosen: ChosenSpace,
         record: &SpaceRecord,
     ) -> Result<(Box<Machine>, PayloadReceiver), RestoreSpaceError> {
+        if let Some(warning) = chosen.contents.loss_warning() {
+            tracing::warn!("{warning}");
+        }
         let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
         let newest = chosen.contents.revision.max(deleted.0).max(record.after.0);
         let after = Revision(first_revision(newest, self.config.clock.now_ms()).unwrap_or(u64::MAX));

@@ -38,6 +38,11 @@ impl SnapshotPolicy {
         named >= self.large_bytes() && estimate <= named / 2
     }
 
+    /// The same for a node that stores no new payloads. A smaller gain is enough, because no later snapshot would bring it.
+    pub(crate) fn frees_idle_payloads(self, held: u64, estimate: u64) -> bool {
+        held >= self.large_bytes().div_ceil(8) && estimate <= held / 2
+    }
+
     /// The same for a disk that is nearly full. A snapshot only has to free more than it costs.
     pub(crate) fn frees_some_payloads(self, held: u64, estimate: u64, kept: Kept) -> bool {
         held.saturating_sub(estimate) > kept.newest_bytes.max(self.large_bytes() / 64)

@@ -89,8 +89,8 @@ fn node(status: NodeStatus, groups: &[Group]) -> Node {
         Ok(report) => {
             (node.health, node.reason) = health(&report.health);
             node.version = Some(report.version);
-            let NodeReport { log_bytes, snapshot_bytes, free_bytes, .. } = report;
-            node.disk = Some(Disk { log_bytes, snapshot_bytes, free_bytes });
+            let NodeReport { log_bytes, snapshot_bytes, payload_bytes, free_bytes, .. } = report;
+            node.disk = Some(Disk { log_bytes, snapshot_bytes, payload_bytes: Some(payload_bytes), free_bytes });
             node.groups = report.groups.into_iter().map(|part| node_group(&part, groups)).collect();
         }
     }
@@ -149,6 +149,7 @@ mod tests {
                         health: Health::Ready,
                         log_bytes: 0,
                         snapshot_bytes: 0,
+                        payload_bytes: 0,
                         free_bytes: None,
                         groups: vec![part],
                     })

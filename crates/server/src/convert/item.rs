@@ -1,6 +1,6 @@
 //! Items and dequeues.
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use base64::{Engine as _, engine};
 use serde_json::value::RawValue;
 use willow_api::{
     Problem,
@@ -21,6 +21,13 @@ use willow_query::{OrderBy, Pick, Query};
 
 use super::{UTC, chosen_name, key_values, label, misplaced, order_key, out_of_bounds, queue, readable};
 use crate::{config::JSON_DEPTH, reply::Failure, trace_context};
+
+/// Standard base64, with SIMD instructions where the library has them.
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+static BASE64: std::sync::LazyLock<engine::Simd> =
+    std::sync::LazyLock::new(|| engine::Simd::standard(engine::general_purpose::PAD));
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+static BASE64: engine::GeneralPurpose = engine::general_purpose::STANDARD;
 
 /// How deep JSON of users may be nested in a reply.
 const REPLY_DEPTH: usize = JSON_DEPTH / 2;

@@ -98,7 +98,8 @@ pub(crate) async fn backup_cluster(
     let backup = app.backend.backup(params.spaces.0).await.map_err(refusal::backup_error)?;
     let parts = futures_util::stream::try_unfold(backup, |mut backup| async move {
         // An error ends the connection, so that the client sees that the file is not whole.
-        Ok::<_, SnapshotError>(backup.next().await?.map(|part| (part, backup)))
+        let next = backup.next().await.inspect_err(|error| tracing::error!(%error, "a backup has failed"))?;
+        Ok::<_, SnapshotError>(next.map(|part| (part, backup)))
     });
     let mut response = Response::new(Body::from_stream(parts));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));

@@ -118,8 +118,18 @@ pub(crate) async fn patch_space(
 ) -> HandlerResult {
     let max_bytes = if let Limit::At(bytes) = body.value.max_bytes { Some(bytes) } else { None };
     let mut space = find(&app, &name).await?;
-    let configure = Command::ConfigureSpace(ConfigureSpace { max_bytes });
-    app.propose((&name, SpaceNumber(space.number)), configure, body.caller).await?;
+    let (number, configure) = (SpaceNumber(space.number), || Command::ConfigureSpace(ConfigureSpace { max_bytes }));
+    let limit_of =
+        async |space| Ok::<_, Failure>(app.read(space, GetSpace, Consistency::Linearizable).await?.max_bytes);
+    // An isolated queue has a copy of the limit, which follows unless it was changed there. These come first, so a retry finds the rest.
+    let old = limit_of(number).await?;
+    let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
+    for isolated in spaces.iter().filter(|other| other.queue_from() == Some(number)) {
+        if limit_of(isolated.space).await? == old {
+            app.propose((&isolated.name, isolated.space), configure(), body.caller.on_the_side()).await?;
+        }
+    }
+    app.propose((&name, number), configure(), body.caller).await?;
     add_sizes(&app, vec![&mut space], Consistency::Linearizable).await;
     Ok(reply::json(&Space { max_bytes, ..space }))
 }

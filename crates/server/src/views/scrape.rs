@@ -16,9 +16,11 @@ use willow_api::{Consistency, ErrorCode};
 use willow_core::{
     SpaceNumber,
     queue::{Counts, GetOverview, QueryQueues, QueueView},
+    space::GetSpace,
 };
 use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
 
+use super::data_usage::{self, DataUsage};
 use crate::{app::App, convert::refusal, os, reply::Failure};
 
 /// The content type of [`scrape`]'s text.
@@ -57,7 +59,7 @@ pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
 }
 
 /// The number of queues, and the sums of their contents.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct QueueTotals {
     queues: u64,
     channels: u64,
@@ -69,10 +71,12 @@ struct QueueTotals {
     oldest_waiting_ms: u64,
     /// Spaces that have not responded, and are missing from the other numbers.
     unreachable_spaces: u64,
+    of_queues: Vec<DataUsage>,
+    of_spaces: Vec<DataUsage>,
 }
 
 impl QueueTotals {
-    fn add(&mut self, other: &Self) {
+    fn add(&mut self, other: Self) {
         self.queues += other.queues;
         self.channels += other.channels;
         self.counts.waiting += other.counts.waiting;
@@ -82,38 +86,49 @@ impl QueueTotals {
         self.consumers += other.consumers;
         self.data_bytes += other.data_bytes;
         self.oldest_waiting_ms = self.oldest_waiting_ms.max(other.oldest_waiting_ms);
+        self.of_queues.extend(other.of_queues);
+        self.of_spaces.extend(other.of_spaces);
     }
 }
 
 /// The totals of all spaces. An isolated queue counts in its own space.
 async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
-    let mut totals = totals_of_space(app, SpaceNumber::DEFAULT).await?;
+    let mut totals = totals_of_space(app, SpaceNumber::DEFAULT, "default".into()).await?;
     let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
-    let others: Vec<_> =
-        spaces.into_iter().map(|space| space.space).filter(|space| *space != SpaceNumber::DEFAULT).collect();
+    let others: Vec<_> = spaces
+        .into_iter()
+        .filter(|space| space.space != SpaceNumber::DEFAULT)
+        .map(|space| (space.space, space.name))
+        .collect();
     let deadline = tokio::time::Instant::now() + OTHER_NODES;
-    let read = |space| tokio::time::timeout_at(deadline, totals_of_space(app, space));
+    let read = |(space, name)| tokio::time::timeout_at(deadline, totals_of_space(app, space, name));
     let mut answers = stream::iter(others).map(read).buffer_unordered(MAX_CONCURRENT);
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(Ok(of_space)) => totals.add(&of_space),
+            Ok(Ok(of_space)) => totals.add(of_space),
             // It is being created or deleted.
             Ok(Err(failure)) if failure.0.code == ErrorCode::SpaceNotFound => {}
             Ok(Err(_)) | Err(_) => totals.unreachable_spaces += 1,
         }
     }
+    data_usage::keep_first(&mut totals.of_queues);
+    data_usage::keep_first(&mut totals.of_spaces);
     Ok(totals)
 }
 
-async fn totals_of_space(app: &App, space: SpaceNumber) -> Result<QueueTotals, Failure> {
-    let mut totals = QueueTotals::default();
+async fn totals_of_space(app: &App, space: SpaceNumber, name: Box<str>) -> Result<QueueTotals, Failure> {
+    let (view, label) = (app.read(space, GetSpace, Consistency::Stale).await?, data_usage::label("space", &name));
+    let usage = DataUsage { labels: vec![label.clone()], bytes: view.data_bytes, max_bytes: view.max_bytes };
+    let mut totals = QueueTotals { of_spaces: vec![usage], ..QueueTotals::default() };
     let mut query = willow_query::Query { limit: willow_model::limits::PAGE_LIMIT, ..Default::default() };
     for _ in 0..QUEUE_PAGES {
         let page = app.read(space, QueryQueues { query: query.clone() }, Consistency::Stale).await?;
         for queue in page.items.into_iter().filter(|queue| queue.moved_to.is_none()) {
             let QueueView { channels, counts, dead_letters: dead, consumers_waiting: consumers, data_bytes, .. } =
                 queue;
-            totals.add(&QueueTotals {
+            let labels = vec![label.clone(), data_usage::label("queue", &queue.name)];
+            totals.add(QueueTotals {
+                of_queues: vec![DataUsage { labels, bytes: data_bytes, max_bytes: queue.config.max_bytes }],
                 queues: 1,
                 channels,
                 counts,
@@ -123,6 +138,7 @@ async fn totals_of_space(app: &App, space: SpaceNumber) -> Result<QueueTotals, F
                 ..QueueTotals::default()
             });
         }
+        data_usage::keep_first(&mut totals.of_queues);
         match page.next_page_token {
             Some(token) => query.page_token = Some(token),
             None => break,
@@ -200,6 +216,8 @@ impl Collector for Moment {
         out.gauge("queue_spaces_unreachable", "Spaces that the metrics of queues lack", queues.unreachable_spaces)?;
         out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
         out.gauge("queue_data_bytes", "Bytes of data in all items and dead letters", queues.data_bytes)?;
+        data_usage::encode(out.0, "queue", &queues.of_queues)?;
+        data_usage::encode(out.0, "space", &queues.of_spaces)?;
         out.gauge("queue_consumers_waiting", "Workers waiting for an item", queues.consumers)?;
         let oldest = queues.oldest_waiting_ms as f64 / 1e3;
         out.seconds("queue_oldest_waiting", "How long the oldest item has waited; paused ones do not count", oldest)?;

@@ -125,6 +125,8 @@ pub(super) struct Index {
     entries: BTreeMap<PayloadId, Entry>,
     pub(super) files: BTreeMap<u32, File>,
     pub(super) unwritten: InMemory,
+    /// The unwritten payloads that also have a copy on disk. They are written only if that is damaged.
+    duplicates: BTreeSet<PayloadId>,
     cache: InMemory,
     /// The payloads without a hold, each with the number of the last sweep that began before its release.
     pub(super) unheld: BTreeMap<PayloadId, u64>,
@@ -166,18 +168,26 @@ impl Index {
         }
     }
 
-    /// Lets a known payload be written, unless it has a good copy on disk.
+    /// Lets a known payload be written, unless it turns out to have an intact copy on disk.
     pub(super) fn put(&mut self, id: PayloadId, bytes: Arc<[u8]>) {
         let state = self.place(id).and_then(|place| self.files.get(&place.file)).map(|file| file.state);
-        if self.missing.remove(&id) || !matches!(state, Some(FileState::Open | FileState::Sealed)) {
-            self.unwritten.push(id, bytes);
+        let has_copy = !self.missing.remove(&id) && matches!(state, Some(FileState::Open | FileState::Sealed));
+        if has_copy && !self.unwritten.by_id.contains_key(&id) {
+            self.duplicates.insert(id);
         }
+        self.unwritten.push(id, bytes);
+    }
+
+    /// Where this unwritten payload has a copy that would be enough.
+    pub(super) fn duplicate_of(&self, id: PayloadId) -> Option<Place> {
+        self.duplicates.get(&id).and_then(|id| self.place(*id))
     }
 
     /// Lets a payload be written again, if it still is at this place.
     pub(super) fn copy(&mut self, id: PayloadId, from: Place, bytes: Arc<[u8]>) {
         if self.place(id) == Some(from) {
             self.missing.remove(&id);
+            self.duplicates.remove(&id);
             self.unwritten.push(id, bytes);
         }
     }
@@ -201,6 +211,7 @@ impl Index {
     /// A payload is durable at this place.
     pub(super) fn written(&mut self, id: PayloadId, place: Place, cache_bytes: u64) {
         let Some(bytes) = self.unwritten.remove(id) else { return };
+        self.duplicates.remove(&id);
         self.move_to(id, Some(place));
         self.cache.push(id, bytes);
         self.cache.shrink_to(cache_bytes);
@@ -211,6 +222,7 @@ impl Index {
         self.entries.remove(&id);
         self.unheld.remove(&id);
         self.missing.remove(&id);
+        self.duplicates.remove(&id);
         self.unwritten.remove(id);
     }
 

@@ -10,6 +10,7 @@
 //!
 //! Invariants:
 //! - A payload leaves memory only after its file was synced. After a failed write or sync, that file gets no more data.
+//! - A payload that is put again is written again unless its copy on disk is read and found intact.
 //! - A read returns the right bytes or an error.
 //! - A payload is freed only if no [`Hold`] had it at any time since [`PayloadStore::begin_sweep`].
 //! - A file is removed only when all its payloads are freed, or are durable in a newer file.

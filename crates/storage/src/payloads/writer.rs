@@ -52,7 +52,8 @@ impl PayloadStore {
     pub(super) fn flush_with(&self, writer: &mut Writer) -> Result<(), IoError> {
         let mut left = self.index().unwritten.positions();
         while left > 0 {
-            let (batch, positions) = self.index().unwritten.oldest(self.0.options.batch_bytes);
+            let (mut batch, positions) = self.index().unwritten.oldest(self.0.options.batch_bytes);
+            batch.retain(|(id, _)| !self.keeps_intact_copy(*id));
             if !batch.is_empty() {
                 self.write(writer, &batch)?;
             }
@@ -60,6 +61,31 @@ impl PayloadStore {
             left = left.saturating_sub(positions);
         }
         Ok(())
+    }
+
+    /// Whether an unwritten payload is on disk already. It then counts as written.
+    fn keeps_intact_copy(&self, id: PayloadId) -> bool {
+        let Some(place) = self.index().duplicate_of(id) else { return false };
+        let is_intact = self.read_at(id, place).is_ok();
+        let mut index = self.index();
+        let is_kept = is_intact && index.duplicate_of(id) == Some(place);
+        if is_kept {
+            index.written(id, place, self.0.options.cache_bytes);
+        }
+        is_kept
+    }
+
+    /// Whether the open file was neither removed nor truncated. Otherwise, writes to it would succeed and be lost.
+    fn is_in_place(&self, open: &OpenFile) -> bool {
+        let found = self.0.vfs.open(&self.path(open.number, DATA_SUFFIX), OpenMode::Read).and_then(|file| file.len());
+        let is_in_place = found.map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |len| len >= open.bytes);
+        if !is_in_place {
+            tracing::error!(file = open.number, "a file of the payload store was removed or truncated");
+            let mut index = self.index();
+            index.set_state(open.number, FileState::Unsealed);
+            open.payloads.iter().for_each(|listed| _ = index.note_damage(listed.id, Place::of(open.number, *listed)));
+        }
+        is_in_place
     }
 
     /// Waits for writes that are in progress. Afterwards, this store does not change the directory. Blocks the thread.
@@ -70,7 +96,8 @@ impl PayloadStore {
     }
 
     fn write(&self, writer: &mut Writer, batch: &[(PayloadId, Arc<[u8]>)]) -> Result<(), IoError> {
-        let mut open = writer.open.take().map_or_else(|| self.create(writer), Ok)?;
+        let mut open =
+            writer.open.take().filter(|open| self.is_in_place(open)).map_or_else(|| self.create(writer), Ok)?;
         let written = self.append(&mut open, batch);
         match written.is_ok() && open.bytes < self.0.options.file_bytes {
             true => writer.open = Some(open),

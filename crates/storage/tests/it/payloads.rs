@@ -153,9 +153,36 @@ fn a_start_reads_only_the_indexes_and_a_replay_writes_nothing() {
         counted.fetch_add((op == Op::Read && path.extension().unwrap() == "pay").into(), Ordering::Relaxed);
     });
     let store = open(&vfs);
+    assert_eq!(reads.load(Ordering::Relaxed), 0);
     let _held = put(&store, 0..36);
     store.flush().unwrap();
-    assert_eq!((reads.load(Ordering::Relaxed), vfs.ops()), (0, before));
+    assert_eq!((vfs.ops(), store.stats().unwritten_bytes), (before, 0));
+}
+
+#[test]
+fn a_payload_that_is_put_again_replaces_a_copy_with_undetected_damage() {
+    let vfs = filled();
+    vfs.flip_bit(&files(&vfs, "pay")[0], 8 * 1500);
+    let store = open(&vfs);
+    let _held = put(&store, 0..3);
+    assert_eq!(unreadable(&store, 0..3), []);
+    store.flush().unwrap();
+    vfs.crash(CrashMode::LoseUnsynced);
+    assert_eq!(unreadable(&open(&vfs), 0..36), []);
+}
+
+#[test]
+fn nothing_is_appended_to_a_file_that_was_removed() {
+    let vfs = FaultVfs::new(1);
+    let store = open(&vfs);
+    let _old = put(&store, 0..2);
+    store.flush().unwrap();
+    vfs.lose(&files(&vfs, "pay")[0]);
+    let _new = put(&store, 2..4);
+    store.flush().unwrap();
+    assert_eq!(store.stats().missing, 2);
+    vfs.crash(CrashMode::LoseUnsynced);
+    assert_eq!(unreadable(&open(&vfs), 0..4), [0, 1]);
 }
 
 #[test]

@@ -89,6 +89,7 @@ const NODES: Columns = &[
     "lag",
     "log_bytes",
     "snapshot_bytes",
+    "payload_bytes",
     "free_bytes",
     "version",
     "client",
@@ -133,25 +134,43 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 false => into_file(&file, async |out| offline_backup(&data_dir, &spaces, out).await).await?,
             };
             show(&file, size_bytes, &contents.spaces, output)?;
-            contents.loss_warning().iter().for_each(|warning| eprintln!("{warning}"));
             contents.offline.iter().for_each(|offline| eprintln!("{offline}"));
-            Ok(())
+            check_losses(contents.lost_payloads)
         }
-        Verb::Backup { file, spaces, data_dir: None } => {
-            let failed =
-                |error: anyhow::Error| error.downcast::<BackupError>().map_or_else(Failure::Other, Failure::from);
-            let Backup { bytes, spaces } = match file.as_os_str() == "-" {
-                true => client.backup(&spaces, std::io::stdout()).await?,
-                false => into_file(&file, async |out| Ok(client.backup(&spaces, out).await?)).await.map_err(failed)?,
-            };
-            show(&file, bytes, &spaces, output)
-        }
+        Verb::Backup { file, spaces, data_dir: None } => online_backup(client, &file, &spaces, output).await,
         Verb::Restore { file, space, name, data_dir } => {
             let name = name.unwrap_or_else(|| space.clone());
             output.one(&restore(file, space, name, data_dir).await?)
         }
         Verb::TransferLeader { node, group } => output.one(&client.transfer_leader(group, node).await?),
     }
+}
+
+async fn online_backup(client: &Client, file: &Path, spaces: &[String], output: &Output) -> Result<(), Failure> {
+    let written = match file.as_os_str() == "-" {
+        true => client.backup_despite_losses(spaces, std::io::stdout()).await.map_err(anyhow::Error::from),
+        false => into_file(file, async |out| Ok(client.backup_despite_losses(spaces, out).await?)).await,
+    };
+    let failed = |error: anyhow::Error| {
+        if matches!(error.downcast_ref(), Some(BackupError::Call(error)) if error.code().is_none()) {
+            eprintln!("note: a server ends the connection if it cannot complete a backup; its log then says why");
+        }
+        error.downcast::<BackupError>().map_or_else(Failure::Other, Failure::from)
+    };
+    let (Backup { bytes, spaces }, lost_payloads) = written.map_err(failed)?;
+    show(file, bytes, &spaces, output)?;
+    check_losses(lost_payloads)
+}
+
+/// The file is kept, but a script must not take it for a complete backup.
+fn check_losses(lost_payloads: u64) -> Result<(), Failure> {
+    if lost_payloads == 0 {
+        return Ok(());
+    }
+    Err(Failure::Other(anyhow::anyhow!(
+        "the backup lacks the data of items or results ({lost_payloads}), because it is damaged on disk. Everything else can be \
+         restored from it. Keep your older backups, and see the runbook WillowPayloadsMissing"
+    )))
 }
 
 /// Restores a space, and says what this waits for. A signal stops it.
@@ -258,6 +277,7 @@ struct NodeLine<'a> {
     lag: Option<u64>,
     log_bytes: Option<u64>,
     snapshot_bytes: Option<u64>,
+    payload_bytes: Option<u64>,
     free_bytes: Option<u64>,
     version: Option<&'a str>,
     client: Option<&'a str>,
@@ -282,6 +302,7 @@ fn line(node: &Node) -> NodeLine<'_> {
         lag: data.map(|part| part.lag),
         log_bytes: node.disk.map(|disk| disk.log_bytes),
         snapshot_bytes: node.disk.map(|disk| disk.snapshot_bytes),
+        payload_bytes: node.disk.and_then(|disk| disk.payload_bytes),
         free_bytes: node.disk.and_then(|disk| disk.free_bytes),
         version: node.version.as_deref(),
         client: node.client_url.as_deref(),
@@ -350,7 +371,12 @@ mod tests {
             health: if role.is_some() { HealthState::Ready } else { HealthState::Unreachable },
             reason: reason.map(str::to_owned),
             version: role.map(|_| "0.1.0".to_owned()),
-            disk: role.map(|_| Disk { log_bytes: 67_108_864, snapshot_bytes: 0, free_bytes: Some(1 << 34) }),
+            disk: role.map(|_| Disk {
+                log_bytes: 67_108_864,
+                snapshot_bytes: 0,
+                payload_bytes: None,
+                free_bytes: Some(1 << 34),
+            }),
             groups: [part(0), part(1)].into_iter().flatten().collect(),
         }
     }

@@ -15,7 +15,7 @@ use super::{
     find_item::find_dead,
     item::{AfterFailure, json},
 };
-use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_query};
+use crate::commands::{diagnose::keys::KeysArguments, note_misspelt, print_items};
 use crate::{
     args::{QueryArguments, some_query},
     output::{DEAD_LETTERS, Format, Output, export, failure::Failure},
@@ -103,7 +103,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Query { queue, query, data } => {
             let letters = letters(&queue);
             let letters = if data { letters.with_data() } else { letters };
-            print_query(
+            print_items(
                 &query,
                 |query| letters.query_all(query),
                 output,

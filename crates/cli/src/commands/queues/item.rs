@@ -26,7 +26,7 @@ use super::{
 use crate::commands::{
     NO_FIELDS,
     diagnose::{explain, keys::KeysArguments, lookalikes, watch::watch},
-    note_unknown_keys, print_query, print_query_as,
+    note_unknown_keys, print_items, print_query_as,
 };
 use crate::{
     args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time},
@@ -354,7 +354,7 @@ async fn list(
     let items = if with_data { items.with_data() } else { items };
     let (pages, about) = (|query| items.query_all(query), ("item", &fields::ITEMS));
     if output.format() != Format::Table {
-        return print_query(
+        return print_items(
             query,
             pages,
             output,

@@ -1,16 +1,20 @@
 //! Loads the data that replies refer to: see [`willow_core::payload`]. If some cannot be loaded, only its own item fails.
 
+use std::time::Duration;
+
 use willow_api::item::{Item, RawJson};
 use willow_core::{
     Listing,
     limiter::Selector,
-    limits::LABEL_BYTES,
     payload::HasPayload,
     queue::{Delivered, Delivery, ItemView, Settle, Settlement, Settling},
 };
 use willow_node::PayloadError;
 
 use crate::{caller::Caller, convert::item as to, space::InSpace};
+
+/// An item whose data is unreachable stays in flight for this long, so that workers get the other items meanwhile.
+const RETRY_MS: u64 = 2_000;
 
 /// Puts the data into these parts of a reply. Returns the positions of those that have none, with the reasons.
 async fn load(app: &InSpace, parts: &mut [&mut (dyn HasPayload + Send)]) -> Vec<(usize, PayloadError)> {
@@ -32,7 +36,8 @@ fn erased<'a, T: HasPayload + Send + 'a>(
     parts.into_iter().map(|part| part as _).collect()
 }
 
-/// The deliveries with their data. One without data is not handed out: its attempt fails, for good if the data is lost.
+/// The deliveries with their data. One without data is not handed out: it becomes a dead letter if the data is lost, and
+/// otherwise goes back without an attempt.
 pub(super) async fn deliveries(
     app: &InSpace,
     queue: &Selector,
@@ -46,19 +51,32 @@ pub(super) async fn deliveries(
 }
 
 async fn load_deliveries(app: &InSpace, queue: &Selector, deliveries: &mut Vec<Delivery>, caller: &Caller) {
-    let failed = load(app, &mut erased(deliveries.iter_mut())).await;
-    let fail = |(at, error): (usize, PayloadError)| {
-        let (Delivery { item, token, .. }, mut reason) = (&deliveries[at], error.to_string());
+    let (mut lost, mut postponed, mut retry_ms) = (Vec::new(), Vec::new(), RETRY_MS);
+    for (at, error) in load(app, &mut erased(deliveries.iter_mut())).await {
+        let Delivery { item, token, expires_in_ms, .. } = deliveries[at];
         tracing::warn!(%item, %error, "an item is not delivered");
-        reason.truncate(reason.floor_char_boundary(LABEL_BYTES));
-        let (reason, gives_up) = (Some(reason.into()), error == PayloadError::Lost);
-        let how = Settling::Nack { delay_ms: None, position: None, reason, gives_up, output: None };
-        Settlement { delivered: Delivered { item: *item, token: *token }, how }
-    };
-    let settlements: Vec<Settlement> = failed.into_iter().map(fail).collect();
-    if !settlements.is_empty() {
-        // If this fails, the leases expire.
-        let _failed = app.propose(Settle { queue: queue.clone(), settlements, next: None }, caller.on_the_side()).await;
+        let delivered = Delivered { item, token };
+        if error == PayloadError::Lost {
+            let reason = Some(error.to_string().into());
+            let how = Settling::Nack { delay_ms: None, position: None, reason, gives_up: true, output: None };
+            lost.push(Settlement { delivered, how });
+        } else {
+            retry_ms = retry_ms.min(expires_in_ms / 4);
+            postponed.push(Settlement { delivered, how: Settling::ReleaseUnstarted });
+        }
+    }
+    // If these fail, the leases expire.
+    let settle = |settlements| (Settle { queue: queue.clone(), settlements, next: None }, caller.on_the_side());
+    if !postponed.is_empty() {
+        let (app, (command, caller)) = (app.clone(), settle(postponed));
+        tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_millis(retry_ms)).await;
+            let _failed = app.propose(command, caller).await;
+        });
+    }
+    if !lost.is_empty() {
+        let (command, caller) = settle(lost);
+        let _failed = app.propose(command, caller).await;
     }
     deliveries.retain(|delivery| delivery.payload.is_none());
 }

@@ -296,6 +296,9 @@ async fn max_bytes_limits_the_data_of_items_and_dead_letters() {
     server.post(&nack, &json!({"lease_token": delivery["lease_token"]})).await.ok(200);
     enqueue(3, 4).await.problem(ErrorCode::QueueFull);
     server.metric_is("willow_queue_data_bytes", 22).await;
+    server.metric_is(r#"willow_queue_used_bytes{space="default",queue="q"}"#, 22).await;
+    server.metric_is(r#"willow_queue_max_bytes{space="default",queue="q"}"#, 25).await;
+    server.metric_is(r#"willow_space_used_bytes{space="default"}"#, 22).await;
     server.post("/v1/queues/q/dead-letters/purge", &json!({})).await.ok(200);
     assert_eq!(data_bytes().await, 12);
     let large = server.post("/v1/queues/query", &json!({"where": {"_willow_data_bytes": {"gt": 11}}})).await.ok(200);

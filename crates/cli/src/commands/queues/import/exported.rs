@@ -10,9 +10,12 @@ use willow_api::{
 use willow_input::table::{Cell, Row};
 use willow_model::{KeyValues, Origin};
 
-use crate::output::{cells, export};
+use crate::output::{self, cells, export};
 
 pub(super) const WITHOUT_DATA: &str = "the data of this item is not in the file; export it with `willow item list --data` or `willow dead-letter list --data`";
+
+pub(super) const WITH_DATA_ERROR: &str =
+    "the data of this item could not be exported (see its `data_error`); remove the item from the file";
 
 /// Columns that only such a table has together. The user may have removed one of them in a spreadsheet, as others.
 const USUAL: [&str; 5] = ["id", "attempts", "priority", "age_ms", "data_bytes"];
@@ -32,6 +35,13 @@ pub(super) fn is_list(columns: &[String]) -> bool {
 /// Whether these are the fields of an item in a list.
 pub(super) fn is_listed(fields: &BTreeMap<String, &RawValue>) -> bool {
     ["id", "state", "revision"].iter().all(|name| fields.contains_key(*name))
+}
+
+/// The data with the line breaks that a line of JSON cannot have. `None` if it has none, or if `data` was edited since.
+pub(super) fn exact_data(fields: &BTreeMap<String, &RawValue>) -> Option<RawJson> {
+    let text: String = serde_json::from_str(fields.get(output::DATA_TEXT)?.get()).ok()?;
+    let is_same = output::on_one_line(&text) == output::on_one_line(fields.get("data")?.get());
+    RawValue::from_string(text).ok().filter(|_| is_same).map(RawJson)
 }
 
 /// The items, if this JSON is a page of them, as `--output json` writes it without `--all`.
@@ -73,6 +83,7 @@ pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), S
                 let data = serde_json::from_str(&cells::read_data(cell)).map_err(|error| wrong(error.to_string()))?;
                 item.data = Some(RawJson(data));
             }
+            "data_error" => return Err(WITH_DATA_ERROR.to_owned()),
             "data_bytes" => has_data = text != "0",
             "data_base64" => item.data_base64 = Some(text.clone()),
             "after" => {

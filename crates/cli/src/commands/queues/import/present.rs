@@ -94,7 +94,7 @@ fn is_changed(row: &NewItem, item: &Item) -> bool {
     has_other_keys || has_other_priority || has_other_data(row, item)
 }
 
-/// An export leaves out the white space between the parts of JSON.
+/// White space between the parts of JSON is no change.
 fn has_other_data(row: &NewItem, item: &Item) -> bool {
     let text = |data: &Option<RawJson>| data.as_ref().map(|data| on_one_line(data.0.get()));
     text(&row.data) != text(&item.data)

@@ -224,6 +224,9 @@ fn item_of(
     if !exported::is_listed(&fields) {
         return serde_json::from_str(object).map(|item| (Before::default(), item)).map_err(|error| reason(&error));
     }
+    if fields.contains_key("data_error") {
+        return Err(exported::WITH_DATA_ERROR.to_owned());
+    }
     let has_data = fields.contains_key("data") || fields.contains_key("data_base64");
     if !has_data && fields.get("data_bytes").is_some_and(|bytes| bytes.get() != "0") {
         return Err(exported::WITHOUT_DATA.to_owned());
@@ -236,12 +239,13 @@ fn item_of(
     };
     let after = fields.get("after").map(|ids| serde_json::from_str(ids.get())).transpose();
     let after = exported::earlier(after.map_err(|error| reason(&error))?.unwrap_or_default());
+    let exact_data = exported::exact_data(&fields);
     fields.retain(|name, _| KEPT.contains(&name.as_str()));
     let kept = serde_json::to_string(&fields).map_err(|error| error.to_string())?;
     let item: NewItem = serde_json::from_str(&kept).map_err(|error| reason(&error))?;
     // A list omits `false`, but an absent option would mean the default of the queue.
     let in_order = item.in_order.or(Some(false));
-    Ok((before, NewItem { delay_ms: due_in_ms, after, in_order, ..item }))
+    Ok((before, NewItem { data: exact_data.or(item.data), delay_ms: due_in_ms, after, in_order, ..item }))
 }
 
 impl Choice {

@@ -148,6 +148,8 @@ fn data() -> impl Strategy<Value = RawJson> {
         "1000000000000000000001",
         "{\"n\":1.50}",
         "[\"a, b\"]",
+        "{\"z\": 1.10, \"a\": 1e3}",
+        "{\n\t\"a\": [1,\r\n  2]\n}",
         "\"\\u00e9\"",
         "\"a\\nb\"",
     ];
@@ -197,7 +199,8 @@ fn with_options() -> impl Strategy<Value = Item> {
 
 /// The items in every export format.
 fn exports(listed: &[Item], are_dead: bool) -> [String; 4] {
-    let lines: Vec<String> = listed.iter().map(|item| serde_json::to_string(item).unwrap()).collect();
+    let lines: Vec<String> =
+        listed.iter().map(|item| crate::output::as_line(serde_json::to_string(item).unwrap())).collect();
     let array = serde_json::to_string_pretty(listed).unwrap();
     let columns = if are_dead { export::DEAD_LETTERS } else { export::ITEMS };
     let table = csv(&crate::output::erased(listed), Some(columns)).unwrap();
@@ -227,6 +230,17 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn edited_data_wins_over_its_exported_text() {
+    let line = |data: &str| {
+        format!(
+            r#"{{"id":"x","state":"waiting","revision":1,"key_values":{{"a":1}},"data":{data},"data_text":"[1,\n2]"}}"#
+        )
+    };
+    assert_eq!(read(&line("[1, 2]"), &[], &[]).unwrap(), ["1: a=1 [1,\n2]"]);
+    assert_eq!(read(&line("[3]"), &[], &[]).unwrap(), ["1: a=1 [3]"]);
 }
 
 #[test]
