@@ -35,15 +35,18 @@ impl RecentPayloads {
     /// Stores the payloads of an entry, without IO. Returns whether there were any. The caller has the lock of the machine, so
     /// that no read finds a reference before its payload.
     pub(super) fn put(&self, effects: &[Effect]) -> bool {
-        let mut has_payloads = false;
-        for effect in effects {
-            let Effect::StorePayload(payload, data) = effect else { continue };
-            let mut newest = self.newest.lock();
-            self.store.put(id_of(*payload), data.clone().into_shared(), &mut newest.hold);
-            newest.bytes += u64::from(payload.len);
-            has_payloads = true;
+        let payloads = effects.iter().filter_map(|effect| match effect {
+            Effect::StorePayload(payload, data) => Some((*payload, data)),
+            _ => None,
+        });
+        if payloads.clone().next().is_none() {
+            return false;
         }
-        has_payloads
+        let mut newest = self.newest.lock();
+        newest.bytes += payloads.clone().map(|(payload, _)| u64::from(payload.len)).sum::<u64>();
+        let payloads = payloads.map(|(payload, data)| (id_of(payload), data.clone().into_shared()));
+        self.store.put_all(payloads, &mut newest.hold);
+        true
     }
 
     /// The bytes of all these payloads.

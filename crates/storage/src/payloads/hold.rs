@@ -3,7 +3,7 @@
 use super::{PayloadId, PayloadStore};
 
 /// So many payloads are changed with one lock of the index, so that a large hold delays no other caller.
-pub(super) const AT_ONCE: usize = 512;
+pub(super) const AT_ONCE: usize = 32;
 
 /// Keeps its payloads in the store until it is dropped.
 pub struct Hold {
@@ -34,8 +34,7 @@ impl Hold {
     /// Holds these payloads, too. Those that the store does not have count as missing.
     pub fn add(&mut self, ids: &[PayloadId]) {
         for some in ids.chunks(AT_ONCE) {
-            let mut index = self.store.index();
-            some.iter().for_each(|id| index.hold(*id));
+            self.store.step(|index| some.iter().for_each(|id| index.hold(*id)));
         }
         self.ids.extend_from_slice(ids);
     }
@@ -48,10 +47,10 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
+        // In the order of the index, most steps find their entries in the CPU's cache.
+        self.ids.sort_unstable();
         for some in self.ids.chunks(AT_ONCE) {
-            let mut index = self.store.index();
-            some.iter().for_each(|id| index.release(*id));
-            drop(index);
+            self.store.step(|index| some.iter().for_each(|id| index.release(*id)));
             std::thread::yield_now();
         }
     }

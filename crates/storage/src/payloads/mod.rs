@@ -24,7 +24,9 @@ mod writer;
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::{IoContext, IoError, PayloadError};
 use crate::vfs::{OpenMode, Vfs};
@@ -89,11 +91,20 @@ struct Shared {
 
 impl PayloadStore {
     fn index(&self) -> MutexGuard<'_, Index> {
-        self.0.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.index.lock()
+    }
+
+    /// One step of long work on the index. A waiting thread gets the index next: after a plain unlock, this thread would have it
+    /// again before the other one wakes up, and would stop the machine for seconds.
+    fn step<T>(&self, work: impl FnOnce(&mut Index) -> T) -> T {
+        let mut index = self.index();
+        let result = work(&mut index);
+        MutexGuard::unlock_fair(index);
+        result
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.writer.lock()
     }
 
     fn path(&self, file: u32, suffix: &str) -> PathBuf {
@@ -102,10 +113,17 @@ impl PayloadStore {
 
     /// Adds a payload to the store and to `hold`, without IO. `id` must be that of `bytes`.
     pub fn put(&self, id: PayloadId, bytes: Arc<[u8]>, hold: &mut Hold) {
+        self.put_all([(id, bytes)], hold);
+    }
+
+    /// Like [`Self::put`], but waits for other users of the store only once.
+    pub fn put_all(&self, payloads: impl IntoIterator<Item = (PayloadId, Arc<[u8]>)>, hold: &mut Hold) {
         let mut index = self.index();
-        index.hold(id);
-        index.put(id, bytes);
-        hold.note(id);
+        for (id, bytes) in payloads {
+            index.hold(id);
+            index.put(id, bytes);
+            hold.note(id);
+        }
     }
 
     /// Replaces a missing or damaged payload, without IO. Does nothing if the store has no use for it.

@@ -2,7 +2,9 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::format::{self, DATA_SUFFIX, INDEX_SUFFIX, Listed};
 use super::index::{File, FileState, Index, Place};

@@ -1,7 +1,7 @@
 //! Frees the payloads that nobody holds, and returns their disk space.
 
 use super::hold::AT_ONCE;
-use super::index::{File, FileState, Place};
+use super::index::{File, FileState, Index, Place};
 use super::{PayloadId, PayloadStore, is_damage};
 use crate::error::{IoError, PayloadError};
 
@@ -16,19 +16,21 @@ pub struct Sweep {
 impl Sweep {
     /// Frees the payloads that had no hold since the sweep began. Stops early at a [`super::Pause`].
     pub fn free_unheld(self) {
-        let mut next = PayloadId::default();
-        loop {
-            let mut index = self.store.index();
-            if index.pauses > 0 {
-                return;
-            }
-            let some: Vec<_> = index.unheld.range(next..).take(AT_ONCE).map(|(id, after)| (*id, *after)).collect();
-            some.iter().filter(|(_, after)| *after < self.number).for_each(|(id, _)| index.free(*id));
-            drop(index);
-            let Some((last, _)) = some.get(AT_ONCE - 1) else { return };
-            next = *last;
+        let mut from = PayloadId::default();
+        while let Some(next) = self.store.step(|index| self.free_some(index, from)) {
+            from = next;
             std::thread::yield_now();
         }
+    }
+
+    /// Returns where to continue.
+    fn free_some(&self, index: &mut Index, from: PayloadId) -> Option<PayloadId> {
+        if index.pauses > 0 {
+            return None;
+        }
+        let some: Vec<_> = index.unheld.range(from..).take(AT_ONCE).map(|(id, after)| (*id, *after)).collect();
+        some.iter().filter(|(_, after)| *after < self.number).for_each(|(id, _)| index.free(*id));
+        some.get(AT_ONCE - 1).map(|(last, _)| *last)
     }
 }
 

@@ -132,10 +132,11 @@ impl PayloadStore {
         open.bytes += bytes.len() as u64;
         self.index().files.entry(open.number).and_modify(|file| file.bytes = open.bytes);
         for some in listed.chunks(super::hold::AT_ONCE) {
-            let mut index = self.index();
-            for listed in some {
-                index.written(listed.id, Place::of(open.number, *listed), self.0.options.cache_bytes);
-            }
+            self.step(|index| {
+                for listed in some {
+                    index.written(listed.id, Place::of(open.number, *listed), self.0.options.cache_bytes);
+                }
+            });
         }
         open.payloads.extend(listed);
         Ok(())
