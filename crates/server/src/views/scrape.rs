@@ -17,6 +17,7 @@ use willow_core::{
     SpaceNumber,
     queue::{Counts, GetOverview, QueryQueues, QueueView},
     space::GetSpace,
+    space_list::QueueOfSpace,
 };
 use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
 
@@ -91,17 +92,27 @@ impl QueueTotals {
     }
 }
 
-/// The totals of all spaces. An isolated queue counts in its own space.
+/// An isolated queue, and the space through which it is used.
+struct Isolated {
+    queue: Box<str>,
+    from: Box<str>,
+}
+
+/// The totals of all spaces. An isolated queue counts in its own space, but keeps its labels.
 async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
-    let mut totals = totals_of_space(app, SpaceNumber::DEFAULT, "default".into()).await?;
+    let mut totals = totals_of_space(app, SpaceNumber::DEFAULT, "default".into(), None).await?;
     let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
+    let isolated = |queue: &QueueOfSpace| {
+        let from = spaces.iter().find(|space| space.space == queue.space).map_or("default", |space| &space.name);
+        Isolated { queue: queue.queue.clone(), from: from.into() }
+    };
     let others: Vec<_> = spaces
-        .into_iter()
+        .iter()
         .filter(|space| space.space != SpaceNumber::DEFAULT)
-        .map(|space| (space.space, space.name))
+        .map(|space| (space.space, space.name.clone(), space.made_for.as_deref().map(isolated)))
         .collect();
     let deadline = tokio::time::Instant::now() + OTHER_NODES;
-    let read = |(space, name)| tokio::time::timeout_at(deadline, totals_of_space(app, space, name));
+    let read = |(space, name, isolated)| tokio::time::timeout_at(deadline, totals_of_space(app, space, name, isolated));
     let mut answers = stream::iter(others).map(read).buffer_unordered(MAX_CONCURRENT);
     while let Some(answer) = answers.next().await {
         match answer {
@@ -116,9 +127,15 @@ async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
     Ok(totals)
 }
 
-async fn totals_of_space(app: &App, space: SpaceNumber, name: Box<str>) -> Result<QueueTotals, Failure> {
-    let (view, label) = (app.read(space, GetSpace, Consistency::Stale).await?, data_usage::label("space", &name));
-    let usage = DataUsage { labels: vec![label.clone()], bytes: view.data_bytes, max_bytes: view.max_bytes };
+async fn totals_of_space(
+    app: &App,
+    space: SpaceNumber,
+    name: Box<str>,
+    isolated: Option<Isolated>,
+) -> Result<QueueTotals, Failure> {
+    let view = app.read(space, GetSpace, Consistency::Stale).await?;
+    let labels = vec![data_usage::label("space", &name)];
+    let usage = DataUsage { labels, bytes: view.data_bytes, max_bytes: view.max_bytes };
     let mut totals = QueueTotals { of_spaces: vec![usage], ..QueueTotals::default() };
     let mut query = willow_query::Query { limit: willow_model::limits::PAGE_LIMIT, ..Default::default() };
     for _ in 0..QUEUE_PAGES {
@@ -126,7 +143,10 @@ async fn totals_of_space(app: &App, space: SpaceNumber, name: Box<str>) -> Resul
         for queue in page.items.into_iter().filter(|queue| queue.moved_to.is_none()) {
             let QueueView { channels, counts, dead_letters: dead, consumers_waiting: consumers, data_bytes, .. } =
                 queue;
-            let labels = vec![label.clone(), data_usage::label("queue", &queue.name)];
+            let from =
+                isolated.as_ref().filter(|isolated| *isolated.queue == *queue.name).map(|isolated| &isolated.from);
+            let labels =
+                vec![data_usage::label("space", from.unwrap_or(&name)), data_usage::label("queue", &queue.name)];
             totals.add(QueueTotals {
                 of_queues: vec![DataUsage { labels, bytes: data_bytes, max_bytes: queue.config.max_bytes }],
                 queues: 1,

@@ -4,7 +4,10 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use willow_api::ErrorCode;
 
-use crate::tests::harness::{self, Harness, PATIENCE};
+use crate::tests::{
+    harness::{self, Harness, PATIENCE},
+    placement::{OTHER_SPACE, PLACEMENT, Placement},
+};
 
 async fn with_queue(defaults: &Value) -> Harness {
     let server = Harness::start().await;
@@ -296,9 +299,14 @@ async fn max_bytes_limits_the_data_of_items_and_dead_letters() {
     server.post(&nack, &json!({"lease_token": delivery["lease_token"]})).await.ok(200);
     enqueue(3, 4).await.problem(ErrorCode::QueueFull);
     server.metric_is("willow_queue_data_bytes", 22).await;
-    server.metric_is(r#"willow_queue_used_bytes{space="default",queue="q"}"#, 22).await;
-    server.metric_is(r#"willow_queue_max_bytes{space="default",queue="q"}"#, 25).await;
-    server.metric_is(r#"willow_space_used_bytes{space="default"}"#, 22).await;
+    let (space, stored_in) = match *PLACEMENT {
+        Placement::Default => ("default", "default"),
+        Placement::OtherSpace => (OTHER_SPACE, OTHER_SPACE),
+        Placement::IsolatedQueues => ("default", "of-q"),
+    };
+    server.metric_is(&format!(r#"willow_queue_used_bytes{{space="{space}",queue="q"}}"#), 22).await;
+    server.metric_is(&format!(r#"willow_queue_max_bytes{{space="{space}",queue="q"}}"#), 25).await;
+    server.metric_is(&format!(r#"willow_space_used_bytes{{space="{stored_in}"}}"#), 22).await;
     server.post("/v1/queues/q/dead-letters/purge", &json!({})).await.ok(200);
     assert_eq!(data_bytes().await, 12);
     let large = server.post("/v1/queues/query", &json!({"where": {"_willow_data_bytes": {"gt": 11}}})).await.ok(200);
