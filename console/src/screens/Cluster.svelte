@@ -26,7 +26,7 @@
     <section class="card">
       <h2>Nodes</h2>
       <Table label="Nodes" isSlim>
-        <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Lag (entries)</th><th class="number">Log</th><th class="number">Free disk</th>
+        <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Lag (entries)</th><th class="number">Used disk</th><th class="number">Free disk</th>
           {#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.nodes as node (node.id)}
