@@ -145,7 +145,7 @@ impl Service for NodeService {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "sim"))]
 mod tests {
     use openraft::AsyncRuntime;
     use openraft_rt_sim::SimRuntime;
