@@ -43,7 +43,8 @@ pub(super) struct PayloadUpkeep {
 }
 
 impl PayloadUpkeep {
-    fn is_idle_with(&self, file_bytes: u64) -> bool {
+    /// Records the size of the store at this sweep. Returns whether the store is idle.
+    fn note_size(&self, file_bytes: u64) -> bool {
         let mut growth = self.growth.lock();
         *growth = (file_bytes, if file_bytes > growth.0 { 0 } else { growth.1.saturating_add(1) });
         growth.1 >= IDLE_SWEEPS
@@ -115,7 +116,7 @@ impl Inner {
             tracing::warn!(%error, "no payload is freed until this snapshot can be read or is replaced");
         }
         self.reclaim_payloads().await;
-        let is_idle = self.payload_upkeep.is_idle_with(stats.file_bytes);
+        let is_idle = self.payload_upkeep.note_size(stats.file_bytes);
         for group in self.groups() {
             let named = named.get(&group.id).copied().unwrap_or(0);
             let frees_enough = self.snapshot_frees_enough(&group, named, is_idle).await;

@@ -7,8 +7,8 @@ use prometheus_client::{
     metrics::{MetricType, gauge::ConstGauge},
 };
 
-/// So many queues have metrics of their own, and as many spaces.
-const MOST: usize = 100;
+/// The maximum number of time series of each of these metrics.
+const MAX_SERIES: usize = 100;
 
 /// The data of a queue or a space.
 #[derive(Clone, Debug)]
@@ -25,11 +25,11 @@ pub(super) fn label(name: &'static str, value: &str) -> (&'static str, String) {
 }
 
 /// Keeps those that are at least half full, and then the largest.
-pub(super) fn keep_first(all: &mut Vec<DataUsage>) {
-    if all.len() > MOST {
+pub(super) fn limit_cardinality(all: &mut Vec<DataUsage>) {
+    if all.len() > MAX_SERIES {
         let filled = |usage: &DataUsage| Some(u128::from(usage.bytes) * 1000 / u128::from(usage.max_bytes?.max(1)));
         all.sort_by_key(|usage| Reverse((filled(usage).filter(|permille| *permille >= 500), usage.bytes)));
-        all.truncate(MOST);
+        all.truncate(MAX_SERIES);
     }
 }
 
@@ -59,8 +59,8 @@ mod tests {
         let usage = |bytes, max_bytes| DataUsage { labels: Vec::new(), bytes, max_bytes };
         let mut all: Vec<_> = (1000..1200).map(|bytes| usage(bytes, None)).collect();
         all.extend([usage(9, Some(10)), usage(1, Some(10))]);
-        keep_first(&mut all);
+        limit_cardinality(&mut all);
         let kept: Vec<u64> = all.iter().map(|usage| usage.bytes).collect();
-        assert_eq!((kept.len(), &kept[..2], kept[MOST - 1]), (MOST, &[9, 1199][..], 1101));
+        assert_eq!((kept.len(), &kept[..2], kept[MAX_SERIES - 1]), (MAX_SERIES, &[9, 1199][..], 1101));
     }
 }

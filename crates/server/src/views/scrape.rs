@@ -122,8 +122,8 @@ async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
             Ok(Err(_)) | Err(_) => totals.unreachable_spaces += 1,
         }
     }
-    data_usage::keep_first(&mut totals.of_queues);
-    data_usage::keep_first(&mut totals.of_spaces);
+    data_usage::limit_cardinality(&mut totals.of_queues);
+    data_usage::limit_cardinality(&mut totals.of_spaces);
     Ok(totals)
 }
 
@@ -158,7 +158,7 @@ async fn totals_of_space(
                 ..QueueTotals::default()
             });
         }
-        data_usage::keep_first(&mut totals.of_queues);
+        data_usage::limit_cardinality(&mut totals.of_queues);
         match page.next_page_token {
             Some(token) => query.page_token = Some(token),
             None => break,
