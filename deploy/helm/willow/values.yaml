@@ -54,7 +54,7 @@ resources:
     # An idle node needs 2% of a core. This is the share that it gets on a busy machine. A leader that gets too little loses
     # its leadership.
     cpu: 250m
-    # The same value as the limit, so that no other pod takes it away.
+    # The request equals the limit, so that this memory is guaranteed.
     memory: 2Gi
   limits:
     # Willow stores nothing more when it needs 80% of this. There is no limit for the CPU: it would stop a leader for parts
