@@ -1,5 +1,7 @@
 //! The real file system.
 
+mod removal;
+
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -59,7 +61,9 @@ impl Vfs for StdVfs {
             OpenMode::ReadWrite => options.write(true),
             OpenMode::Read => &mut options,
         };
-        Ok(Box::new(StdFile(options.open(path)?)))
+        let file = options.open(path)?;
+        removal::keep_content(&file, path)?;
+        Ok(Box::new(StdFile(file)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -67,7 +71,7 @@ impl Vfs for StdVfs {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        removal::remove(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
