@@ -1,5 +1,9 @@
 //! When a snapshot is due.
 
+/// The log grows to so many times the last snapshot. A long log mostly consists of payloads. At a restart, so much of it takes about as
+/// long as the snapshot.
+const LOG_PER_SNAPSHOT: u64 = 4;
+
 /// See [`crate::Config::snapshot_log_bytes`] and [`crate::Config::snapshot_commands`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SnapshotPolicy {
@@ -25,7 +29,8 @@ impl SnapshotPolicy {
     /// Whether so much log is worth another snapshot. Both thresholds grow with the size of the last one.
     pub(crate) fn is_due_after(self, log_bytes: u64, commands: u64, snapshot_bytes: u64) -> bool {
         let scale = (snapshot_bytes / self.large_bytes().max(1)).max(1);
-        log_bytes >= self.log_bytes.max(snapshot_bytes) || commands >= self.commands.saturating_mul(scale)
+        let enough_log = self.log_bytes.max(snapshot_bytes.saturating_mul(LOG_PER_SNAPSHOT));
+        log_bytes >= enough_log || commands >= self.commands.saturating_mul(scale)
     }
 
     /// Whether smaller snapshots could free much disk space.
@@ -68,7 +73,8 @@ mod tests {
         assert!(POLICY.is_due_after(70 * MB, 1_000_000, 10 * MB));
         assert!(!POLICY.is_due_after(70 * MB, 1_000_000, 320 * MB));
         assert!(POLICY.is_due_after(MB, 5_000_000, 320 * MB), "the work of jobs counts, although it needs no log");
-        assert!(POLICY.is_due_after(320 * MB, 10, 320 * MB));
+        assert!(!POLICY.is_due_after(1279 * MB, 10, 320 * MB));
+        assert!(POLICY.is_due_after(1280 * MB, 10, 320 * MB));
     }
 
     #[test]
