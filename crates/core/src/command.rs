@@ -145,6 +145,7 @@ impl Command {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(Feature::AccessControl.since()),
             Self::Access(command) => command.since(),
             Self::ConfigureSpace(_) => Feature::SpaceByteLimits.since(),
+            Self::Machine(machine::Command::ForkQueue(_)) => Feature::PreparedMoves.since(),
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
             Self::Queue(queue::Command::ResolveSources(_)) => Feature::SourceReceipts.since(),
             Self::Queue(queue::Command::AwaitResult(_)) => Feature::ResultWaits.since(),

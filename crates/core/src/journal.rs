@@ -233,6 +233,13 @@ impl Journal {
         }
     }
 
+    /// Removes all entries except these.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&Entry) -> bool) {
+        let others: Vec<_> =
+            self.entries.iter().filter(|(_, entry)| !is_kept(entry)).map(|(_, it)| it.number).collect();
+        others.into_iter().for_each(|number| self.remove(number));
+    }
+
     /// Rebuilds the derived data.
     pub(crate) fn rebuild(&mut self) {
         let slots: Vec<_> = self.entries.iter().map(|(slot, _)| slot).collect();

@@ -262,3 +262,6 @@ const fn in_tests(small: usize, real: usize) -> usize {
 
 #[cfg(test)]
 mod tests;
+
+/// How far the mirror of a space may fall behind, in bytes of commands. They stay in memory with their data until it has repeated them.
+pub const TAPE_BYTES: usize = in_tests(1_000_000, 256 * 1024 * 1024);

@@ -31,7 +31,10 @@ use crate::{
     context::{Shared, changes::Changes},
     limits,
     locker::Locker,
-    machine::detach::Detached,
+    machine::detach::{
+        Detached,
+        mirror::{Tape, Turn},
+    },
     space::Cluster,
     space_list::SpaceList,
 };
@@ -69,6 +72,8 @@ pub struct Machine {
     pub(crate) removed: Vec<Box<OtherSpace>>,
     /// Spaces whose groups have to start.
     pub(crate) detached: Vec<Detached>,
+    /// Records the work of a space that has a mirror.
+    pub(crate) tape: Option<Tape>,
     /// The last entry had a [`Command::Digest`].
     pub(crate) is_digest_due: bool,
 }
@@ -135,7 +140,7 @@ impl Machine {
     fn handle_deadlines(&mut self, time_ms: u64, turns: &[(SpaceNumber, usize)]) {
         self.shared.work.allow(limits::DEADLINE_ROWS);
         let forgotten = limits::REQUESTS_FORGOTTEN / turns.len();
-        self.in_turns(turns, |space, commands| {
+        self.in_turns(turns, move |space, commands| {
             space.advance_to(time_ms);
             // Each command adds at most one request. So this keeps up with them.
             space.forget_requests(forgotten + 2 * commands);
@@ -170,18 +175,27 @@ impl Machine {
     }
 
     /// Each space gets an equal share of what is left of the budget, but always enough for one step.
-    fn in_turns(&mut self, turns: &[(SpaceNumber, usize)], mut work: impl FnMut(&mut Space, usize)) {
-        for (number, (space, commands)) in turns.iter().enumerate() {
+    fn in_turns(
+        &mut self,
+        turns: &[(SpaceNumber, usize)],
+        work: impl Fn(&mut Space, usize) + Copy + Send + Sync + 'static,
+    ) {
+        for (number, (space, commands)) in turns.iter().copied().enumerate() {
             let share = self.shared.work.left().div_ceil(turns.len() - number).max(1);
             let aside = self.shared.work.set_aside_but(share);
             self.shared.work.allow_at_least(1);
-            self.in_space(*space, |space| work(space, *commands));
+            self.in_space(space, move |space| work(space, commands));
             self.shared.work.give_back(aside);
         }
     }
 
-    /// Lets a space work. `None` if there is no such space.
-    pub(crate) fn in_space<T>(&mut self, number: SpaceNumber, work: impl FnOnce(&mut Space) -> T) -> Option<T> {
+    /// Lets a space work. `None` if there is no such space. Nothing else may change its locks, limits or queues, because its mirror
+    /// repeats exactly these turns.
+    pub(crate) fn in_space<T>(&mut self, number: SpaceNumber, work: impl Turn<T>) -> Option<T> {
+        if let Some(tape) = self.tape.as_mut().filter(|tape| tape.space == number) {
+            tape.record(&self.shared, work.clone());
+            self.tape.take_if(|tape| tape.is_full());
+        }
         if number == SpaceNumber::DEFAULT {
             self.snapshots.before_change(&mut self.default);
             let done = self.default.work_with(&mut self.shared, work);
@@ -218,7 +232,10 @@ impl Machine {
             crate::Command::Catalogue(command) => self.check_version(command)?,
             _ => {}
         }
-        let executed = self.in_space(space, |space| {
+        if let Some(tape) = self.tape.as_mut().filter(|tape| tape.space == space) {
+            tape.count_bytes(&command);
+        }
+        let executed = self.in_space(space, move |space| {
             (space.cx.identity, space.cx.identity_name) = (identity, name);
             space.execute(request_id, entropy, command)
         });
@@ -246,15 +263,16 @@ impl Machine {
                 Ok(Outcome::SpaceRemoved { revision: self.removed_revision })
             }
             Command::DetachSpace { space, group } => self.detach_space(*space, *group),
-            Command::DetachQueue(detach) => self.detach_queue(detach),
+            Command::DetachQueue(detach) => self.detach_queue(detach, Self::begin_row_copy),
+            Command::ForkQueue(detach) => self.detach_queue(detach, Self::begin_fork),
             Command::Fence(right) => self.fence(*right),
             Command::Digest => {
                 self.is_digest_due = true;
                 Ok(Outcome::Done)
             }
-            Command::FreeQueueName { space, queue, moved_to, after } => {
-                let free = |space: &mut Space| space.free_queue_name(*queue, *moved_to, *after);
-                self.in_space(*space, free).ok_or_else(|| self.missing(*space))?;
+            &Command::FreeQueueName { space, queue, moved_to, after } => {
+                let free = move |space: &mut Space| space.free_queue_name(queue, moved_to, after);
+                self.in_space(space, free).ok_or_else(|| self.missing(space))?;
                 Ok(Outcome::Done)
             }
         }
@@ -284,7 +302,7 @@ impl Machine {
         space.cx.revision = after.max(self.removed_revision).0;
         self.snapshots.leave_out(&mut space);
         self.others.insert(*number, Box::new(OtherSpace { space, due_ms: None }));
-        self.in_space(*number, |space| space.advance_to(time_ms));
+        self.in_space(*number, move |space| space.advance_to(time_ms));
     }
 
     fn remove_space(&mut self, number: SpaceNumber) {
@@ -296,6 +314,7 @@ impl Machine {
 
     pub(crate) fn take_out(&mut self, number: SpaceNumber) -> Option<Box<OtherSpace>> {
         let other = self.others.remove(&number)?;
+        self.tape.take_if(|tape| tape.space == number);
         self.shared.request_bytes -= other.space.dedup.bytes();
         self.shared.history_bytes -= other.space.queues.history_bytes();
         if let Some(due_ms) = other.due_ms {

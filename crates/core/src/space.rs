@@ -1,5 +1,6 @@
 //! A space: locks, sessions, rules, counters and queues that belong together. What one space does never changes another.
 
+mod fork;
 pub(crate) mod journal;
 pub(crate) mod placement;
 pub(crate) mod retry;

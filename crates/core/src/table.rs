@@ -23,7 +23,10 @@ use willow_model::{
 };
 use willow_query::NumbersByHash;
 
-use crate::table::chunked::ChunkedVec;
+use crate::table::{
+    chunked::ChunkedVec,
+    draft::{Amendment, Drafting},
+};
 
 /// The position of a row in its table. The type prevents using it for another table.
 #[derive(Serialize, Deserialize)]
@@ -130,6 +133,7 @@ pub(crate) struct Table<V: Row> {
     /// One more than the highest slot that was ever used.
     end: u32,
     reading: Option<Reading>,
+    drafting: Option<Box<Drafting>>,
 }
 
 /// An encoded row, and its slot.
@@ -167,6 +171,7 @@ impl<V: Row> Default for Table<V> {
             free: RoaringBitmap::new(),
             end: 0,
             reading: None,
+            drafting: None,
         }
     }
 }
@@ -178,7 +183,7 @@ impl<V: Row> Table<V> {
     /// If the key is already stored, or if there are 2^32 rows. Both are bugs in the caller.
     pub(crate) fn insert(&mut self, row: V) -> Slot<V> {
         let slot = self.vacant();
-        self.save_image(slot);
+        self.before_change(slot);
         let key = row.key();
         assert!(self.slot(&key).is_none(), "a row with this key is stored already");
         self.by_key.insert(hash(&key), slot.number);
@@ -207,7 +212,7 @@ impl<V: Row> Table<V> {
     /// Removes and returns the row at `slot`.
     pub(crate) fn remove(&mut self, slot: Slot<V>) -> Option<V> {
         self.get(slot)?;
-        self.save_image(slot);
+        self.before_change(slot);
         let row = self.cell(slot).take()?;
         self.by_key.remove(hash(&row.key()), slot.number);
         self.free.insert(slot.number);
@@ -234,7 +239,7 @@ impl<V: Row> Table<V> {
     /// The row at `slot`, for changes. Its key must not change.
     pub(crate) fn get_mut(&mut self, slot: Slot<V>) -> Option<&mut V> {
         self.get(slot)?;
-        self.save_image(slot);
+        self.before_change(slot);
         self.cell(slot).as_mut()
     }
 
@@ -256,10 +261,21 @@ impl<V: Row> Table<V> {
         (0..self.end).map(Slot::of_doc).filter_map(|slot| Some((slot, self.get(slot)?)))
     }
 
-    /// One more than the highest slot that was ever used.
+    /// One more than the highest slot that was used since the last restore. It differs between replicas, so it is only for reads.
     #[must_use]
     pub(crate) fn end(&self) -> Slot<V> {
         Slot::of_doc(self.end)
+    }
+
+    /// One more than the slot of the last row. It is the same on all replicas.
+    #[must_use]
+    pub(crate) fn end_of_rows(&self) -> Slot<V> {
+        let (mut low, mut high) = (0, self.end);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if self.free.contains_range(middle..self.end) { high = middle } else { low = middle + 1 }
+        }
+        Slot::of_doc(low)
     }
 
     /// Number of rows.
@@ -285,6 +301,35 @@ impl<V: Row> Table<V> {
 
     fn encode(layout: Layout, row: &V) -> ByteBuf {
         willow_encoding::to_vec(layout, row).into()
+    }
+
+    fn before_change(&mut self, slot: Slot<V>) {
+        self.save_image(slot);
+        if let Some(drafting) = &mut self.drafting {
+            drafting.note_change(slot.number);
+        }
+    }
+
+    /// Like [`Snapshot::read`], but may leave out rows that are not wanted. It passes them much faster.
+    pub(crate) fn read_wanted(&mut self, bytes: usize, is_wanted: impl Fn(&V) -> bool) -> Option<Vec<(u32, ByteBuf)>> {
+        let mut reading = self.reading.take()?;
+        let mut rows = Vec::new();
+        let mut size = 0;
+        while reading.next < reading.end && size < bytes {
+            let slot = reading.next;
+            reading.next += 1;
+            let image = reading.saved.remove(&slot).unwrap_or_else(|| {
+                self.get(Slot::of_doc(slot)).filter(|row| is_wanted(row)).map(|row| Self::encode(reading.layout, row))
+            });
+            // A free slot also counts a little, so that the steps stay short in a sparse table.
+            size += image.as_ref().map_or(8, |image| image.len() + 8);
+            rows.extend(image.map(|image| (slot, image)));
+        }
+        if reading.next >= reading.end && rows.is_empty() {
+            return None;
+        }
+        self.reading = Some(reading);
+        Some(rows)
     }
 
     /// Saves the old version of a row if a snapshot has not read it yet.
@@ -344,6 +389,12 @@ pub(crate) trait Snapshot {
     fn visit(&self, layout: Layout, visit: &mut dyn FnMut(u32, &[u8]));
     /// Marks the slots between restored rows as free.
     fn finish_restore(&mut self);
+    /// What a draft lacks from slot `from` on, with about `bytes` bytes. The first call starts the draft.
+    fn amend_draft(&mut self, layout: Layout, from: u32, bytes: usize) -> Amendment;
+    /// Stops tracking changes for a draft.
+    fn end_draft(&mut self);
+    /// Removes restored rows again: those in these slots, or else all.
+    fn clear(&mut self, slots: Option<&[u32]>);
 }
 
 impl<V: Row> Snapshot for Table<V> {
@@ -352,25 +403,7 @@ impl<V: Row> Snapshot for Table<V> {
     }
 
     fn read(&mut self, bytes: usize) -> Option<Vec<(u32, ByteBuf)>> {
-        let mut reading = self.reading.take()?;
-        let mut rows = Vec::new();
-        let mut size = 0;
-        while reading.next < reading.end && size < bytes {
-            let slot = reading.next;
-            reading.next += 1;
-            let image = match reading.saved.remove(&slot) {
-                Some(saved) => saved,
-                None => self.get(Slot::of_doc(slot)).map(|row| Self::encode(reading.layout, row)),
-            };
-            // A free slot also counts a little, so that the steps stay short in a sparse table.
-            size += image.as_ref().map_or(8, |image| image.len() + 8);
-            rows.extend(image.map(|image| (slot, image)));
-        }
-        if reading.next >= reading.end && rows.is_empty() {
-            return None;
-        }
-        self.reading = Some(reading);
-        Some(rows)
+        self.read_wanted(bytes, |_| true)
     }
 
     fn abort(&mut self) {
@@ -404,9 +437,29 @@ impl<V: Row> Snapshot for Table<V> {
     fn finish_restore(&mut self) {
         self.free = (0..self.end).filter(|number| self.get(Slot::of_doc(*number)).is_none()).collect();
     }
+
+    fn amend_draft(&mut self, layout: Layout, from: u32, bytes: usize) -> Amendment {
+        let mut drafting = self.drafting.take().unwrap_or_else(|| Box::new(Drafting::of_slots(self.end)));
+        let encode = |slot| self.get(Slot::of_doc(slot)).map(|row| Self::encode(layout, row));
+        let amendment = drafting.amend(from, bytes, encode);
+        self.drafting = Some(drafting);
+        amendment
+    }
+
+    fn end_draft(&mut self) {
+        self.drafting = None;
+    }
+
+    fn clear(&mut self, slots: Option<&[u32]>) {
+        match slots {
+            Some(slots) => slots.iter().for_each(|slot| drop(self.remove(Slot::of_doc(*slot)))),
+            None => *self = Self::default(),
+        }
+    }
 }
 
 pub(crate) mod chunked;
+pub(crate) mod draft;
 pub(crate) mod tag;
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(13);
+    pub const NEWEST: Self = Self(14);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -199,6 +199,10 @@ features! {
     StoredPayloads = 13,
     /// A space can have a limit on the bytes of data in all its queues.
     SpaceByteLimits = 13,
+    /// A queue can leave with a mirror of its space, and a group's first snapshot can begin as a draft: see [`crate::detach`].
+    PreparedMoves = 14,
+    /// A rule on waiting items scans up to the last channel, and not up to a slot that depends on the replica's last restore.
+    ScansEndAtLastRow = 14,
 }
 
 /// This build is too old for the log.

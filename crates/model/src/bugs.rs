@@ -98,6 +98,10 @@ pub enum Bug {
     WaitsLeftBehind,
     /// Moves: the rows of a queue that leaves its space are read as they are later, and not as they were at the entry.
     QueueReadTooLate,
+    /// Moves: the mirror of a space misses the last steps before its queue leaves.
+    MirrorMissesSteps,
+    /// Moves: the draft of a first snapshot keeps a row that has changed since it was written.
+    DraftMissesChanges,
     /// Moves: a queue that has left its space can still be used there.
     QueueInTwoSpaces,
     /// Access: an identity uses permissions that it has lost, at a node that does not know this.

@@ -46,8 +46,8 @@ pub struct Config {
     pub queue_commands: usize,
     /// The most bytes of commands that wait to be proposed.
     pub queue_bytes: usize,
-    /// A snapshot is due when the log has grown by this many bytes since the last one. If the last snapshot was larger
-    /// than this, its size counts. A snapshot of at least half this size is also replaced when three quarters of the
+    /// A snapshot is due when the log has grown by this many bytes since the last one, and by four times the size of that
+    /// one. A snapshot of at least half this size is also replaced when three quarters of the
     /// data are gone.
     pub snapshot_log_bytes: u64,
     /// A snapshot is due after this many commands, or other work that takes as long. This limits how long a start
@@ -55,6 +55,9 @@ pub struct Config {
     pub snapshot_commands: u64,
     /// The size of a snapshot chunk, in bytes. This much is read from the machine between two applies.
     pub snapshot_chunk_bytes: usize,
+    /// The isolation of a space or a queue with at least so many rows is prepared while it still serves. Copying fewer pauses it for
+    /// up to a tenth of a second.
+    pub prepared_move_rows: usize,
     /// How often the leader of a group compares the digests of its replicas, in ms. With a large state, it waits longer.
     pub digest_interval_ms: u64,
     /// The newest version of the log that this node admits to follow. Only tests of upgrades change it.
@@ -90,6 +93,7 @@ impl Config {
             snapshot_log_bytes: 128 * 1024 * 1024,
             snapshot_commands: 1_000_000,
             snapshot_chunk_bytes: 64 * 1024,
+            prepared_move_rows: 20_000,
             digest_interval_ms: 60_000,
             log_version: LogVersion::NEWEST,
             clock: Arc::new(SystemClock),

@@ -57,14 +57,18 @@ pub(crate) struct NewGroup {
 }
 
 impl State {
-    /// The groups that begin with what the last entry has detached. Their members are the voters of this group.
+    /// The first members of a group that would begin now: the voters of this one.
+    pub(crate) fn founders(&self) -> Members {
+        Members::founders(self.members.configs.last().cloned().unwrap_or_default())
+    }
+
+    /// The groups that begin with what the last entry has detached.
     fn detached_groups(&mut self) -> Vec<NewGroup> {
         if !self.machine.has_detached() {
             return Vec::new();
         }
-        let voters = self.members.configs.last().cloned().unwrap_or_default();
         let groups = self.machine.take_detached().into_iter();
-        let groups: Vec<_> = groups.map(|data| NewGroup { data, members: Members::founders(voters.clone()) }).collect();
+        let groups: Vec<_> = groups.map(|data| NewGroup { data, members: self.founders() }).collect();
         self.founding.extend(groups.iter().map(|group| GroupId(group.data.group())));
         groups
     }

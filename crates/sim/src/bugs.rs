@@ -82,6 +82,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::LeavesCatalogueFirst
         | Bug::EmptyReplicaRefuses
         | Bug::SecondClusterServes
+        | Bug::MirrorMissesSteps
+        | Bug::DraftMissesChanges
         | Bug::LearnerPromotedEarly => &[],
     }
 }

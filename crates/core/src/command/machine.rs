@@ -45,6 +45,8 @@ pub enum Command {
     },
     /// Changes nothing. Each replica computes a digest of its state after this entry, so that they can be compared.
     Digest,
+    /// Like [`Command::DetachQueue`], for a large queue. The new space starts as a copy of the old one, which replicas can prepare.
+    ForkQueue(DetachQueue),
 }
 
 /// Adds an empty space.

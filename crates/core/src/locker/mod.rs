@@ -176,6 +176,18 @@ impl Locker {
         self.changes.clear();
     }
 
+    /// Drops all locks and sessions. No request may be waiting for one.
+    pub(crate) fn discard(self, cx: &mut Context) {
+        for (slot, session) in self.sessions.iter() {
+            cx.jobs.remove(Job::Session(slot.tag()));
+            let timer = Timer::Session(slot.tag());
+            if let Some(at_ms) = session.deadline_ms.filter(|at_ms| cx.timers.is_set(*at_ms, timer)) {
+                cx.timers.clear(at_ms, timer);
+            }
+        }
+        self.locks.iter().for_each(|(slot, _)| cx.jobs.remove(Job::LockLine(slot.tag())));
+    }
+
     /// The locks that have changed since the last call.
     pub(crate) fn changes(&mut self) -> &mut NewChanges {
         &mut self.changes

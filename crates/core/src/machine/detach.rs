@@ -6,9 +6,11 @@
 //! ```
 //! Each replica does this at the same entry, so all of them have the same data for the new group, and nothing has to be
 //! copied between nodes. Late calls for the space are sent on to the new group. A single queue can leave its space in the
-//! same way: see [`queue`].
+//! same way: see [`queue`]. For a large one, replicas prepare a [`mirror`], and a [`crate::snapshot::draft`] of the first snapshot.
 
+pub mod mirror;
 pub mod queue;
+mod row_copy;
 
 use willow_model::bugs::{self, Bug};
 
@@ -97,6 +99,14 @@ impl Machine {
         let last_waiter = u64::from(group) << 48;
         let shared = Shared { version: self.shared.version, last_waiter, ..Shared::default() };
         Self { shared, default, removed_revision: self.removed_revision, ..Self::default() }
+    }
+
+    /// About how many rows a new group would have to copy for a space, or for one of its queues.
+    #[must_use]
+    pub fn rows_to_detach(&self, space: SpaceNumber, queue: Option<&str>) -> usize {
+        let Some(Space { dedup, locker, limiter, queues, .. }) = self.space(space) else { return 0 };
+        let all = || queues.size().0 + locker.len() + limiter.counter_count();
+        dedup.records.len() + queues.key_count() + queue.map_or_else(all, |queue| queues.rows_of(queue))
     }
 
     /// The group that has a space which was detached from this machine.

@@ -24,7 +24,7 @@ impl Machine {
         let spaces: Vec<_> = others.chain([SpaceNumber::DEFAULT]).collect();
         let mut left = if bugs::is_on(Bug::WaitOutlivesRights) { 0 } else { WAITS_ENDED };
         for space in spaces {
-            left -= self.in_space(space, |space| space.end_waits_of(right.identity, left)).unwrap_or(0);
+            left -= self.in_space(space, move |space| space.end_waits_of(right.identity, left)).unwrap_or(0);
         }
         let is_ending_waits = left == 0 && !bugs::is_on(Bug::WaitOutlivesRights);
         self.change_default(|default| default.fences.set(right, is_ending_waits));

@@ -10,6 +10,7 @@
 
 pub mod backup;
 pub mod digest;
+pub mod draft;
 pub mod payloads;
 
 use std::{
@@ -29,6 +30,7 @@ use willow_model::{
 use crate::{
     LogVersion, Machine, Space, SpaceNumber,
     machine::OtherSpace,
+    queue::QueueCopy,
     space::{Cluster, SpaceHeader, SpaceSnapshot},
     table::{self, EncodedRow, Snapshot},
     version::TooNew,
@@ -62,6 +64,11 @@ pub(crate) enum Chunk {
     Rows(u8, Vec<(u32, ByteBuf)>),
     /// The bytes of a payload. Only in transfers and backups: see [`payloads`].
     Payload(ByteBuf),
+    /// Removes earlier rows of a table: those in these slots, or else all. Only in a [`draft`].
+    Cleared(u8, Option<Vec<u32>>),
+    /// Ends the space of a [`draft`], and replaces the headers of the machine, of `default` and of this space. The rows of
+    /// `default` follow.
+    Headers(MachineHeader, SpaceHeader, SpaceHeader),
 }
 
 /// The state of the machine besides its spaces.
@@ -77,7 +84,7 @@ pub(crate) struct MachineHeader {
 /// A snapshot that is being read. Pass it to [`Machine::snapshot_next`].
 #[derive(Debug)]
 pub struct Reader {
-    snapshot: u64,
+    pub(crate) snapshot: u64,
     pub(crate) layout: Layout,
     first: Option<(MachineHeader, SpaceHeader)>,
     space: SpaceNumber,
@@ -88,7 +95,7 @@ pub struct Reader {
 /// The snapshot that is being read, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    number: u64,
+    pub(crate) number: u64,
     /// The layout of its rows. `None` if no snapshot is being read.
     reading: Option<Layout>,
     /// Spaces that were removed, but not read yet.
@@ -195,7 +202,7 @@ impl Machine {
             return Some(Chunk::Machine(machine, space));
         }
         loop {
-            if let Some(chunk) = self.chunk_of_space(reader, bytes) {
+            if let Some(chunk) = self.chunk_of_space(reader, bytes, None) {
                 return Some(chunk);
             }
             self.removed.extend(self.snapshots.removed.remove(&reader.space));
@@ -210,8 +217,13 @@ impl Machine {
         }
     }
 
-    /// The next chunk of the reader's space. `None` if there is no more.
-    pub(crate) fn chunk_of_space(&mut self, reader: &mut Reader, bytes: usize) -> Option<Chunk> {
+    /// The next chunk of the reader's space. `None` if there is no more. With `only`, it may lack the rows of other queues.
+    pub(crate) fn chunk_of_space(
+        &mut self,
+        reader: &mut Reader,
+        bytes: usize,
+        only: Option<&QueueCopy>,
+    ) -> Option<Chunk> {
         let Reader { space: number, table: next, layout, .. } = reader;
         let Progress { number: snapshot, removed, .. } = &mut self.snapshots;
         let space = match self.others.get_mut(number).or_else(|| removed.get_mut(number)) {
@@ -227,6 +239,12 @@ impl Machine {
             *next = Some(0);
             return Some(Chunk::Space(*number, space.name.clone(), header));
         };
+        if let Some(copy) = only
+            && let Some(tag) = space.tables().get(*next).map(|(tag, _)| *tag)
+            && let Some(rows) = copy.read_own(&mut space.queues, tag, bytes)
+        {
+            return Some(Chunk::Rows(tag, rows));
+        }
         let mut tables = space.tables();
         while let Some((tag, table)) = tables.get_mut(*next) {
             let is_left_out = *tag == 0 && bugs::is_on(Bug::RecordNotInSnapshot);
@@ -261,6 +279,7 @@ impl Machine {
     #[must_use]
     pub fn unload(&mut self) -> impl Send + use<> {
         self.cancel_snapshot();
+        self.tape = None;
         let spaces = self.others.values_mut().map(|other| &mut other.space).chain([&mut self.default]);
         let unload = |space: &mut Space| {
             let Space { locker, limiter, queues, dedup, cx, .. } = space;
@@ -318,6 +337,18 @@ impl Space {
         self.cx.callers.is_changing = header.is_changing_leader;
         self.dedup.recorded = header.requests_recorded;
         self.queues.max_bytes = header.max_bytes;
+    }
+
+    /// Puts rows of a snapshot back into their slots.
+    pub(crate) fn restore_rows(&mut self, layout: Layout, tag: u8, rows: &[(u32, ByteBuf)]) -> Result<(), Error> {
+        let table = self.table(tag)?;
+        let mut rows = rows.iter().map(|(slot, bytes)| EncodedRow { slot: *slot, bytes, layout });
+        rows.try_for_each(|row| table.restore(row)).map_err(|source| Error::Row { table: tag, source })
+    }
+
+    fn table(&mut self, tag: u8) -> Result<&mut dyn Snapshot, Error> {
+        let found = self.tables().into_iter().find(|(other, _)| *other == tag);
+        found.map(|(_, table)| table).ok_or(Error::NoSuchTable(tag))
     }
 
     /// Rebuilds all derived data.
@@ -390,15 +421,11 @@ impl Restore {
         let (layout, chunk) = decode(chunk)?;
         match (chunk, self.space) {
             (Chunk::Machine(header, default), None) => {
-                self.newest.check_version(header.version)?;
-                self.space = Some(SpaceNumber::DEFAULT);
-                let machine = &mut self.machine;
-                machine.shared.version = header.version;
-                machine.shared.last_waiter = header.last_waiter;
-                machine.changing_leader = header.changing_leader;
-                machine.removed_revision = Revision(header.removed_revision);
-                machine.default.cluster = header.cluster;
-                machine.default.restore_header(&default);
+                self.restore_headers(&header, &default)?;
+            }
+            (Chunk::Headers(header, default, of_space), Some(space)) => {
+                self.space_mut(space).restore_header(&of_space);
+                self.restore_headers(&header, &default)?;
             }
             // After a backup was restored, the spaces are not in order.
             (Chunk::Space(number, name, header), Some(_)) if self.machine.space(number).is_none() => {
@@ -408,20 +435,30 @@ impl Restore {
                 space.restore_header(&header);
                 self.machine.others.insert(number, Box::new(OtherSpace { space, due_ms: None }));
             }
-            (Chunk::Rows(number, rows), Some(space)) => {
-                let mut tables = match self.machine.others.get_mut(&space) {
-                    Some(other) => other.space.tables(),
-                    None => self.machine.default.tables(),
-                };
-                let (_, table) = tables.iter_mut().find(|(tag, _)| *tag == number).ok_or(Error::NoSuchTable(number))?;
-                for (slot, bytes) in &rows {
-                    let row = EncodedRow { slot: *slot, bytes, layout };
-                    table.restore(row).map_err(|source| Error::Row { table: number, source })?;
-                }
-            }
+            (Chunk::Rows(table, rows), Some(space)) => self.space_mut(space).restore_rows(layout, table, &rows)?,
+            (Chunk::Cleared(table, slots), Some(space)) => self.space_mut(space).table(table)?.clear(slots.as_deref()),
             _ => return Err(Error::Header),
         }
         Ok(())
+    }
+
+    /// The rows of `default` come next.
+    fn restore_headers(&mut self, header: &MachineHeader, default: &SpaceHeader) -> Result<(), Error> {
+        self.newest.check_version(header.version)?;
+        self.space = Some(SpaceNumber::DEFAULT);
+        let machine = &mut self.machine;
+        machine.shared.version = header.version;
+        machine.shared.last_waiter = header.last_waiter;
+        machine.changing_leader = header.changing_leader;
+        machine.removed_revision = Revision(header.removed_revision);
+        machine.default.cluster = header.cluster;
+        machine.default.restore_header(default);
+        Ok(())
+    }
+
+    fn space_mut(&mut self, number: SpaceNumber) -> &mut Space {
+        let Machine { others, default, .. } = &mut self.machine;
+        others.get_mut(&number).map_or(default, |other| &mut other.space)
     }
 
     /// Returns the machine, after rebuilding all derived data.

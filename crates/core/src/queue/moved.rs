@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 use willow_model::{Id, Revision};
 
 use super::{
@@ -29,6 +30,7 @@ use crate::{
     ids::queue_id,
     limiter::{Limiter, Selector},
     table::{self, EncodedRow, Row as _, Slot},
+    types::queue::Counts,
 };
 
 impl Queues {
@@ -90,6 +92,32 @@ impl Queues {
     pub(crate) fn is_waiting(&self, waiter: WaiterId) -> bool {
         self.consumers.slot(&waiter).is_some()
     }
+
+    pub(crate) fn is_consumer_of(&self, waiter: WaiterId, queue: Id) -> bool {
+        self.consumers.by_key(&waiter).is_some_and(|consumer| self.queue_row(consumer.queue).id == queue)
+    }
+
+    /// Deletes all other queues, and forgets those that have moved.
+    pub(crate) fn delete_all_but(&mut self, kept: Id, limiter: &mut Limiter, cx: &mut Context) {
+        self.moved().collect::<Vec<_>>().into_iter().for_each(|(queue, to)| self.free_name(queue, to, cx));
+        let others = self.queues.iter().filter(|(_, row)| row.id != kept && !row.deleting);
+        for slot in others.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.begin_deletion(slot, limiter, cx);
+        }
+    }
+
+    /// The number of items, channels and dead letters of a queue.
+    pub(crate) fn rows_of(&self, name: &str) -> usize {
+        let Some(state) = self.directory.find(name).map(|slot| self.state(slot)) else { return 0 };
+        let Counts { waiting, delayed, in_flight } = state.counts;
+        let items = usize::try_from(waiting + delayed + in_flight).unwrap_or(usize::MAX);
+        items + state.index.len() + state.dead_letters_by_age.len()
+    }
+
+    /// The number of idempotency keys of all queues.
+    pub(crate) fn key_count(&self) -> usize {
+        self.idempotency_keys.len()
+    }
 }
 
 /// Asks which queues of a space are isolated: their names, and the spaces that have them.
@@ -131,6 +159,17 @@ impl QueueCopy {
 
     pub(crate) fn new(name: &str) -> Self {
         Self { id: queue_id(name), queue: None, channels: BTreeMap::new() }
+    }
+
+    /// Continues to read a large table of the old space, and skips most rows of other queues. `None` for other tables, and at the end.
+    pub(crate) fn read_own(&self, from: &mut Queues, table: u8, bytes: usize) -> Option<Vec<(u32, ByteBuf)>> {
+        let is_own = |queue| self.queue.is_some_and(|own| own.from == queue);
+        match table {
+            tables::CHANNELS => from.channels.read_wanted(bytes, |channel| is_own(channel.queue)),
+            tables::ITEMS => from.items.read_wanted(bytes, |item| self.channels.contains_key(&item.channel)),
+            tables::DEAD_LETTERS => from.dead_letters.read_wanted(bytes, |letter| is_own(letter.queue)),
+            _ => None,
+        }
     }
 
     /// Copies a row if it belongs to the queue. The rows must come in the order of a snapshot.

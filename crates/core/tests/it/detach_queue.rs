@@ -1,13 +1,13 @@
 //! A queue leaves its space, and goes on in a space and a machine of its own.
 
 use willow_core::{
-    Command, Outcome, Refusal, Reply, SpaceNumber,
+    Command, LogVersion, Outcome, Refusal, Reply, SpaceNumber,
     catalogue::{self, AddNode, GroupCommand, GroupError, GroupMembers, NodeFacts},
-    detach::queue::MovedQueue,
-    limiter::{CreateOverride, Limit, QueryCounters, QueryOverrides, QueryRules, Selector},
+    detach::queue::{DetachQueue, MovedQueue},
+    limiter::{CreateOverride, Increment, Limit, QueryCounters, QueryOverrides, QueryRules, Selector},
     locker::{Acquire, LockRequest, Mode, QueryLocks},
     machine,
-    queue::{CreateQueue, DeleteQueue, Enqueue, GetQueue, QueryQueues},
+    queue::{CreateQueue, DeleteQueue, Dequeue, Enqueue, GetQueue, QueryQueues},
     space_list::{self, IsolateQueue, QueueOfSpace, SpaceRecord, SpaceState},
 };
 use willow_model::{Revision, visits};
@@ -15,7 +15,9 @@ use willow_query::Query;
 
 use crate::support;
 use crate::support::{
-    Logged, check_replay_and_restore, pattern,
+    Logged, check_replay_and_restore,
+    isolation::{WAYS, Way, detached_queue},
+    pattern,
     queue::{Bench, config, data, dequeue, item, q},
 };
 
@@ -34,7 +36,89 @@ fn named(name: &str) -> Selector {
 
 #[test]
 fn only_what_belongs_to_the_queue_goes_with_it() {
+    WAYS.into_iter().for_each(only_what_belongs_goes_with_it);
+}
+
+fn newest() -> Bench {
     let mut bench = Bench::new(config());
+    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
+    bench
+}
+
+/// Nothing that others hold or wait for goes with the queue, and nothing is granted by the move itself.
+#[test]
+fn a_queue_leaves_a_busy_space() {
+    for way in WAYS {
+        let mut bench = newest();
+        bench.rule("all", "a=*", 3);
+        for name in ["gone", "large"] {
+            bench.apply(CreateQueue { name: name.into(), key_values: None, config: config() }).unwrap();
+        }
+        let (from, group) = (SpaceNumber::DEFAULT, 9);
+        let earlier = DetachQueue { from, queue: "gone".into(), space: SpaceNumber(8), name: "gone".into(), group };
+        bench.apply(machine::Command::DetachQueue(earlier)).unwrap();
+        bench.logged.machine.take_detached();
+        for number in 0..30 {
+            let items = (0..50).map(|other| item(&format!("b={number} c={other}"), "x")).collect();
+            bench.apply(Enqueue { queue: named("large"), items }).unwrap();
+        }
+        bench.apply(Enqueue { queue: named("large"), items: vec![item("a=1", "x")] }).unwrap();
+        bench.take(Dequeue { queue: named("large"), ..dequeue("a = 1", 1, 0) }).pop().unwrap();
+        bench.wait(Dequeue { queue: named("large"), ..dequeue("a = 2", 1, 60_000) });
+        let increment = |hold_ttl_ms, wait_ms| {
+            let (key_values, within) = (support::kv("a=1"), Box::default());
+            Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner: None, within }
+        };
+        for command in [increment(None, 0), increment(Some(60_000), 0), increment(None, 60_000)] {
+            bench.apply(command).unwrap();
+        }
+        for wait_ms in [0, 60_000] {
+            let locks = vec![LockRequest { key_values: support::kv("a=1"), mode: Mode::Exclusive }];
+            let within = Box::default();
+            bench.apply(Acquire { locks, session: None, ttl_ms: Some(1000), wait_ms, owner: None, within }).unwrap();
+        }
+        bench.enqueue(item("a=1", "blocked"));
+        bench.enqueue(item("z=1", "other"));
+        bench.wait(dequeue("a = 3", 1, 60_000));
+        assert_eq!(bench.take(dequeue("a = 1", 1, 0)), []);
+
+        bench.logged.isolate_by(way, "q");
+        assert_eq!(bench.logged.machine.space(NEW).unwrap().waiting(), 1, "only its own consumer");
+        bench.logged.finish_jobs();
+        assert_eq!(queues(&bench.logged), [("q".into(), None)]);
+        assert_eq!((bench.held(), bench.view().counts.waiting), (0, 2));
+        assert_eq!(bench.logged.look(&QueryCounters { query: Query::default() }).items, []);
+        assert_eq!(data(&bench.take_one("a = 1")), "blocked");
+        // No deadline of the old space is left.
+        bench.logged.pass(120_000);
+        check_replay_and_restore(&mut bench.logged, 2);
+    }
+}
+
+#[test]
+fn a_mirror_that_falls_too_far_behind_is_given_up() {
+    let mut bench = newest();
+    let mirror = bench.logged.machine.begin_mirror(SpaceNumber::DEFAULT, 2).unwrap();
+    let large = "x".repeat(500_000);
+    for _ in 0..=willow_core::limits::TAPE_BYTES / large.len() {
+        bench.apply(Enqueue { queue: named("none"), items: vec![item("a=1", &large)] }).unwrap_err();
+        bench.logged.log.pop();
+    }
+    bench.enqueue(item("a=1", "kept"));
+    assert!(bench.logged.machine.take_turns(2).is_none());
+    let fork = DetachQueue { from: SpaceNumber::DEFAULT, queue: "q".into(), space: NEW, name: "new".into(), group: 2 };
+    bench.apply(machine::Command::ForkQueue(fork)).unwrap();
+    let mut detached = detached_queue(&mut bench.logged.machine);
+    assert!(detached.use_mirror(mirror).is_some(), "it reads the space itself");
+    while let Some(rows) = detached.read(&mut bench.logged.machine, 300).unwrap() {
+        detached.add(rows).unwrap();
+    }
+    let queue = detached.into_machine().space(NEW).unwrap().read(&GetQueue { queue: q() }).unwrap();
+    assert_eq!(queue.counts.waiting, 1);
+}
+
+fn only_what_belongs_goes_with_it(way: Way) {
+    let mut bench = newest();
     bench.apply(CreateQueue { name: "other".into(), key_values: None, config: config() }).unwrap();
     bench.apply(Enqueue { queue: named("other"), items: vec![item("a=1", "stays")] }).unwrap();
     let locks = vec![LockRequest { key_values: support::kv("a=1"), mode: Mode::Exclusive }];
@@ -56,7 +140,7 @@ fn only_what_belongs_to_the_queue_goes_with_it() {
     let repeated = Enqueue { queue: q(), items: vec![item("b=1", "once")] };
     let enqueued = bench.logged.apply_with(Some("r"), repeated.clone().into());
 
-    let mut old = bench.logged.isolate("q");
+    let mut old = bench.logged.isolate_by(way, "q");
     assert_eq!(queues(&bench.logged), [("q".into(), None)]);
     let names = |logged: &Logged| -> Vec<String> {
         let page = logged.look(&QueryRules { query: Query::default() });
@@ -147,7 +231,7 @@ fn the_old_rows_are_removed_in_steps() {
     }
     bench.take_one("");
     let queue = bench.view().id;
-    let detach = machine::Command::DetachQueue(willow_core::detach::queue::DetachQueue {
+    let detach = machine::Command::DetachQueue(DetachQueue {
         from: SpaceNumber::DEFAULT,
         queue: "q".into(),
         space: NEW,

@@ -9,7 +9,6 @@
 //! Nothing changes in the directory, so this also works on a disk that takes no writes any more.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use willow_core::catalogue::NodeRecord;
@@ -284,7 +283,7 @@ impl<'a> Replay<'a> {
                 Detached::Queue(mut queue) => {
                     let bytes = self.config.snapshot_chunk_bytes;
                     let too_late = |_| failed("a queue that has left its space cannot be read");
-                    while let ControlFlow::Continue(rows) = queue.read(&mut self.machine, bytes).map_err(too_late)? {
+                    while let Some(rows) = queue.read(&mut self.machine, bytes).map_err(too_late)? {
                         queue.add(rows).map_err(failed)?;
                     }
                     queue.into_machine()

@@ -71,6 +71,7 @@ impl Group {
             | Call::Memory(_)
             | Call::Payloads(_)
             | Call::ItemDisk { .. }
+            | Call::Prepared { .. }
             | Call::Addresses(_)
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }

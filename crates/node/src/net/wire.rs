@@ -125,6 +125,10 @@ pub(crate) enum Call {
     ItemDisk {
         is_low: bool,
     },
+    /// Tells that the caller is ready to start this group with a space or a queue.
+    Prepared {
+        group: u32,
+    },
 }
 
 /// A read in one space of a group.

@@ -92,6 +92,7 @@ impl Inner {
 
     /// Some changes of groups cannot wait for the next regular check of the catalogue, because callers wait for them.
     fn spawn_group_tasks(self: &Arc<Self>) {
+        self.every(RECONCILE_MS, |node| Box::pin(async move { node.prepare_move().await }));
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         let moves_wanted = Arc::clone(&self.moves_wanted);
         self.running.push(self.tasks.spawn(Box::pin(async move {

@@ -26,6 +26,7 @@ use willow_storage::log::Log;
 
 use super::background::RECONCILE_MS;
 use super::isolate::FoundingGroup;
+use super::isolate::prepare::Preparations;
 use super::{Inner, Node, Proposed};
 use crate::group::Group;
 use crate::group::destination::{Destination, FindGroup, RemoteGroup, RemoteReporter};
@@ -54,6 +55,7 @@ pub(super) struct ListedGroups {
     pub(super) founding: Mutex<Vec<FoundingGroup>>,
     /// Why.
     pub(super) troubles: Mutex<BTreeMap<GroupId, String>>,
+    pub(super) preparations: Preparations,
 }
 
 impl ListedGroups {

@@ -7,10 +7,13 @@
 //!  new group        the node that leads group 1 asks for the votes, and reports to the catalogue
 //!  catalogue        the group has the space. It moves to other nodes like every group
 //! ```
-//! A queue gets a new space, and leaves its old one in the same way.
+//! A queue gets a new space, and leaves its old one in the same way. For large ones, the voters [`prepare`] the copy before the entry.
 //!
 //! A crash interrupts nothing: until the new group has a leader, no snapshot of group 1 goes beyond the entry, so a
 //! restart applies it again. See docs/internals/groups.md.
+
+mod preparation;
+pub(super) mod prepare;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -19,17 +22,20 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use willow_core::catalogue::GroupState;
 use willow_core::detach::Detached;
-use willow_core::detach::queue::{DetachQueue, DetachedQueue, TooLate};
+use willow_core::detach::mirror::TooLate;
+use willow_core::detach::queue::{DetachQueue, DetachedQueue};
 use willow_core::machine;
 use willow_core::space_list::{self, IsolateQueue, QueueOfSpace, SpaceRecord};
 use willow_core::{Machine, RequestId};
 
+use self::prepare::Readiness;
 use super::{Inner, Node};
 use crate::group::Group;
 use crate::group::leader::Leader;
 use crate::record::Members;
 use crate::replica::NewGroup;
 use crate::runtime::tasks::{blocking, stepping, timeout};
+use crate::snapshots::first_snapshot::DraftFile;
 use crate::write::caller::Caller;
 use crate::{GroupId, NodeId, ProposeError, SnapshotError, StartError, snapshots::first_snapshot};
 
@@ -47,11 +53,12 @@ pub(super) struct FoundingGroup {
     members: Members,
     /// `None` if it is in the first snapshot, but the group could not be opened yet.
     machine: Option<Box<Machine>>,
+    draft: Option<Box<DraftFile>>,
 }
 
 impl FoundingGroup {
     pub(super) fn new(id: GroupId, members: Members, machine: Box<Machine>) -> Self {
-        Self { id, members, machine: Some(machine) }
+        Self { id, members, machine: Some(machine), draft: None }
     }
 }
 
@@ -132,12 +139,14 @@ impl Inner {
             if is_queue_leaving || is_any_leaving && is_queue(&record) {
                 continue;
             }
+            let Readiness::Ready { has_mirror } = self.readiness(&record) else { continue };
             (is_any_leaving, is_queue_leaving) = (true, is_queue(&record));
             let SpaceRecord { space, name, moving_to: Some(group), made_for, .. } = record else { continue };
             let detach = match made_for.map(|queue| *queue) {
                 None => machine::Command::DetachSpace { space, group },
                 Some(QueueOfSpace { space: from, queue }) => {
-                    machine::Command::DetachQueue(DetachQueue { from, queue, space, name, group })
+                    let command = if has_mirror { machine::Command::ForkQueue } else { machine::Command::DetachQueue };
+                    command(DetachQueue { from, queue, space, name, group })
                 }
             };
             match self.data.propose(detach.into(), None, Caller::default()).await {
@@ -169,11 +178,27 @@ impl Inner {
         let mut founding = std::mem::take(&mut *self.listed.founding.lock());
         for NewGroup { data, members } in new {
             let id = GroupId(data.group());
+            let (mut mirror, mut draft) = self.take_prepared(id).await;
             let machine = match data {
                 Detached::Space(space) => blocking(self.tasks.as_ref(), move || space.into_machine()).await,
-                Detached::Queue(queue) => self.read_queue(*queue).await,
+                Detached::Queue(mut queue) => {
+                    let was_prepared = mirror.is_some();
+                    mirror = mirror.and_then(|mirror| queue.use_mirror(mirror));
+                    if was_prepared && mirror.is_none() {
+                        blocking(self.tasks.as_ref(), move || queue.into_machine()).await
+                    } else {
+                        self.read_queue(*queue).await
+                    }
+                }
             };
-            founding.extend(machine.map(|machine| FoundingGroup { id, members, machine: Some(machine) }));
+            // It locks the directory, so it must be gone before anything else is written there.
+            if let Some(useless) = draft.take_if(|draft| machine.is_none() || draft.members != members) {
+                blocking(self.tasks.as_ref(), move || drop(useless)).await;
+            }
+            if let Some(unused) = mirror {
+                drop(self.tasks.block(Box::new(move || drop(unused))));
+            }
+            founding.extend(machine.map(|machine| FoundingGroup { draft, ..FoundingGroup::new(id, members, machine) }));
         }
         for group in founding {
             let id = group.id;
@@ -205,11 +230,11 @@ impl Inner {
                 false => Err(TooLate),
             });
             match rows {
-                Ok(ControlFlow::Continue(rows)) => match reading.add(rows) {
+                Ok(Some(rows)) => match reading.add(rows) {
                     Ok(()) => return ControlFlow::Continue(()),
                     Err(error) => tracing::error!(%group, %error, "the rows of the queue could not be copied"),
                 },
-                Ok(ControlFlow::Break(())) => {
+                Ok(None) => {
                     let removed = replica.blocking_write(|state| state.machine.take_removed());
                     replica.drop_spaces(removed);
                     return ControlFlow::Break(queue.take().map(DetachedQueue::into_machine));
@@ -233,20 +258,19 @@ impl Inner {
             drop(self.tasks.block(Box::new(move || drop(group))));
             return Ok(());
         }
-        let FoundingGroup { members, machine, .. } = group;
+        let FoundingGroup { members, machine, draft, .. } = group;
         let machine = match machine {
-            Some(machine) => match self.write_detached(id, members.clone(), machine).await {
+            Some(machine) => match self.write_detached(id, members.clone(), machine, draft).await {
                 Ok(Some(machine)) => Some(machine),
                 Ok(None) => return Ok(()),
                 Err((machine, error)) => {
-                    let group = machine.map(|machine| FoundingGroup { id, members, machine: Some(machine) });
-                    return Err((group, error.into()));
+                    return Err((machine.map(|machine| FoundingGroup::new(id, members, machine)), error.into()));
                 }
             },
             None => None,
         };
         if let Err(error) = self.open_listed_with(id, machine).await {
-            return Err((Some(FoundingGroup { id, members, machine: None }), error));
+            return Err((Some(FoundingGroup { id, members, machine: None, draft: None }), error));
         }
         if self.data.leader.is_this_node()
             && let Some(group) = self.listed.get(id)
@@ -262,6 +286,7 @@ impl Inner {
         id: GroupId,
         members: Members,
         mut machine: Box<Machine>,
+        draft: Option<Box<DraftFile>>,
     ) -> Result<Option<Box<Machine>>, (Option<Box<Machine>>, SnapshotError)> {
         let (config, log) = (self.config.clone(), self.log.clone());
         let payloads = Arc::clone(&self.payloads);
@@ -272,14 +297,23 @@ impl Inner {
             if log.groups().contains(&id.0) {
                 return Ok(None);
             }
-            let is_there = first_snapshot::has_snapshot(config.vfs.as_ref(), &crate::snapshots::dir(&config, id));
-            if !is_there && let Err(error) = first_snapshot::write(&config, id, members, &mut machine, &payloads) {
-                return Err((Some(machine), error));
+            let written = match draft {
+                _ if first_snapshot::has_snapshot(config.vfs.as_ref(), &crate::snapshots::dir(&config, id)) => Ok(None),
+                Some(draft) => draft.finish(&config, &mut machine, &payloads).map(Some),
+                None => first_snapshot::write(&config, id, members, &mut machine, &payloads).map(|()| None),
+            };
+            match written {
+                Ok(hold) => Ok(Some((machine, hold))),
+                Err(error) => Err((Some(machine), error)),
             }
-            Ok(Some(machine))
         };
         let written = blocking(self.tasks.as_ref(), writing).await;
-        written.unwrap_or_else(|| Err((None, SnapshotError::Failed("the writer failed".to_owned()))))
+        let written = written.unwrap_or_else(|| Err((None, SnapshotError::Failed("the writer failed".to_owned()))))?;
+        let Some((machine, hold)) = written else { return Ok(None) };
+        if let Some(hold) = hold {
+            drop(self.tasks.block(Box::new(move || drop(hold))));
+        }
+        Ok(Some(machine))
     }
 
     /// Snapshots of the first group can be written again when the catalogue knows that the new groups have leaders. Then a

@@ -61,6 +61,10 @@ impl Inner {
                 self.note_item_disk(NodeId(from), is_low);
                 return Ok(Answer::Noted);
             }
+            Call::Prepared { group } => {
+                self.note_prepared(NodeId(from), GroupId(group));
+                return Ok(Answer::Noted);
+            }
             Call::Payloads(ids) => return self.payloads.answer(ids).await,
             Call::Addresses(claims) => {
                 // A node that has just failed calls no peer.

@@ -10,11 +10,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use willow_core::Machine;
+use willow_core::snapshot::{draft::Draft, payloads::named_in};
 use willow_storage::log::Log;
-use willow_storage::snapshot::SnapshotStore;
+use willow_storage::payloads::Hold;
+use willow_storage::snapshot::{SnapshotStore, SnapshotWriter};
 use willow_storage::vfs::Vfs;
 
-use crate::payloads::Payloads;
+use crate::payloads::{Payloads, id_of};
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::runtime::tasks::let_others_run;
 use crate::snapshots;
@@ -43,9 +45,8 @@ pub(crate) fn write(
     machine: &mut Machine,
     payloads: &Payloads,
 ) -> Result<(), SnapshotError> {
-    let store = SnapshotStore::open(Arc::clone(&config.vfs), &snapshots::dir(config, group), config.snapshots);
-    let head = SnapshotHead { group: group.0, last: Some(FIRST_ENTRY), members_at: Some(FIRST_ENTRY), members };
-    let mut writer = store.map_err(failed)?.create(&record::encode(&head).map_err(failed)?)?;
+    let mut writer = create(config, group, members)?;
+    machine.end_drafts();
     let mut reader = machine.snapshot_begin();
     while let Some(chunk) = machine.snapshot_next(&mut reader, config.snapshot_chunk_bytes) {
         writer.write_chunk(&chunk)?;
@@ -54,6 +55,58 @@ pub(crate) fn write(
     payloads.flush()?;
     writer.finish()?;
     Ok(())
+}
+
+fn create(config: &Config, group: GroupId, members: Members) -> Result<SnapshotWriter, SnapshotError> {
+    let store = SnapshotStore::open(Arc::clone(&config.vfs), &snapshots::dir(config, group), config.snapshots);
+    let head = SnapshotHead { group: group.0, last: Some(FIRST_ENTRY), members_at: Some(FIRST_ENTRY), members };
+    Ok(store.map_err(failed)?.create(&record::encode(&head).map_err(failed)?)?)
+}
+
+/// The file of a [`Draft`]. Dropping it removes the file, and may take long. All methods block the thread.
+#[derive(Debug)]
+pub(crate) struct DraftFile {
+    pub(crate) draft: Draft,
+    pub(crate) members: Members,
+    writer: SnapshotWriter,
+    /// The file also names the payloads of rows that are gone by now. They are sent with it.
+    hold: Hold,
+}
+
+impl DraftFile {
+    pub(crate) fn create(
+        config: &Config,
+        group: GroupId,
+        members: Members,
+        draft: Draft,
+        payloads: &Payloads,
+    ) -> Result<Self, SnapshotError> {
+        let writer = create(config, group, members.clone())?;
+        Ok(Self { draft, members, writer, hold: payloads.store.hold() })
+    }
+
+    /// No payload may have been freed since the chunks were read.
+    pub(crate) fn append(&mut self, chunks: &[Vec<u8>]) -> Result<(), SnapshotError> {
+        for chunk in chunks {
+            self.hold.add(&named_in(chunk).map_err(failed)?.into_iter().map(id_of).collect::<Vec<_>>());
+            self.writer.write_chunk(chunk)?;
+        }
+        Ok(())
+    }
+
+    /// Like [`write`], but only adds what the draft lacks. The hold can be dropped.
+    pub(crate) fn finish(
+        self,
+        config: &Config,
+        machine: &mut Machine,
+        payloads: &Payloads,
+    ) -> Result<Hold, SnapshotError> {
+        let Self { draft, mut writer, hold, .. } = self;
+        draft.finish(machine, config.snapshot_chunk_bytes, |chunk| writer.write_chunk(chunk))?;
+        payloads.flush()?;
+        writer.finish()?;
+        Ok(hold)
+    }
 }
 
 fn failed(error: impl std::fmt::Display) -> SnapshotError {

@@ -41,6 +41,7 @@ struct Inner {
     entropy: Arc<SimEntropy>,
     net: Net,
     snapshot_commands: u64,
+    prepared_move_rows: usize,
     running: Mutex<Running>,
 }
 
@@ -88,6 +89,8 @@ impl Host {
             entropy: Arc::new(SimEntropy::new(seed)),
             net,
             snapshot_commands,
+            // Moves are prepared by all nodes, by none, or by some.
+            prepared_move_rows: if (seed >> (place % 2)).is_multiple_of(2) { 0 } else { usize::MAX },
             running: Mutex::new(Running {
                 life,
                 node: None,
@@ -271,6 +274,7 @@ impl Host {
         config.payloads = willow_storage::payloads::PayloadOptions::small();
         config.snapshot_commands = inner.snapshot_commands;
         config.snapshot_chunk_bytes = 2048;
+        config.prepared_move_rows = inner.prepared_move_rows;
         config
     }
 

@@ -8,8 +8,9 @@ use crate::{
     Context, Reply,
     limiter::{
         Error, Limiter, Selector,
-        state::rows::{CounterScan, LimitRef, Stage},
+        state::rows::{CounterScan, LimitRef, Override, Stage},
     },
+    table::Slot,
     types::limit::Outcome,
 };
 
@@ -29,10 +30,15 @@ impl Limiter {
         let DeleteOverride { rule, override_, if_match } = command;
         let parent = self.rule_set.find_live_rule(&rule)?;
         let slot = self.rule_set.find_live_override(parent, &override_)?;
-        let stored = self.rule_set.override_(slot);
-        check_revision(if_match, stored.revision)?;
+        check_revision(if_match, self.rule_set.override_(slot).revision)?;
+        self.begin_override_deletion(slot, cx);
+        let limit = LimitRef::Override(slot);
+        self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)
+    }
+
+    pub(in crate::limiter) fn begin_override_deletion(&mut self, slot: Slot<Override>, cx: &mut Context) {
         let scan = CounterScan::start(cx);
-        let stage = match stored.stage {
+        let stage = match self.rule_set.override_(slot).stage {
             Stage::Counting(counted) => Stage::Removing { counted, scan },
             Stage::TakingOver(taken_over) => Stage::HandingBack { taken_over, scan },
             Stage::Active | Stage::HandingBack { .. } | Stage::Removing { .. } => {
@@ -44,6 +50,5 @@ impl Limiter {
         self.answer_caller(limit, Err(Error::NoSuchOverride.into()), cx);
         self.enter_stage(limit, stage, cx);
         self.continue_change(limit, cx);
-        self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)
     }
 }

@@ -8,8 +8,9 @@ use crate::{
     Context, Reply,
     limiter::{
         Error, Limiter, Selector,
-        state::rows::{CounterScan, LimitRef, Stage},
+        state::rows::{CounterScan, LimitRef, Rule, Stage},
     },
+    table::Slot,
     types::limit::Outcome,
 };
 
@@ -26,15 +27,19 @@ impl Limiter {
     pub(in crate::limiter) fn delete_rule(&mut self, command: DeleteRule, cx: &mut Context) -> Reply {
         let DeleteRule { rule, if_match } = command;
         let slot = self.rule_set.find_live_rule(&rule)?;
-        let stored = self.rule_set.rule(slot);
-        check_revision(if_match, stored.revision)?;
-        let counted = if let Stage::Counting(scan) = stored.stage { scan } else { CounterScan::DONE };
+        check_revision(if_match, self.rule_set.rule(slot).revision)?;
+        self.begin_rule_deletion(slot, cx);
+        let limit = LimitRef::Rule(slot);
+        self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)
+    }
+
+    pub(in crate::limiter) fn begin_rule_deletion(&mut self, slot: Slot<Rule>, cx: &mut Context) {
+        let counted = if let Stage::Counting(scan) = self.rule_set.rule(slot).stage { scan } else { CounterScan::DONE };
         let limit = LimitRef::Rule(slot);
         self.end_item_scan(slot);
         // A caller may still be waiting for its creation.
         self.answer_caller(limit, Err(Error::NoSuchRule.into()), cx);
         self.enter_stage(limit, Stage::Removing { counted, scan: CounterScan::start(cx) }, cx);
         self.continue_change(limit, cx);
-        self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)
     }
 }

@@ -9,9 +9,13 @@ use std::collections::BTreeMap;
 use willow_model::{KeyValues, ValueRef, reserved};
 
 use crate::{
+    Context,
     limiter::{
         Limiter,
-        state::rows::{BucketStarts, Counter, Hold, ItemScan, Override, Rule, RuleWindow, Stage},
+        state::{
+            counters::Amounts,
+            rows::{BucketStarts, Counter, Hold, ItemScan, Override, Rule, RuleWindow, Stage},
+        },
         tables,
     },
     table::{self, EncodedRow, Slot},
@@ -37,7 +41,7 @@ impl RuleCopy {
             tables::RULES => {
                 let rule = |rule: Rule| {
                     // Its counters are counted anew. So it is complete at once.
-                    let is_kept = !is_ending(rule.stage) && self.can_count(&rule.key_values);
+                    let is_kept = !is_ending(rule.stage) && can_count(&rule.key_values, &self.queue);
                     is_kept.then_some(Rule { stage: Stage::Active, caller: None, recheck: None, ..rule })
                 };
                 let copied = to.rule_set.rules.add_copy(row, rule)?;
@@ -46,7 +50,7 @@ impl RuleCopy {
             tables::OVERRIDES => {
                 let of_copied = |it: Override| {
                     let rule = *self.rules.get(&it.rule).filter(|_| !is_ending(it.stage))?;
-                    self.can_count(&it.key_values).then_some(Override {
+                    can_count(&it.key_values, &self.queue).then_some(Override {
                         rule,
                         stage: Stage::Active,
                         caller: None,
@@ -97,13 +101,37 @@ impl RuleCopy {
         }
         Ok(())
     }
+}
 
-    /// Whether a rule or an override with these key values can apply to items of the queue.
-    fn can_count(&self, key_values: &KeyValues) -> bool {
-        match key_values.get(reserved::QUEUE_NAME) {
-            None | Some(ValueRef::Any) => true,
-            Some(name) => name == ValueRef::String(&self.queue),
+impl Limiter {
+    /// Removes what [`RuleCopy`] would leave out. The counters of other queues go with their items.
+    pub(crate) fn keep_only_limits_of(&mut self, queue: &str, cx: &mut Context) {
+        for hold in self.counters.holds.iter().map(|(_, hold)| hold.id).collect::<Vec<_>>() {
+            self.release_if_held(hold, cx);
         }
+        let counted = self.counters.rows.iter().filter(|(_, counter)| counter.free > 0);
+        for (slot, free) in counted.map(|(slot, counter)| (slot, counter.free)).collect::<Vec<_>>() {
+            let with_room = self.subtract(slot, Amounts::free(free), cx);
+            self.serve_due(with_room, cx);
+        }
+        let goes = |stage, key_values: &KeyValues| !is_ending(stage) && !can_count(key_values, queue);
+        let rules = self.rule_set.rules.iter().filter(|(_, rule)| goes(rule.stage, &rule.key_values));
+        for rule in rules.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.begin_rule_deletion(rule, cx);
+        }
+        let has_rule = |it: &Override| !is_ending(self.rule_set.rule(it.rule).stage);
+        let overrides = self.rule_set.overrides.iter().filter(|(_, it)| has_rule(it) && goes(it.stage, &it.key_values));
+        for override_ in overrides.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.begin_override_deletion(override_, cx);
+        }
+    }
+}
+
+/// Whether a rule or an override with these key values can apply to items of the queue.
+fn can_count(key_values: &KeyValues, queue: &str) -> bool {
+    match key_values.get(reserved::QUEUE_NAME) {
+        None | Some(ValueRef::Any) => true,
+        Some(name) => name == ValueRef::String(queue),
     }
 }
 

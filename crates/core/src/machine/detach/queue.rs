@@ -1,49 +1,48 @@
 //! Takes a queue out of its space, so that it can go on in a space and a Raft group of its own.
 //!
 //! ```text
-//!  entry: DetachQueue ─► the queue's name stays, and its contents are removed in steps
-//!                    └─► DetachedQueue ── read ─► add ─► … ─► the first snapshot of the new group
+//!  entry ─► the queue's name stays, and its contents are removed in steps
+//!       └─► DetachedQueue ── read ─► add ─► … ─► the machine of the new group
 //! ```
-//! The rows of all queues of a space are in the same tables, so they cannot just be taken out. Each replica reads them as
-//! they were at the entry, while other commands go on, as for a snapshot.
+//! The rows of all queues of a space are in the same tables, so they cannot just be taken out. With `DetachQueue`, each replica copies
+//! the rows of the queue, which waits meanwhile. With `ForkQueue`, it removes everything else from a [`Mirror`] of the space.
 
-use std::ops::ControlFlow;
-
-use willow_encoding::Layout;
 use willow_model::{
     Id,
     bugs::{self, Bug},
 };
 
-use super::{Detached, DetachedSpace};
+use super::{
+    Detached, DetachedSpace,
+    mirror::{Mirror, SomeRows, TooLate, Turns},
+    row_copy::RowCopy,
+};
 use crate::{
-    Feature, Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
-    journal::Entry,
-    limiter::RuleCopy,
-    machine::{
-        OtherSpace,
-        snapshot::{Chunk, Error, Reader, tables},
-    },
-    queue::QueueCopy,
+    Machine, Outcome, Refusal, Reply, Space, SpaceNumber,
+    context::Shared,
+    machine::{OtherSpace, snapshot::Error},
     space::MovedSpace,
-    table::EncodedRow,
 };
 
 pub use crate::command::machine::DetachQueue;
 
-/// A queue that leaves its space. Its rows still have to be read from there.
+/// A queue that leaves its space. Its rows may still have to be read from there.
 #[derive(Debug)]
 pub struct DetachedQueue {
     /// The Raft group that must get it.
     pub group: u32,
-    /// `None` if the old space is gone, or after everything was read.
-    reader: Option<Reader>,
-    number: SpaceNumber,
-    space: Box<Space>,
-    queue: QueueCopy,
-    rules: RuleCopy,
+    command: DetachQueue,
+    source: Source,
     /// The machine of the new group, still without the space.
     machine: Box<Machine>,
+}
+
+/// What the new space is made of.
+#[derive(Debug)]
+pub(crate) enum Source {
+    Rows(Box<RowCopy>),
+    /// A mirror, and its last turns. If it was prepared, the node has it: see [`DetachedQueue::use_mirror`].
+    Mirror(Option<Mirror>, Turns),
 }
 
 /// A queue that has moved to another space.
@@ -57,15 +56,6 @@ pub struct MovedQueue {
     pub to: SpaceNumber,
 }
 
-/// Some of the rows of the old space. See [`DetachedQueue::add`].
-#[derive(Debug)]
-pub struct SomeRows(Layout, Chunk);
-
-/// The rows cannot be read any more, because something else was detached meanwhile. The node then gets the queue from
-/// another member of the new group. The majority of them has it, because the leader waits for that before it detaches more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TooLate;
-
 impl Machine {
     /// The queues that have moved from spaces of this machine to others.
     #[must_use]
@@ -78,110 +68,106 @@ impl Machine {
         spaces.flat_map(moved).collect()
     }
 
-    pub(crate) fn detach_queue(&mut self, detach: &DetachQueue) -> Reply {
-        let DetachQueue { from, queue, space: number, name, group } = detach;
-        match self.moved_to(*number) {
-            Some(moved_to) if moved_to == *group => return Ok(Outcome::Done),
+    pub(crate) fn detach_queue(&mut self, detach: &DetachQueue, begin: fn(&mut Self, &DetachQueue) -> Source) -> Reply {
+        let DetachQueue { from, space: number, group, .. } = *detach;
+        match self.moved_to(number) {
+            Some(moved_to) if moved_to == group => return Ok(Outcome::Done),
             Some(moved_to) => return Err(Refusal::SpaceMoved { group: moved_to }),
             None => {}
         }
-        if let Some(group) = self.moved_to(*from) {
+        if let Some(group) = self.moved_to(from) {
             return Err(Refusal::SpaceMoved { group });
         }
-        let space =
-            Box::new(Space { name: name.clone(), cluster: self.default.cluster.of_space(*number), ..Space::default() });
-        // If the old space was deleted meanwhile, the new one starts without data. So the group can start in any case.
-        let mut reader = self.space(*from).is_some().then(|| self.begin_reading(*from));
+        let mut source = begin(self, detach);
         if !bugs::is_on(Bug::QueueInTwoSpaces) {
-            self.in_space(*from, |space| {
-                space.queues.move_queue(queue, *number, &mut space.limiter, &mut space.cx);
+            let queue = detach.queue.clone();
+            self.in_space(from, move |space| {
+                space.queues.move_queue(&queue, number, &mut space.limiter, &mut space.cx);
                 space.follow_up();
             });
         }
         if bugs::is_on(Bug::QueueReadTooLate) {
-            reader = reader.map(|_| self.begin_reading(*from));
+            source = begin(self, detach);
         }
-        self.change_default(|default| default.moved_spaces.insert(MovedSpace { space: *number, group: *group }));
+        self.change_default(|default| default.moved_spaces.insert(MovedSpace { space: number, group }));
+        let machine = Box::new(self.without_spaces(group));
         self.detached.push(Detached::Queue(Box::new(DetachedQueue {
-            group: *group,
-            reader,
-            number: *number,
-            space,
-            queue: QueueCopy::new(queue),
-            rules: RuleCopy::new(queue),
-            machine: Box::new(self.without_spaces(*group)),
+            group,
+            command: detach.clone(),
+            source,
+            machine,
         })));
         Ok(Outcome::Done)
+    }
+
+    pub(crate) fn begin_row_copy(&mut self, detach: &DetachQueue) -> Source {
+        self.end_mirror(detach.group);
+        Source::Rows(Box::new(RowCopy::begin(self, detach)))
+    }
+
+    pub(crate) fn begin_fork(&mut self, detach: &DetachQueue) -> Source {
+        match self.end_mirror(detach.group) {
+            Some(_) if bugs::is_on(Bug::MirrorMissesSteps) => Source::Mirror(None, Turns::default()),
+            Some(turns) => Source::Mirror(None, turns),
+            None => match self.read_into_mirror(detach.from, detach.group) {
+                Some(mirror) => Source::Mirror(Some(mirror), Turns::default()),
+                None => self.begin_row_copy(detach),
+            },
+        }
     }
 }
 
 impl DetachedQueue {
-    /// Reads more rows, with about `bytes` bytes, from the machine that the queue was detached from. Breaks after the last
-    /// ones.
+    /// Takes the mirror that was prepared for this group, with all its rows. Returns it if it is of no use.
+    pub fn use_mirror(&mut self, prepared: Mirror) -> Option<Mirror> {
+        match &mut self.source {
+            Source::Mirror(mirror @ None, _) => mirror.replace(prepared),
+            _ => Some(prepared),
+        }
+    }
+
+    /// Reads more rows, with about `bytes` bytes, from the machine that the queue was detached from. `None` after the last ones.
     ///
     /// # Errors
     /// If this is not possible any more.
-    pub fn read(&mut self, machine: &mut Machine, bytes: usize) -> Result<ControlFlow<(), SomeRows>, TooLate> {
-        let Some(reader) = &mut self.reader else { return Ok(ControlFlow::Break(())) };
-        if machine.is_snapshot_cancelled(reader) {
-            return Err(TooLate);
+    pub fn read(&mut self, machine: &mut Machine, bytes: usize) -> Result<Option<SomeRows>, TooLate> {
+        match &mut self.source {
+            Source::Rows(copy) => copy.read(machine, bytes),
+            Source::Mirror(mirror, _) => mirror.as_mut().ok_or(TooLate)?.read(machine, bytes),
         }
-        if let Some(rows) = machine.chunk_of_space(reader, bytes) {
-            return Ok(ControlFlow::Continue(SomeRows(reader.layout, rows)));
-        }
-        self.reader = None;
-        machine.cancel_snapshot();
-        Ok(ControlFlow::Break(()))
     }
 
-    /// Copies the rows that belong to the queue.
+    /// Stores rows that were read.
     ///
     /// # Errors
     /// If a row is damaged.
-    pub fn add(&mut self, SomeRows(layout, chunk): SomeRows) -> Result<(), Error> {
-        let Space { dedup, cursors, cx, journal, limiter, queues, .. } = &mut *self.space;
-        match chunk {
-            Chunk::Machine(..) | Chunk::Payload(_) => return Err(Error::Header),
-            Chunk::Space(_, _, header) => {
-                self.space.restore_header(&header);
-                // It belongs to a row of the old space.
-                self.space.cx.jobs.last = None;
-            }
-            Chunk::Rows(table, rows) => {
-                for (slot, bytes) in &rows {
-                    let row = EncodedRow { slot: *slot, bytes, layout };
-                    let added = match table {
-                        // It is not known which requests were about the queue.
-                        tables::REQUESTS => dedup.records.add_copy(row, Some).map(drop),
-                        tables::CALLERS_AWAY => cx.callers.away.add_copy(row, Some).map(drop),
-                        tables::CURSORS if self.machine.version().has(Feature::IsolatedCursors) => {
-                            let queue = self.queue.id();
-                            cursors.rows.add_copy(row, |cursor| cursor.is_within(queue).then_some(cursor)).map(drop)
-                        }
-                        tables::JOURNAL => {
-                            let is_of_queue = |entry: &Entry| entry.queue() == Some(self.queue.id());
-                            journal.entries.add_copy(row, |entry| is_of_queue(&entry).then_some(entry)).map(drop)
-                        }
-                        20..30 => self.rules.add(limiter, table, row),
-                        30..50 => self.queue.add(queues, table, row),
-                        _ => Ok(()),
-                    };
-                    added.map_err(|source| Error::Row { table, source })?;
-                }
-            }
+    pub fn add(&mut self, rows: SomeRows) -> Result<(), Error> {
+        match &mut self.source {
+            Source::Rows(copy) => copy.add(rows),
+            Source::Mirror(mirror, _) => mirror.as_mut().ok_or(Error::Header)?.add(rows),
         }
-        Ok(())
     }
 
-    /// The machine with which the new group starts, after all rows were added.
+    /// The machine with which the new group starts.
+    ///
+    /// # Panics
+    /// If not all rows were added.
     #[must_use]
     pub fn into_machine(self) -> Box<Machine> {
-        let Self { group, number, mut space, mut machine, .. } = self;
-        let Space { dedup, cx, queues, .. } = &mut *space;
-        // Other waits stay in the old space.
-        dedup.keep_waits(|waiter| queues.is_waiting(waiter));
-        cx.callers.keep_away(|waiter| queues.is_waiting(waiter));
-        space.work_with(&mut machine.shared, Space::rebuild);
+        let Self { group, command, source, mut machine } = self;
+        let DetachQueue { queue, space: number, name, .. } = command;
+        let mut space = match source {
+            Source::Rows(copy) => copy.into_space(&mut machine.shared),
+            Source::Mirror(mirror, turns) => {
+                let mut mirror = mirror.expect("the caller has read all rows");
+                let Shared { version, last_waiter, .. } = machine.shared;
+                let shared = Shared { version, last_waiter, ..Shared::default() };
+                let shared = mirror.follow(turns, version).work_alone(shared, |space| space.keep_only_queue(&queue));
+                machine.shared.last_waiter = shared.last_waiter;
+                mirror.into_space()
+            }
+        };
+        (space.name, space.cluster) = (name, machine.default.cluster.of_space(number));
         let due_ms = space.next_due_ms();
         let other = Box::new(OtherSpace { space: *space, due_ms });
         DetachedSpace { group, number, other, machine }.into_machine()

@@ -85,7 +85,7 @@ pub fn check(chunk: &[u8]) -> Result<(), Error> {
     let (number, rows) = match chunk {
         Chunk::Rows(table, rows) => (table, rows),
         Chunk::Space(..) | Chunk::Payload(_) => return Ok(()),
-        Chunk::Machine(..) => return Err(Error::Header),
+        Chunk::Machine(..) | Chunk::Cleared(..) | Chunk::Headers(..) => return Err(Error::Header),
     };
     let mut space = Space::default();
     let tables = space.tables();

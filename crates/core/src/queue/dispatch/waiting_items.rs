@@ -4,7 +4,7 @@
 use willow_model::{KeyValues, Origin, Value, reserved};
 
 use crate::{
-    Context,
+    Context, Feature,
     limiter::{Limiter, state::rows::Rule},
     queue::{
         Error, Queues,
@@ -54,7 +54,8 @@ impl Queues {
     /// Continues to count the items that wait, for a new rule.
     pub(crate) fn count_waiting_items(&self, rule: Slot<Rule>, limiter: &mut Limiter, cx: &mut Context) {
         let Some(mut next) = limiter.next_channel_to_count(rule).map(Slot::row) else { return };
-        while next < self.channels.end() {
+        let end = if cx.has(Feature::ScansEndAtLastRow) { self.channels.end_of_rows() } else { self.channels.end() };
+        while next < end {
             if cx.work.is_spent() {
                 return limiter.counted_channels(rule, Some(next.tag()));
             }

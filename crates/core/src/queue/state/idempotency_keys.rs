@@ -46,6 +46,10 @@ pub(in crate::queue) struct IdempotencyKeys {
 }
 
 impl IdempotencyKeys {
+    pub(in crate::queue) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
     /// The reply to the first use of a key, unless the key has expired.
     pub(in crate::queue) fn first_reply(
         &self,

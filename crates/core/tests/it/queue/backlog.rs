@@ -4,13 +4,13 @@ use willow_core::{
     LogVersion,
     limiter::{CounterView, GetRule, QueryCounters, Selector, State},
     machine,
-    queue::Error,
+    queue::{Ack, Error},
 };
 use willow_query::Query;
 
 use crate::support::{
     check_replay_and_restore,
-    queue::{Bench, config, dequeue, item},
+    queue::{Bench, config, dequeue, item, of, q},
 };
 
 const CHANNELS: usize = 3000;
@@ -58,4 +58,21 @@ fn a_new_rule_counts_very_many_channels_in_steps() {
         counters(&bench).iter().all(|counter| counter.held == 1 && counter.key_values.reserved_keys().count() == 1)
     );
     check_replay_and_restore(&mut bench.logged, CHANNELS as u64 + 10);
+}
+
+/// A restored replica does not know the slots of channels that were gone before. They must not cost the others any work.
+#[test]
+fn all_replicas_count_the_waiting_items_for_a_new_rule_in_the_same_entries() {
+    let mut bench = Bench::new(config());
+    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
+    bench.enqueue(item("team=a", "stays"));
+    for number in 0..200 {
+        bench.try_enqueue((0..100).map(|other| item(&format!("b={number} c={other}"), "x")).collect());
+    }
+    while let taken @ [_, ..] = &*bench.take(dequeue("b >= 0", 100, 0)) {
+        bench.apply(Ack { queue: q(), items: taken.iter().map(of).collect() }).unwrap();
+    }
+    let before = bench.logged.log.len() as u64;
+    bench.rule("backlog", "_willow_queue_waiting=true team=*", 1);
+    check_replay_and_restore(&mut bench.logged, before);
 }

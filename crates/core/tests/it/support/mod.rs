@@ -1,20 +1,16 @@
 //! Shared code for tests of the machine: a machine that keeps its log, and a check that a replay and a restore give the
 //! same state and the same later answers.
 
+pub(crate) mod isolation;
 pub(crate) mod queue;
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::collections::BTreeMap;
 
 use willow_core::{
     Applied, Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, ReadOperation, Reading,
-    Refusal, Reply, Request, RequestId, SpaceNumber, WaiterId,
-    command::CancelRequest,
-    detach::{Detached, queue::DetachQueue},
-    machine,
-    read::Step,
-    snapshot::Restore,
+    Reply, Request, RequestId, SpaceNumber, WaiterId, command::CancelRequest, machine, read::Step, snapshot::Restore,
 };
-use willow_model::{Id, KeyValues, Kind, Origin, Revision};
+use willow_model::{KeyValues, Origin, Revision};
 
 /// The time at which every test starts, in ms since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -68,9 +64,9 @@ impl Logged {
     }
 
     /// Continues with this machine. Its earlier log is not known.
-    pub(crate) fn of(machine: Machine) -> Self {
-        let now_ms = machine.now_ms();
-        Self { machine, now_ms, ..Self::default() }
+    pub(crate) fn of(mut machine: Machine) -> Self {
+        let (now_ms, beginning) = (machine.now_ms(), Some((0, isolation::snapshot_of(&mut machine))));
+        Self { machine, now_ms, beginning, ..Self::default() }
     }
 
     /// Applies one command.
@@ -146,50 +142,10 @@ impl Logged {
         self.machine.space(self.space).expect("the space is there").revision()
     }
 
-    /// Moves the queue to a machine of its own, and goes on there. The callers who wait repeat their requests. Returns the
-    /// old machine.
-    pub(crate) fn isolate(&mut self, queue: &str) -> Machine {
-        let (from, space) = (self.space, SpaceNumber(self.space.0 + 1));
-        let group = u32::try_from(space.0).expect("few spaces") + 1;
-        let detach = DetachQueue { from, queue: queue.into(), space, name: "isolated".into(), group };
-        self.apply(machine::Command::DetachQueue(detach)).expect("both are there");
-        let Some(Detached::Queue(mut detached)) = self.machine.take_detached().pop() else { panic!("it leaves") };
-        // Meanwhile, the old machine goes on.
-        while let ControlFlow::Continue(rows) = detached.read(&mut self.machine, 300).expect("nothing else leaves") {
-            detached.add(rows).expect("the rows are intact");
-            self.batch(Vec::new());
-        }
-        self.finish_jobs();
-        let mut sent_on = self.take_resolved();
-        // Other waits stay in the old space, and may get the capacity that the queue has freed.
-        let id = Id::derive(Kind::Queue, None, queue.as_bytes());
-        let is_of_queue =
-            |envelope: &Envelope| matches!(envelope.command.itself(), Command::Queue(of) if of.queue() == id);
-        sent_on.retain(|(waiter, _)| self.waiting.get(waiter).is_some_and(is_of_queue));
-        let mut machine = *detached.into_machine();
-        let mut chunks = Vec::new();
-        let mut reader = machine.snapshot_begin();
-        while let Some(chunk) = machine.snapshot_next(&mut reader, 300) {
-            chunks.push(chunk);
-        }
-        self.space = space;
-        self.beginning = Some((self.log.len(), chunks));
-        let old = std::mem::replace(&mut self.machine, machine);
-        self.new_leader();
-        for (waiter, reply) in sent_on {
-            assert_eq!(reply, Err(Refusal::QueueMoved { space }), "{waiter:?}");
-            let envelope = Envelope { space, ..self.waiting[&waiter].clone() };
-            assert_eq!(self.batch(vec![envelope]).replies, [Ok(Outcome::Waiting(waiter))], "it keeps its place");
-        }
-        old
-    }
-
     /// The machine as it was at the beginning, and the log since then.
     fn beginning(&self) -> (Machine, &[Batch]) {
         let Some((from, chunks)) = &self.beginning else { return (Machine::default(), &self.log) };
-        let mut restore = Restore::default();
-        chunks.iter().for_each(|chunk| restore.push(chunk).expect("a chunk just read restores"));
-        (restore.finish().expect("a whole snapshot restores"), &self.log[*from..])
+        (isolation::restored(chunks), &self.log[*from..])
     }
 
     /// Lets time pass, and handles due deadlines.

@@ -1,3 +1,5 @@
+mod prepared;
+
 use futures_util::future::join_all;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
