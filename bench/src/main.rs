@@ -56,6 +56,8 @@ enum Task {
     Neighbours(neighbours::Options),
     /// Fill, restart and drain a large backlog, compared with NATS JetStream
     Backlog(backlog::Options),
+    /// A large backlog on three nodes: a follower catches up, and the queue is isolated
+    BacklogCluster(backlog::Options),
     /// What TLS and tokens cost, and what others notice of an identity over its quota
     Access(access::Arguments),
     /// What a queue's history costs at 1,000 items a second, and how fast it answers
@@ -111,6 +113,10 @@ async fn main() -> anyhow::Result<()> {
         }
         Task::Backlog(options) => {
             print(&backlog::table(&options, &backlog::run(args.willow.as_ref(), &options).await?));
+            Ok(())
+        }
+        Task::BacklogCluster(options) => {
+            print(&backlog::cluster::table(&options, &backlog::cluster::run(args.willow.as_ref(), &options).await?));
             Ok(())
         }
         Task::Access(arguments) => access::run(&args.willow, &arguments).await,

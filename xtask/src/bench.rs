@@ -6,7 +6,7 @@ use xshell::{Shell, cmd};
 use crate::{console, demo::target, instructions, setup};
 
 /// The others, which only pass their arguments on.
-const OTHERS: &str = "Of a whole server: access, backlog, bad-neighbour, history, idle, memory, moves, neighbours, \
+const OTHERS: &str = "Of a whole server: access, backlog, backlog-cluster, bad-neighbour, history, idle, memory, moves, neighbours, \
     restart, scale, versions. `cargo xtask bench help-all` describes them";
 
 #[derive(Subcommand)]

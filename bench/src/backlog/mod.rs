@@ -6,6 +6,7 @@
 //!                              └── a lock call every 10 ms ┘  (Willow only)
 //! ```
 
+pub mod cluster;
 mod jetstream;
 mod lock_probe;
 mod nats;
@@ -131,10 +132,10 @@ pub async fn run(willow: &Path, options: &Options) -> anyhow::Result<Vec<Measure
 
 async fn measure<Q: Queue>(name: &str, mut server: Server, options: &Options) -> anyhow::Result<Measurement> {
     let payloads = Arc::new(Payloads::new(options.items(), options.item_bytes()));
-    let data = server.dir().join("data");
+    let (data, all) = (server.dir().join("data"), 0..options.items());
     Q::connect(&server).await?.create().await.context("create the queue")?;
 
-    let fill = transfer::<Q>(Phase::Fill, name, &server, &payloads, options).await.context("fill")?;
+    let fill = transfer::<Q>(Phase::Fill, all.clone(), name, &server, &payloads, options).await.context("fill")?;
     let disk_full_bytes = usage::disk_bytes(&data)?;
     let filled = Usage::of(&server)?;
 
@@ -147,7 +148,7 @@ async fn measure<Q: Queue>(name: &str, mut server: Server, options: &Options) ->
     ensure!(recovered == options.items(), "{recovered} of {} items survived the restart", options.items());
     let restarted = Usage::of(&server)?;
 
-    let drain = transfer::<Q>(Phase::Drain, name, &server, &payloads, options).await.context("drain")?;
+    let drain = transfer::<Q>(Phase::Drain, all, name, &server, &payloads, options).await.context("drain")?;
     eprintln!("{name}: waiting {} s before measuring disk usage", options.wait_seconds);
     tokio::time::sleep(Duration::from_secs(options.wait_seconds)).await;
     let (disk_drained_bytes, drained) = (usage::disk_bytes(&data)?, Usage::of(&server)?);
@@ -195,9 +196,10 @@ struct Transfer {
     locks: Option<Latency>,
 }
 
-/// Enqueues or consumes all items. The clients claim one batch after the other.
+/// Enqueues or consumes these items. The clients claim one batch after the other.
 async fn transfer<Q: Queue>(
     phase: Phase,
+    items: Range<u64>,
     name: &str,
     server: &Server,
     payloads: &Arc<Payloads>,
@@ -207,20 +209,20 @@ async fn transfer<Q: Queue>(
     for _ in 0..options.clients {
         queues.push(Q::connect(server).await?);
     }
-    let (items, batch_items) = (options.items(), options.batch_items());
+    let (end, batch_items) = (items.end, options.batch_items());
     let label = match phase {
         Phase::Fill => format!("{name}: filling"),
         Phase::Drain => format!("{name}: draining"),
     };
-    let progress = Progress::new(label, items);
+    let progress = Progress::new(label, end - items.start);
     let probe = Q::HAS_LOCKS.then(|| LockProbe::start(server.url()));
-    let (claimed, began, mut clients) = (Arc::new(AtomicU64::new(0)), Instant::now(), JoinSet::new());
+    let (claimed, began, mut clients) = (Arc::new(AtomicU64::new(items.start)), Instant::now(), JoinSet::new());
     for mut queue in queues {
         let (claimed, payloads, progress) = (Arc::clone(&claimed), Arc::clone(payloads), progress.clone());
         clients.spawn(async move {
             loop {
                 let first = claimed.fetch_add(batch_items, Ordering::Relaxed);
-                let batch: Range<u64> = first..items.min(first + batch_items);
+                let batch: Range<u64> = first..end.min(first + batch_items);
                 if batch.is_empty() {
                     return anyhow::Ok(());
                 }
